@@ -8,6 +8,7 @@ from typing import Any, Final, Protocol
 from wsaios.expressions.cost import MAX_LENGTH, MAX_STEPS, admit, check, reading, weigh
 from wsaios.expressions.faults import fault_of, reason_of
 from wsaios.expressions.picks import Picking
+from wsaios.expressions.pieces import Piecewise, pipes_in
 from wsaios.expressions.scan import Scan, scan
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput, MissingExtra
 from wsaios.kernel.expression import Expression, Reference
@@ -43,9 +44,11 @@ class Cel:
     """Compiles CEL; keeps the last ones that it compiled, so that the same text costs nothing twice.
 
     `max_steps` bounds what the macros of one evaluation may cost, in steps of about 50 ns: 20 million are a second.
+    Where that is too little for ``map`` and ``filter`` over a list, it is done in pieces, for `piece_steps` in all.
     """
 
-    def __init__(self, max_steps: int = MAX_STEPS) -> None:
+    def __init__(self, max_steps: int = MAX_STEPS, piece_steps: int = 0) -> None:
+        self._piece_steps = piece_steps
         self.max_steps = max_steps
         self.spent = 0
         self._kept: dict[str, Expression] = {}
@@ -60,7 +63,10 @@ class Cel:
         """
         if len(source) > MAX_LENGTH:
             raise InvalidExpression(source, f"it has {len(source):,} characters; {MAX_LENGTH:,} are the most")
-        return self._made(source)
+        made = self._made(source)
+        if self._piece_steps and isinstance(made, CelExpression) and made.pipes:
+            return Piecewise(made, made.pipes, self._made, lambda: self.spent, self._piece_steps)
+        return made
 
     def _made(self, source: str) -> Expression:
         known = self._kept.get(source)
@@ -69,11 +75,14 @@ class Cel:
         made: Expression = chain(source) or self._compiled(source)
         if isinstance(made, CelExpression) and made.picks and not made.costly and source.count("[") <= _BRACKETS:
             with suppress(InvalidExpression):
-                made = Picking(made, made.picks, self._made)
+                made = Picking(made, made.picks, self._made, self._looked_at)
         if len(self._kept) >= _KEPT:
             self._kept.clear()
         self._kept[source] = made
         return made
+
+    def _looked_at(self, elements: int) -> None:
+        self.spent += elements
 
     def _compiled(self, source: str) -> "CelExpression":
         if self._library is None:
@@ -97,6 +106,7 @@ class CelExpression:
         self.source = source
         self.references = tuple(seen.references)
         self.picks = seen.picks
+        self.pipes = pipes_in(source, seen)
         self.costly = bool(seen.macros)
         self._program = program
         self._language = language

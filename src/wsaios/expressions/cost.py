@@ -90,10 +90,15 @@ def admit(source: str, scan: Scan, read: Read, context: Mapping[str, JsonValue],
     over = f"over {amount(read.longest, 'element')}"
     price = Price(scan, read, context)
     if price.steps > max_steps:
-        raise ExpressionFailed(source, f"{over} it could take too long; {_ADVICE}")
+        raise too_long(source, max(read.longest, read.inside))
     if price.largest > MAX_VALUE:
         raise ExpressionFailed(source, f"{over} its value could be too large; {_ADVICE}")
     return price.steps
+
+
+def too_long(source: str, elements: int) -> ExpressionFailed:
+    """The refusal of what could take too many steps."""
+    return ExpressionFailed(source, f"over {amount(elements, 'element')} it could take too long; {_ADVICE}")
 
 
 def weigh(references: Iterable[Reference], context: Mapping[str, JsonValue]) -> Read:
@@ -173,6 +178,8 @@ class Price:
         total = around if macro.own and macro.outer >= 0 else times * self._values * joins
         if macro.outer < 0 and macro.over is not None:
             total = self._read.weights.get(macro.over.path, total)
+            elements = found(macro.over, self._context)
+            width = len(elements) if isinstance(elements, list | dict) else width
         rounds = min(times * width, total)
         foreign = sum(self._read.weights.get(path, 0) for path in {each.path for each in macro.foreign})
         if macro.captures:

@@ -1,33 +1,42 @@
-"""Elements and sizes of lists are found here: the library would be given all of a list for each of them."""
+"""Elements and sizes of lists, and what they have in them, are found here: the library would be given whole lists."""
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from itertools import count
-from typing import Any
+from typing import Any, Final
 
 from wsaios.expressions.scan import Pick
 from wsaios.kernel.errors import ExpressionFailed
 from wsaios.kernel.expression import Expression
 from wsaios.kernel.json_value import JsonValue
 
-Way = tuple[list[str | Expression], bool]
-"""Names and keys, one behind the other, and whether the size of what is there is meant."""
+Way = tuple[list[str | Expression], Pick]
+"""Names and keys, one behind the other, and what they are of."""
+_EXACT: Final = 1 << 53
+"""Up to here whole numbers equal those with a point in every way of comparing them."""
 
 
 class Picking:
     """An expression such as ``input.x[index] + 1``: evaluated with a name in place of each thing that it picks."""
 
-    def __init__(self, whole: Expression, picks: list[Pick], compiled: Callable[[str], Expression]) -> None:
+    def __init__(
+        self,
+        whole: Expression,
+        picks: list[Pick],
+        compiled: Callable[[str], Expression],
+        looked_at: Callable[[int], None],
+    ) -> None:
+        """`looked_at` is told how many elements were compared with one that is sought."""
         self.source = source = whole.source
         self.references = whole.references
-        self._whole = whole
+        self._whole, self._looked_at = whole, looked_at
         self._ways: dict[str, Way] = {}
-        mark = next(_unused(source))
+        mark = next(unused(source))
         rest, at = "", 0
         for number, pick in enumerate(picks):
             name = f"{mark}{number}"
             keys = (key if isinstance(key, str) else compiled(source[slice(*key)].strip()) for key in pick.keys)
-            self._ways[name] = [*pick.path, *keys], pick.sized
+            self._ways[name] = [*pick.path, *keys], pick
             rest += f"{source[at : pick.start]}{name} "
             at = pick.end
         self._rest = compiled((rest + source[at:]).strip())
@@ -59,13 +68,15 @@ class Picking:
 
     def _found(self, way: Way, context: Mapping[str, JsonValue]) -> JsonValue:
         here: Any = context
-        keys, sized = way
+        keys, pick = way
         for each in keys:
             key: object = each
             if isinstance(each, Picking):
                 key = each.narrowed(context)
             elif not isinstance(each, str):
                 key = each.evaluate(context)
+            if pick.sought and each is keys[-1]:
+                return self._has(here, key)
             if isinstance(here, list):
                 known = type(key) is int and 0 <= key < len(here)
             else:
@@ -73,7 +84,7 @@ class Picking:
             if not known:
                 raise ExpressionFailed(self.source, f"there is no {key!r}")
             here = here[key]
-        if sized:
+        if pick.sized:
             # To count the bytes of a text takes as long as it has characters, which the whole expression is charged.
             if not isinstance(here, list | dict):
                 raise ExpressionFailed(self.source, "it has no size, or none that is known at once")
@@ -81,7 +92,15 @@ class Picking:
         value: JsonValue = here
         return value
 
+    def _has(self, here: object, sought: object) -> bool:
+        """Whether a value has something in it, where Python's comparison says the same as the library's."""
+        exact = isinstance(sought, str) or (type(sought) is int and 1 < abs(sought) <= _EXACT)
+        if not exact or not isinstance(here, list | dict):
+            raise ExpressionFailed(self.source, f"whether {sought!r} is in it takes a closer look")
+        self._looked_at(len(here) if isinstance(here, list) else 1)
+        return sought in here
 
-def _unused(source: str) -> Iterator[str]:
+
+def unused(source: str) -> Iterator[str]:
     """Beginnings of names that a text does not have."""
     return (mark for number in count() if (mark := f"_{number}_") not in source)

@@ -25,6 +25,9 @@ _TOKEN: Final = re.compile(
     |(?P<sign>&&|\|\||[=!<>]=|.)""",
     re.VERBOSE | re.DOTALL,
 )
+_AROUND: Final = frozenset({"", ",", "&&", "||", "?", ":"})
+"""Between two of these, or brackets, stands one comparison at most."""
+_COMPARED: Final = frozenset({"==", "!=", "<", "<=", ">", ">=", "in"})
 _KEY: Final = re.compile(r"""("|')([^"'\\]*)\1""")
 
 
@@ -37,7 +40,7 @@ class Macro(msgspec.Struct):
     its body, `commas` what stands beside each other, and the lists and maps that are made there. `paths` are the parts
     of its elements that its body reads, `foreign` are values of the context that it reads; `captures`: it reads a
     variable of a macro around it. `patterns` are its regular expressions, which are compiled anew at every round. What
-    stands in the body of a macro inside of it counts there.
+    stands in the body of a macro inside of it counts there. It stands in the text from `start`, its dot, to `end`.
     """
 
     kind: str
@@ -51,13 +54,16 @@ class Macro(msgspec.Struct):
     foreign: list[Reference] = []
     captures: bool = False
     patterns: list[str] = []
+    start: int = 0
+    end: int = 0
 
 
 class Pick(msgspec.Struct):
     """What needs only a look at a value of the context, and where in the text it stands.
 
-    That is an element, such as ``input.x[index]``, or with `sized` the size of the value. `path` leads to the value;
-    `keys` are the names and, by their places in the text, the expressions behind it.
+    That is an element, such as ``input.x[index]``, with `sized` the size of the value, or with `sought` whether the
+    value has something in it, as in ``item.id in input.x``. `path` leads to the value; `keys` are the names and, by
+    their places in the text, the expressions behind it, or what is sought.
     """
 
     path: tuple[str, ...]
@@ -65,6 +71,7 @@ class Pick(msgspec.Struct):
     end: int = 0
     keys: list[str | tuple[int, int]] = []
     sized: bool = False
+    sought: bool = False
 
 
 class Scan(msgspec.Struct):
@@ -184,8 +191,25 @@ class _Scanner:
         self._over = (self._end, reference)
         if self._inside >= 0:
             self._scan.macros[self._inside].foreign.append(reference)
+        elif self._peek(-1) == "in":
+            self._sought(reference)
         else:
             self._size(reference)
+
+    def _sought(self, reference: Reference) -> None:
+        """Note where an expression asks no more than whether a value has something in it."""
+        tokens, end, at, depth = self._tokens, self._end, self._at - 2, 0
+        if tokens[end][1] not in _AROUND and tokens[end][1] not in ")]}":
+            return
+        while at >= 0 and (depth or (tokens[at][1] not in _AROUND and tokens[at][1] not in "([{")):
+            if tokens[at][0] == "sign":
+                depth += (tokens[at][1] in ")]}") - (tokens[at][1] in "([{")
+            if not depth and tokens[at][1] in _COMPARED:
+                return
+            at -= 1
+        start, last = tokens[at + 1][2], tokens[end - 1]
+        pick = Pick(reference.path, start, last[2] + len(last[1]), [(start, tokens[self._at - 1][2])], sought=True)
+        self._add(pick)
 
     def _size(self, reference: Reference) -> None:
         """Note where an expression reads no more of a value than its size."""
@@ -225,6 +249,7 @@ class _Scanner:
 
     def _begin_macro(self, kind: str) -> None:
         macro = Macro(kind, self._inside, own=self._is_own(), commas=-1, paths=[], foreign=[], patterns=[])
+        macro.start = self._tokens[self._at - 1][2]
         if self._over is not None and self._over[0] == self._at - 1:
             macro.over = self._over[1]
             # It is what the macro goes over, and no value of the body that it stands in.
@@ -276,6 +301,10 @@ class _Scanner:
         pick.keys.append((start, end))
         pick.end = end + 1
         self._pick = (pick, self._path())
+        self._add(pick)
+
+    def _add(self, pick: Pick) -> None:
+        """Add one that may have others in it, and is added once for each of its keys."""
         picks = self._scan.picks
         while picks and picks[-1].start >= pick.start:
             picks.pop()
@@ -299,6 +328,7 @@ class _Scanner:
             self._picked(frame.pick, frame.start)
         if text == ")" and ended != frame.macro:
             macro = self._scan.macros[ended]
+            macro.end = self._tokens[self._at][2] + 1
             if macro.kind == "map":
                 self._root = None
             elif macro.kind == "filter" and macro.over is not None:

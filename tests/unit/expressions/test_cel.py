@@ -173,6 +173,9 @@ AROUND = [
         "has({0}.a)",
         "[{0}, {1}]",
         "{0} in {1}",
+        "{0} in w",
+        "!(k + 'b' in v) || {0} in w ? {1} : i + 1 in v.a",
+        "i in v == (k in w)",
     ),
     *("i < size({0}) ? {0}[i] : {1}", "has({0}.a) && {1} == 1", "{0} == 1 || {1} == 2", "true || {0}", "{0}.map(x, 1)"),
     *("v.map(x, {0})", "{0}.exists(v, v == {1})", "{{'a': {0}}}.a", "'_0_' + string({0})", "{0} // v[0]"),
@@ -213,6 +216,15 @@ def test_an_element_or_a_size_costs_the_same_however_long_the_list_is(source: st
         assert cel.compile(source).evaluate({"input": {"x": list(range(length))}, "index": 1}) in {1, 2}
         spent.add(cel.spent)
     assert len(spent) == 1
+
+
+def test_to_find_something_in_a_list_costs_a_step_an_element_and_no_more() -> None:
+    cel, known = Cel(), [f"id-{number}" for number in range(10_000)]
+    expression = cel.compile("!(item.id in steps.seen.result) && input.all")
+    context: dict[str, JsonValue] = {"steps": {"seen": {"result": list(known)}}, "input": {"all": True}}
+    assert expression.evaluate({**context, "item": {"id": "id-9999"}}) is False
+    assert expression.evaluate({**context, "item": {"id": "new"}}) is True
+    assert cel.spent < 2 * len(known) + 2_000
 
 
 def test_a_word_may_stand_right_behind_an_element(cel: Cel) -> None:

@@ -1,9 +1,12 @@
 """No expression takes long or makes much, whatever is in it and whatever it reads."""
 
+from contextlib import suppress
+
 import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
+from wsaios.bootstrap import CEL_PIECE_STEPS, CEL_STEPS
 from wsaios.expressions import Cel
 from wsaios.expressions.cost import MAX_LENGTH, MAX_MACROS, Price, weigh
 from wsaios.expressions.scan import scan
@@ -132,3 +135,22 @@ def test_no_value_is_larger_than_the_bound_that_was_computed_for_it(source: str)
     except (ExpressionFailed, InvalidExpression):
         return
     assert size_of(value) <= price.largest
+
+
+@given(lists())
+def test_lists_in_pieces_have_the_value_of_the_whole(source: str) -> None:
+    context: dict[str, JsonValue] = {"l": [[number] for number in range(70)], "m": [8, 9]}
+    with suppress(ExpressionFailed, InvalidExpression):
+        assert Cel(3_000, 1_000_000).compile(source).evaluate(context) == Cel().compile(source).evaluate(context)
+
+
+def test_a_run_maps_and_filters_ten_thousand_rows_within_its_bound() -> None:
+    language = Cel(CEL_STEPS, CEL_PIECE_STEPS)
+    context: dict[str, JsonValue] = {"rows": [{"id": number, "text": "word " * 45} for number in range(10_000)], "n": 5}
+    source = "{'ids': rows.filter(r, r.id >= n) .map(r, r.id), 'n': n}"
+    assert language.compile(source).evaluate(context) == {"ids": list(range(5, 10_000)), "n": 5}
+    assert language.compile("n > 9 ? rows.map(r, r.name) : n").evaluate(context) == 5
+    with pytest.raises(ExpressionFailed, match=r"rows\.map.*name"):
+        language.compile("rows.map(r, r.name)").evaluate(context)
+    with pytest.raises(ExpressionFailed, match="over 10,000 elements it could take too long"):
+        Cel(CEL_STEPS, CEL_STEPS).compile(source).evaluate(context)
