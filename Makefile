@@ -5,9 +5,10 @@ SHELL := /bin/sh
 VENV := .venv
 PY := $(VENV)/bin/python
 CODE := src tests tools $(wildcard demo benchmarks)
-PINS := pyproject.toml constraints/versions.txt constraints/model.txt tools/setup.sh
+PINS := pyproject.toml constraints/versions.txt tools/setup.sh
 DEMO_READY := $(VENV)/.demo-ready
 READY := $(VENV)/.ready
+PULL := $(PY) -m wsaios model pull all-MiniLM-L6-v2 >/dev/null
 ROUNDS ?= 200
 SEEDS ?= 2000
 RUNS ?= 3
@@ -34,11 +35,14 @@ $(READY): $(DEMO_READY)
 	@touch $@
 
 setup: $(READY) ## make .venv with everything for tests, and wsaios in it
+# Without the model its tests are skipped, and fail with CI=true.
+	-@$(PULL)
 
 demo: $(DEMO_READY) ## index Python's standard library and answer three questions
+	@$(PULL)
 	@$(PY) demo/run.py
 
-test: $(READY) ## run every test
+test: setup ## run every test
 	@tools/postgres.sh
 # Tests start many processes, and each would compile all of it where Python may write no bytecode.
 	@$(PY) -m compileall -q src tests

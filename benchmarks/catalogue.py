@@ -40,6 +40,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += [_batch_run(handler, 4_000 if quick else 100_000) for handler in HANDLERS]
     measures += [_definitions(form, n // 100 if quick else n) for form, n in (("json", 100_000), ("yaml", 10_000))]
     measures += [_workflow(loop, 400 if quick else 10_000) for loop in LOOPS]
+    measures.append(_simulator(2_000 if quick else 1_000_000))
     return [*measures, _blocked(max(1_000, many // 10), 50 if quick else 300), _waiting(many)]
 
 
@@ -191,6 +192,11 @@ def _workflow(loop: str, steps: int) -> Measure:
     return Measure(
         f"workflow.{loop}", "workflow", figures, {"loop": loop, "steps": steps, "width": min(steps // 4, 1_000)}
     )
+
+
+def _simulator(n: int) -> Measure:
+    figures = (Figure("s", f"wsaios simulate, {n:,} requests, whole process", "s", 60.0, at_most=True),)
+    return Measure("simulator", "simulator", figures, {"n": n}, durable=False)
 
 
 def _blocked(rows: int, rounds: int) -> Measure:

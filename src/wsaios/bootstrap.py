@@ -62,6 +62,8 @@ MAX_LIMIT: Final = 1 << 40
 LANGUAGES: Final = Languages(ZoneInfo, Cel())
 CEL_STEPS: Final = 1_000_000
 """How much an expression of a run may cost: about 50 ms, in which nothing else is decided."""
+CEL_PIECE_STEPS: Final = 20_000_000
+"""The same of ``map`` and ``filter`` over a long list: about a second."""
 _GC_THRESHOLDS: Final = (20_000, 50, 100)
 _SWITCH_INTERVAL_S: Final = 0.0001
 _BEHIND_S: Final = 60.0
@@ -308,7 +310,7 @@ class Parts:
         self.service.workflows.signs = settings.only_client or bool(self.callback_keys)
         self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log, settings.retention_s)
         self.lifecycle = Lifecycle(self.loop, self.engine, reader, self.pruning, settings.grace_s)
-        self._language = Cel(max_steps=CEL_STEPS)
+        self._language = Cel(CEL_STEPS, CEL_PIECE_STEPS)
         self._rng = random.Random()  # noqa: S311  # jitter, no secret
         self._tuned = False
         self._loaded = False
@@ -535,6 +537,13 @@ def _check_processes(field: str, lane: LaneSpec) -> None:
     whole(f"{field}.nice", options.nice, 0, MAX_NICE)
     whole(f"{field}.least", options.least, 0, options.count or lane.slots)
     seconds(f"{field}.idle_s", options.idle_s, 0.0, 86_400.0)
+    seconds(f"{field}.wait_s", options.wait_s, 0.0, 3600.0)
+    whole(f"{field}.backlog", options.backlog, 0, lane.slots - 1)
+    if type(options.utilisation) not in {int, float} or not 0 <= options.utilisation < 1:
+        raise InvalidInput(f"{field}.utilisation", f"must be from 0 to below 1, not {options.utilisation!r:.80}")
+    for name, needed in (("backlog", "wait_s"), ("utilisation", "idle_s")):
+        if getattr(options, name) and not getattr(options, needed):
+            raise InvalidInput(f"{field}.{name}", f"has no effect without {needed}; set that as well")
     seconds(f"{field}.import_s", options.import_s, MIN_IMPORT_S, 3600.0)
     missing = set(options.cpus) - usable_cpus()
     if missing:

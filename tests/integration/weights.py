@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 
 from wsaios.inference.weights import minilm_folder
-from wsaios.kernel.errors import MissingExtra
+from wsaios.kernel.errors import ModelUnavailable
 
 
 def required_weights() -> Path:
     """The folder of the weights; without them the test is skipped, and fails where CI=true."""
     try:
         return minilm_folder()
-    except MissingExtra as error:
+    except ModelUnavailable as error:
         if os.environ.get("CI") == "true":
             pytest.fail(str(error))
         pytest.skip(str(error))

@@ -68,6 +68,11 @@ class Start(msgspec.Struct, eq=False):
     lane: str
     shard: Shard
     options: Effective
+    first: bool = True
+
+    def took(self, unit: str) -> int:
+        """Of a rate; the request of a call is counted with the `first` of its rows."""
+        return cost_of(self.options, unit) if self.first or unit != REQUESTS else 0
 
 
 class Limited:
@@ -107,6 +112,7 @@ class Limited:
                     continue
                 options = effective(row.body.options, specs[work.handler].options)
                 start = Start(row.body.history[-1][1], work.lane, self._tables.shards[row.shard], options)
+                start.first = attempt is work.attempts[0]
                 self._starts[AttemptRef(attempt.task, attempt.fence)] = start
         oldest_us = max((start.at_us for start in self._starts.values()), default=0) - 2_000_000
         if len(self._starts) > _KEPT:
@@ -155,7 +161,7 @@ class Limited:
     def _taken(self, scope: str, unit: str, since_us: int, upto_us: int) -> int:
         """What was taken of a rate after `since_us`."""
         starts = [each for each in self._starts.values() if since_us < each.at_us <= upto_us]
-        return sum(cost_of(each.options, unit) for each in starts if scope in scopes(each.lane, each.shard))
+        return sum(each.took(unit) for each in starts if scope in scopes(each.lane, each.shard))
 
     def lets(self, after: After, task: Task, shard: Shard, lane: str) -> bool:
         """Whether limits let a task start now; worked out once a step for those that ask the same."""
@@ -219,13 +225,13 @@ class Limited:
             return None
         inside = [each for each in self._starts.values() if scope in scopes(each.lane, each.shard)]
         inside = sorted(inside, key=lambda each: each.at_us)
-        room = millionths(rate.amount) - sum(cost_of(each.options, unit) for each in inside)
+        room = millionths(rate.amount) - sum(each.took(unit) for each in inside)
         need = max(1, cost_of(start.options, unit))
         latest_us = after.now_us
         for each in inside:
             if room >= need:
                 break
-            room += cost_of(each.options, unit)
+            room += each.took(unit)
             latest_us = max(latest_us, each.at_us + longest_us)
         return latest_us if room >= need else None
 
@@ -275,7 +281,7 @@ def _gates(after: After) -> Gates:
 
 def _held(calls: Iterable[Call], unit: str) -> int:
     if unit == TASKS:
-        return sum(len(call.left) for call in calls) * 1_000_000
+        return sum(bool(call.left) for call in calls) * 1_000_000
     return sum(dict(call.resources).get(unit, 0) for call in calls)
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from functools import partial
+from itertools import pairwise
 from typing import Final
 
 import msgspec
@@ -16,9 +17,10 @@ from wsaios.kernel.executor import Ref
 from wsaios.kernel.ledger import ReadyAfter
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.retry import SUSPECT_DEATHS
-from wsaios.kernel.states import State
+from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Flag, Shard, Task
 from wsaios.scheduler.reorder import ORDER
+from wsaios.scheduler.verbs import Sweep
 
 _SPAN_US: Final = 200 * US_PER_POINT
 PATIENCE: Final = 60
@@ -71,15 +73,24 @@ class OrderCheck:
             self._patience.clear()
             return
         best: dict[str, dict[Kind, Waiting]] = {}
-        chosen = ordering(after)
+        # What stands among tasks that are being cancelled comes into memory after them.
+        apart: dict[str, dict[Kind, Waiting]] = {}
+        emptied: set[str] = set()
+        chosen, sweeps = ordering(after), cancels(after)
         shares = chosen is not None and chosen.fair is not None
         for lane, waiting in _waiting(after):
+            if any(called_off(sweep, waiting.task, waiting.shard, lane) for sweep in sweeps):
+                # It never will start.
+                emptied.add(lane)
+                continue
             kind = (waiting.shard.tenant if shares else "", waiting.shard.grade)
-            known = best.setdefault(lane, {}).get(kind)
-            if known is None or waiting.place < known.place:
-                best[lane][kind] = waiting
+            among = any(meets(sweep, waiting.shard, lane) for sweep in sweeps)
+            for heads in (best,) if among else (best, apart):
+                known = heads.setdefault(lane, {}).get(kind)
+                if known is None or waiting.place < known.place:
+                    heads[lane][kind] = waiting
         self._check_started(after, best)
-        self._check_free(after, best)
+        self._check_free(after, apart, emptied)
 
     def _check_started(self, after: After, best: dict[str, dict[Kind, Waiting]]) -> None:
         for work in after.started:
@@ -89,7 +100,8 @@ class OrderCheck:
             self._check_resting(after, work.lane, shard, place)
             for (tenant, grade), waiting in best.get(work.lane, {}).items():
                 # Slots may have been kept from a lower class; tenants that share take turns within a class.
-                if grade < shard.grade or (tenant and (tenant, grade) != (shard.tenant, shard.grade)):
+                kept = grade < shard.grade and after.known.lanes[work.lane].reserved
+                if kept or (tenant and (tenant, grade) != (shard.tenant, shard.grade)):
                     continue
                 require(place <= waiting.place, Check.ORDER, "{}: {} started while {} waits", work.lane, place, waiting)
                 later = head.body.accepted_us - waiting.task.body.accepted_us
@@ -120,7 +132,8 @@ class OrderCheck:
                 not goes_first, Check.ORDER, "{}: {} started while {} at {} waits to go on", lane, place, ref, stands
             )
 
-    def _check_free(self, after: After, best: dict[str, dict[Kind, Waiting]]) -> None:
+    def _check_free(self, after: After, best: dict[str, dict[Kind, Waiting]], emptied: set[str]) -> None:
+        """`emptied` are lanes with tasks that are being cancelled, which end before anything starts."""
         asked = {
             lane.name
             for question in after.asked
@@ -138,7 +151,7 @@ class OrderCheck:
             patience = self._patience[name] = self._patience.get(name, 0) + 1 if idle else 0
             if idle:
                 seen = "{}: slots are free, and {} waits"
-                require(name in asked and patience <= PATIENCE, Check.IDLE, seen, name, kinds)
+                require(name in asked | emptied and patience <= PATIENCE, Check.IDLE, seen, name, kinds)
 
 
 def _check_let(after: After) -> None:
@@ -147,6 +160,34 @@ def _check_let(after: After) -> None:
         shard = after.shard(after.tables.live[work.attempts[0].task].shard)
         let = not after.held and not after.paused(shard, work.lane) and after.only in {0, shard.batch}
         require(let, Check.PAUSES, "a task of {} starts", shard)
+        for sweep in cancels(after):
+            if sweep.scope.kind == "lane" and not shard.lane:
+                # Its handler may have come to that lane when the cancel had passed it.
+                continue
+            for attempt in work.attempts:
+                task = after.tables.live[attempt.task]
+                off = called_off(sweep, task, shard, work.lane)
+                require(not off, Check.EFFECTS, "{} starts, and {} is under way", task, sweep)
+
+
+def cancels(after: After) -> list[Sweep]:
+    """Cancels of many tasks that are under way."""
+    facts = after.tables.facts.items()
+    sweeps = [msgspec.json.decode(row[0], type=Sweep) for (component, _), row in facts if component == "sweep"]
+    return [sweep for sweep in sweeps if sweep.verb == "cancel"]
+
+
+def meets(sweep: Sweep, shard: Shard, lane: str) -> bool:
+    """Whether a verb is about the tasks of a shard."""
+    names = {"all:*", f"lane:{lane}", f"batch:{shard.batch}"}
+    return sweep.scope.key in names and not any(scope.key in names for scope in sweep.but)
+
+
+def called_off(sweep: Sweep, task: Task, shard: Shard, lane: str) -> bool:
+    """Whether a cancel will meet a task: it was there when that was asked for, and was not replayed since."""
+    lines = task.body.history
+    again = any(one[0] in ENDED and then[1] > sweep.asked_us for one, then in pairwise(lines))
+    return meets(sweep, shard, lane) and lines[0][1] < sweep.asked_us and not task.body.spilled and not again
 
 
 def _waiting(after: After) -> Iterator[tuple[str, Waiting]]:

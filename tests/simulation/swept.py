@@ -44,7 +44,12 @@ class Swept:
             require(met, Check.EFFECTS, "{} is said to be replayed, and left {}", self._scope.key, outcome)
 
     def _runs_again(self, outcome: Outcome) -> bool:
-        """Of a batch also what was cancelled, but for rows that made room for newer ones."""
+        """Of a batch also what was cancelled, but for rows that made room for newer ones.
+
+        What lacks something that it depends on never does.
+        """
+        if outcome.body.dependencies_left:
+            return False
         if outcome.state in _BROKEN:
             return True
         made_room = (outcome.body.reason or "").startswith("dropped for")

@@ -40,7 +40,7 @@ def run(
         typer.Option(
             "--overflow",
             metavar="wait|reject|drop_oldest",
-            help="When that is full: hold back what comes before it, let the new row fail, or cancel the oldest.",
+            help="When that is full: hold back what comes before it, let the new row fail, or cancel the first there.",
         ),
     ] = "wait",
     mapping: Annotated[

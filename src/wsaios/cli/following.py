@@ -81,11 +81,9 @@ def watched(ledger: str | None, run_id: str, *, limit: int, as_json: bool) -> No
 
 def run_loop(work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine on the faster loop, where that is installed."""
-    try:
-        import uvloop
-    except ImportError:
-        return asyncio.run(work)
-    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+    from wsaios.sdk.loops import loop_factory
+
+    with asyncio.Runner(loop_factory=loop_factory()) as runner:
         return runner.run(work)
 
 

@@ -1,9 +1,12 @@
 """Options that many commands have."""
 
-from typing import Annotated
+import re
+from typing import Annotated, Final
 
 import typer
 
+RUN_ID: Final = re.compile(r"run_[0-9][0-9a-z]*")
+"""What is meant as the id of a run where a file or a name may stand too."""
 LedgerOption = Annotated[
     str | None, typer.Option("--ledger", help="Default: WSAIOS_LEDGER, else sqlite:///wsaios.db in this folder.")
 ]

@@ -11,11 +11,13 @@ from wsaios.cli.doctor import doctor
 from wsaios.cli.errors import UNEXPECTED
 from wsaios.cli.ledger import ledger_app
 from wsaios.cli.limit import limit
+from wsaios.cli.model import model
 from wsaios.cli.policy import policy
 from wsaios.cli.simulate import simulate
 from wsaios.cli.streams import prepare
 from wsaios.cli.task import task
 from wsaios.cli.trigger import emit, trigger
+from wsaios.cli.work import work
 from wsaios.cli.workflow import workflow
 from wsaios.cli.workflow_runs import runs
 from wsaios.cli.workflow_versions import published
@@ -34,8 +36,10 @@ workflow.add_typer(published)
 app.add_typer(workflow)
 app.add_typer(trigger)
 app.add_typer(ledger_app)
+app.command()(work)
 app.command()(emit)
 app.add_typer(limit)
+app.add_typer(model)
 app.command()(policy)
 app.command()(simulate)
 app.command()(doctor)

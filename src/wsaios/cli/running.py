@@ -4,9 +4,10 @@ import asyncio
 import os
 import signal
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
+from shlex import quote
 from types import FrameType
 from typing import Final, NoReturn
 
@@ -23,6 +24,7 @@ from wsaios.sdk.batch_plan import Request, prepare
 from wsaios.sdk.batch_run import BatchRun
 from wsaios.sdk.batch_summary import Summary
 from wsaios.sdk.holder import refuse_owned
+from wsaios.sdk.loops import loop_factory
 
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 _SHOW_CURSOR: Final = b"\x1b[?25h"
@@ -63,7 +65,7 @@ class Interrupts:
 def run_batch(request: Request, *, ledger: str | None, grace_s: float, quiet: bool, as_json: bool) -> NoReturn:
     """Run it and leave with its exit status."""
     with told(as_json=as_json):
-        with asyncio.Runner(loop_factory=_loop_factory()) as runner:
+        with asyncio.Runner(loop_factory=loop_factory()) as runner:
             with only_json() if as_json else nullcontext():
                 summary, interrupt = _run(request, runner, ledger, grace_s, quiet=quiet)
             _say(summary, request, quiet=quiet, as_json=as_json)
@@ -88,15 +90,6 @@ def _run(
     finally:
         progress.close()
     return summary, None if summary.finished else interrupts.first
-
-
-def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """The faster loop where it is installed."""
-    try:
-        import uvloop
-    except ImportError:
-        return None
-    return uvloop.new_event_loop
 
 
 @contextmanager
@@ -142,4 +135,5 @@ def told_of(summary: Summary, request: Request) -> Iterator[str]:
         yield f"errors:  {summary.errors}"
     if summary.failed or summary.lost or summary.cancelled:
         again = " where they failed" if request.then else ""
-        yield f"to run them again{again}: wsaios batch replay {summary.id}, then the same command{but}"
+        out = f" with --out {quote(summary.first_out)}" if summary.first_out != summary.out else ""
+        yield f"to run them again{again}: wsaios batch replay {summary.id}, then the same command{but}{out}"

@@ -45,14 +45,13 @@ def simulate(request: Request) -> None:
         finally:
             gc.unfreeze()
             progress.close()
-        slots = setting.all_slots
-        results = [result(name, trace, run, slots, request.slo_ms) for name, run in zip(orderings, runs, strict=True)]
+        results = [result(name, trace, run, setting, request.slo_ms) for name, run in zip(orderings, runs, strict=True)]
         try:
             _tell(request, setting, trace, results)
         finally:
             # Also where nobody could be told.
             if request.out is not None:
-                _write(request.out, page(trace, slots, results, runs))
+                _write(request.out, page(trace, setting.all_slots, results, runs))
 
 
 def _tell(request: Request, setting: Setting, trace: Trace, results: Sequence[Result]) -> None:

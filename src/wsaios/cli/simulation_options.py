@@ -55,6 +55,17 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
             "Those of a ledger hold, unless there is another one for the same.",
         ),
     ] = None
+    batch_size: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--batch-size",
+            metavar="HANDLER=ROWS",
+            help="Call a handler with up to so many at a time, for as long as the longest takes; may be repeated.",
+        ),
+    ] = None
+    max_wait_ms: Annotated[
+        float, typer.Option("--max-wait-ms", min=0.0, max=3.6e6, help="How long such a call waits for more of them.")
+    ] = 10.0
     speed: Annotated[float, typer.Option("--speed", min=0.001, max=1e6, help="Multiplies the rate of arrival.")] = 1.0
     slo_ms: Annotated[
         float | None, typer.Option("--slo-ms", min=0.0, help="Count completions within so many milliseconds.")

@@ -7,6 +7,7 @@ from wsaios.cli.simulation_options import Request
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import EACH, TASKS, Limit
 from wsaios.kernel.policy import FairShare, Ordering
+from wsaios.kernel.task import MAX_BATCH_SIZE
 from wsaios.planning.limits import given, kept_slots
 from wsaios.planning.mapping import listed
 from wsaios.planning.ordering import ordering_of
@@ -21,6 +22,7 @@ _SLOTS: Final = 8
 _MOST_SLOTS: Final = 1_000_000
 _SUCH: Final = {
     "--lane": "HANDLER=LANE, as in embed=gpu",
+    "--batch-size": "HANDLER=NUMBER, as in embed=32",
     "--slots": "NUMBER or LANE=NUMBER, as in gpu=2",
     "--reserve": "CLASS=NUMBER or LANE:CLASS=NUMBER, as in interactive=2",
 }
@@ -70,6 +72,11 @@ def setting_of(request: Request, trace: Trace) -> Setting:
     for handler, lane in homes.items():
         _there("--lane", "handler", handler, known["handler"])
         _there("--lane", "lane", lane, lanes)
+    sizes = _pairs(
+        "--batch-size", request.batch_size, lambda text: int(_number("--batch-size", text, 1, MAX_BATCH_SIZE))
+    )
+    for handler in sizes:
+        _there("--batch-size", "handler", handler, known["handler"])
     limits, keys = {limit.on: limit for limit in trace.limits}, set()
     for limit in _limits(request.limit or ()):
         kind, _, which = limit.on.partition(":")
@@ -80,7 +87,8 @@ def setting_of(request: Request, trace: Trace) -> Setting:
         limits[limit.on] = limit
     bounds, kept = tuple(limits.values()), _kept(request.reserve, lanes)
     slots = lanes.pop(LANE)
-    return Setting(slots, request.seed, request.preempt, lanes, homes, bounds, frozenset(keys), kept)
+    wait_us = round(1000 * request.max_wait_ms)
+    return Setting(slots, request.seed, request.preempt, lanes, homes, bounds, frozenset(keys), kept, sizes, wait_us)
 
 
 def _kept(texts: Iterable[str] | None, lanes: Mapping[str, int]) -> dict[str, dict[str, int]]:

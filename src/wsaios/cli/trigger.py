@@ -1,5 +1,6 @@
 """``wsaios trigger`` and ``wsaios emit``: what starts by itself."""
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -10,6 +11,7 @@ from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.output import print_json, print_lines
 from wsaios.cli.request import command_of
 from wsaios.cli.trigger_options import Addition
+from wsaios.kernel.errors import LedgerUnavailable, UnknownTrigger
 
 if TYPE_CHECKING:
     from wsaios.kernel.trigger import TriggerView
@@ -28,10 +30,20 @@ def _add(given: Addition) -> None:
 
     Give one of --cron, --at, --on-event and --on-change.
     """
-    from wsaios.cli.trigger_views import spec_of
+    from wsaios.cli.trigger_views import spec_of, when_of
 
     with asking(given.ledger, as_json=given.as_json) as client:
-        _show(client.triggers.add(spec_of(given)), as_json=given.as_json)
+        spec = spec_of(given)
+        before = None
+        # What is wrong with the ledger is told by what follows.
+        with suppress(UnknownTrigger, LedgerUnavailable):
+            before = when_of(client.triggers.get(spec.name))
+        now = client.triggers.add(spec)
+        if before not in {None, when_of(now)}:
+            typer.echo(
+                f"wsaios: this changed {now.name}, which was for {before}; to have both, give one a --name", err=True
+            )
+        _show(now, as_json=given.as_json)
 
 
 trigger.command("add")(command_of(_add, Addition, "add"))

@@ -1,12 +1,14 @@
 """``wsaios workflow``: check a definition, print its schema, draw it or a run of it."""
 
+import sys
+from contextlib import redirect_stdout
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from wsaios.cli.asking import asking
 from wsaios.cli.errors import BAD_USAGE, told
-from wsaios.cli.options import JsonOption, LedgerOption
+from wsaios.cli.options import RUN_ID, JsonOption, LedgerOption
 from wsaios.cli.output import fields, print_json, print_lines, printable
 from wsaios.cli.streams import complain
 
@@ -28,18 +30,24 @@ def check(
         ),
     ] = None,
     *,
+    no_import: Annotated[
+        bool, typer.Option("--no-import", help="Take each MODULE:FUNCTION and model on trust.")
+    ] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Say all that is wrong with a definition, each with its line and column, or what is in it; runs nothing.
+    """Say all that is wrong with a definition, each with its line and column, or what is in it; runs no step.
 
+    Modules that it names are imported, to see that their functions are there and take the arguments.
     Exit status: 0, or 2 when something is wrong.
     """
     from wsaios.kernel.errors import InvalidDefinition
+    from wsaios.sdk.runs import look_up
     from wsaios.sdk.workflows import read_plan
 
     with told(as_json=as_json):
         try:
-            plan = read_plan(file, handlers=handler)
+            with redirect_stdout(sys.stderr):
+                plan = read_plan(file, handler, None if no_import else look_up)
         except InvalidDefinition as error:
             if as_json:
                 print_json({"valid": False, "flaws": [flaw._asdict() for flaw in error.flaws]})
@@ -82,7 +90,7 @@ def graph(
         from wsaios.planning.workflow.plan import plan_of
         from wsaios.sdk.workflows import read_plan
 
-        if file.startswith("run_"):
+        if RUN_ID.fullmatch(file):
             with asking(ledger, as_json=as_json) as client:
                 plan = plan_of(client.run_definition(client.run_status(file).version))
         else:

@@ -1,6 +1,7 @@
 """``wsaios workflow``: run a definition, and look at and act on its runs."""
 
 import json
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import msgspec
@@ -8,9 +9,10 @@ import typer
 
 from wsaios.cli.asking import asking, heed_owner
 from wsaios.cli.errors import told
-from wsaios.cli.options import JsonOption, LedgerOption, MostOption
-from wsaios.cli.output import print_json, print_lines, printable
+from wsaios.cli.options import RUN_ID, JsonOption, LedgerOption, MostOption
+from wsaios.cli.output import only_json, print_json, print_lines, printable
 from wsaios.cli.request import command_of
+from wsaios.cli.streams import complain
 
 if TYPE_CHECKING:
     from wsaios.planning.workflow.plan import Plan
@@ -18,7 +20,6 @@ if TYPE_CHECKING:
 
 RunArgument = Annotated[str, typer.Argument(metavar="RUN", help="The id of a run, such as run_0s9vgx7540800.")]
 StepsOption = Annotated[int, typer.Option("--limit", min=1, max=10_000, help="How many steps are shown at most.")]
-RUN_ID: Final = "run_"
 _SHOWN: Final = 50
 
 runs = typer.Typer()
@@ -45,19 +46,21 @@ class Beginning(msgspec.Struct, frozen=True, kw_only=True):
     ] = None
     ledger: LedgerOption = None
     detach: Annotated[bool, typer.Option("--detach", help="Begin it and leave; a scheduler carries it on.")] = False
+    fresh: Annotated[bool, typer.Option("--fresh", help="Begin a new run also where the same one was left.")] = False
     as_json: JsonOption = False
 
 
 def _run(asked: Beginning) -> None:
     """Run a workflow to its end and show its steps and what it gives back.
 
-    A scheduler that lives on the ledger runs it; where there is none, this command is one for so long.
+    A scheduler that lives on the ledger runs it; where there is none, this command is one for so long, and goes on
+    with a run of the same definition and input that was left unfinished.
     Exit status: 0, 1 (it failed or was cancelled), 2 (bad usage or input), 130 (stopped by SIGINT).
     """
     from wsaios.cli.following import carried, going_on
 
-    with told(as_json=asked.as_json):
-        begin = going_on(asked.file) if asked.file.startswith(RUN_ID) else _beginning(asked)
+    with told(as_json=asked.as_json), only_json() if asked.as_json else nullcontext():
+        begin = going_on(asked.file) if RUN_ID.fullmatch(asked.file) else _beginning(asked)
     carried(asked.ledger, begin, limit=_SHOWN, as_json=asked.as_json, detach=asked.detach)
 
 
@@ -199,12 +202,19 @@ def signal(
 
 
 def _beginning(asked: Beginning) -> Any:
-    from wsaios.sdk.runs import name_in
+    from wsaios.cli.following import going_on
+    from wsaios.sdk.holder import live_owner
+    from wsaios.sdk.runs import look_up, name_in
+    from wsaios.sdk.unfinished import unfinished_run
     from wsaios.sdk.workflows import read_plan
 
-    plan = None if name_in(asked.file) else read_plan(asked.file)
+    here = not asked.detach and live_owner(asked.ledger) is None
+    plan = None if name_in(asked.file) else read_plan(asked.file, find=look_up if here else None)
     values = dict(_input(plan, each) for each in asked.given or ())
     options = {"priority": asked.priority, "tenant": asked.tenant, "callback": asked.callback}
+    if here and not asked.fresh and (left := unfinished_run(asked.ledger, plan or asked.file, values, asked.tenant)):
+        complain(f"{left} was left unfinished, and goes on as it was begun; --fresh begins another one beside it")
+        return going_on(left)
 
     async def begin(verbs: Any) -> "Run":
         made: Run = await verbs.run_workflow(plan or asked.file, input=values, **options)

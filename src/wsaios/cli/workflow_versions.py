@@ -31,11 +31,12 @@ def publish(
 ) -> None:
     """Have all new runs by the name of a workflow get this definition; runs that began stay with theirs."""
     with told(as_json=as_json):
+        from wsaios.sdk.names import user
         from wsaios.sdk.workflows import read_plan
 
         plan = read_plan(file)
         with asking(ledger, as_json=as_json) as client:
-            number = client.publish(plan, note=note, who=_who())
+            number = client.publish(plan, note=note, who=user())
         if as_json:
             print_json({"name": plan.name, "number": number, "version": plan.version})
         else:
@@ -109,17 +110,6 @@ def route(
         _show(client.route(name, dict(_share(each) for each in shares)), as_json=as_json)
 
 
-def _who() -> str:
-    """The user's name, or number where it has no name, as in many containers."""
-    import getpass
-    import os
-
-    try:
-        return getpass.getuser()
-    except (KeyError, OSError):  # KeyError: before Python 3.13
-        return f"uid {os.getuid()}"
-
-
 def _show(found: "Published", *, as_json: bool) -> None:
     from wsaios.kernel.views import moment
 
@@ -127,12 +117,14 @@ def _show(found: "Published", *, as_json: bool) -> None:
         {**plain(each), "at": moment(each.at_us), "share": found.route.get(each.number, 0)}
         for each in reversed(found.versions)
     ]
+    for row in rows:
+        row["state"] = "active" if row["share"] else "archived"
     if as_json:
         print_json({"name": found.name, "versions": rows})
         return
-    header = ("version", "", "gets", "published (UTC)", "by", "note")
+    header = ("version", "", "state", "gets", "published (UTC)", "by", "note")
     lines = [
-        (f"v{row['number']}", row["version"][:12], f"{row['share']}%", row["at"], row["who"], row["note"])
+        (f"v{row['number']}", row["version"][:12], row["state"], f"{row['share']}%", row["at"], row["who"], row["note"])
         for row in rows
     ]
     print_lines(table(header, lines))

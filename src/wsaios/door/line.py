@@ -46,6 +46,7 @@ from wsaios.scheduler.places import Places
 RETRY_S: Final = 10.0
 _PAGE: Final = 2000
 _OPENING_S: Final = 2.0
+_SERVED_S: Final = 1.0
 _PAUSES_S: Final = (0.02, 0.25)
 _PASSES: Final = (Lost, NotRunning, LedgerOwned, Unacknowledged)
 _WANTED: Final = {
@@ -74,9 +75,15 @@ class Line:
         self.alone = Alone(url, place.name, lambda: identity(path))
         self._path = path
         self._wire: Wire | None = None
+        self._left_s = -math.inf
         self._gate = asyncio.Lock()
         self._unanswered = 0
         self._closed = False
+
+    @property
+    def _owned_s(self) -> float:
+        """When there was an owner last, by the monotonic clock."""
+        return self._left_s if self._wire is None or self._wire.alive else self._wire.gone_s
 
     async def reach(self) -> Wire | None:
         """A connection to the owner, or None when nobody listens.
@@ -94,6 +101,7 @@ class Line:
                 if self._unanswered != before:
                     # Another question has just waited in vain to be let in, and each takes long.
                     raise standing_still(self.name)
+                self._left_s = self._owned_s
                 try:
                     self._wire = await self._connect()
                 except LedgerUnavailable as error:
@@ -120,7 +128,7 @@ class Line:
                 return await (self.alone.ask(ask) if wire is None else wire.ask(ask))
             except (Lost, WsaiosError) as error:
                 trouble = trouble or Trouble(
-                    self.name, self.retry_s, writes=ask.writes, waits=ask.waits, patient=patient
+                    self.name, self.retry_s, writes=ask.writes, waits=ask.waits, patient=patient, left_s=self._owned_s
                 )
                 wanted = reached(ask, error) if trouble.lost else None
                 if wanted is not None:
@@ -135,7 +143,7 @@ class Line:
             NoOwner: nobody lives, and not all have ended.
         """
         places = Places(ranges)
-        trouble = Trouble(self.name, self.retry_s, waits=True)
+        trouble = Trouble(self.name, self.retry_s, waits=True, left_s=self._owned_s)
         while places.left:
             wire = None
             try:
@@ -199,15 +207,25 @@ class Trouble:
     """How long one question goes on when its owner is away."""
 
     def __init__(
-        self, ledger: str, retry_s: float, *, writes: bool = False, waits: bool = False, patient: bool = False
+        self,
+        ledger: str,
+        retry_s: float,
+        *,
+        writes: bool = False,
+        waits: bool = False,
+        patient: bool = False,
+        left_s: float = -math.inf,
     ) -> None:
-        """`waits`: the answer may take as long as work does, and so may an owner that stands still."""
+        """`waits`: the answer may take as long as work does, and so may an owner that stands still.
+
+        `left_s` is when there was an owner last, by the monotonic clock.
+        """
         self._ledger = ledger
         self._writes = writes
         self._waits = waits
         self._retry_s = retry_s
         self._patient = patient
-        self._away = False
+        self._away = time.monotonic() - left_s < retry_s
         self._since: float | None = None
         self._met = math.inf
         self._pause_s = _PAUSES_S[0]
@@ -225,8 +243,8 @@ class Trouble:
             WsaiosError: what to tell the caller, when there should be none.
         """
         now = time.monotonic()
-        if self._waits and isinstance(error, Lost) and now - self._met > self._retry_s:
-            # An owner had the question for long since the last time.
+        if self._waits and isinstance(error, Lost) and now - self._met > min(_SERVED_S, self._retry_s):
+            # An owner had come back, and has had the question since then.
             self.over()
         if self._since is None:
             self._since = now
@@ -263,6 +281,9 @@ class Trouble:
             raise Unacknowledged(self._reason) from error
         if isinstance(error, Lost):
             raise LedgerUnavailable(self._ledger, str(error)) from error
+        if type(error) is NotRunning and not error.reason:
+            # What the scheduler said of itself would read as if its caller had to start it.
+            raise NoOwner(self._ledger, "there is no answer") from error
         raise error
 
 

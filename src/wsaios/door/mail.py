@@ -74,6 +74,7 @@ T = TypeVar("T")
 _PAGE: Final = 2000
 _AT_ONCE_S: Final = 0.05
 _LOOK_S: Final = 1.0
+_LOOKS: Final = 3
 _ASKED: Final = (
     *(ActOn, Flush, LimitBy, OrderBy, DeclareTrigger, TriggerAct, ListTriggers, EmitEvent),
     *(PublishOn, RouteOn, RunStart, SignalOn),
@@ -300,7 +301,7 @@ class Mail:
             try:
                 if await self._insist(partial(self._ends.owner, now=True)) is None:
                     return await self.alone.ask(ask)
-                return await self._insist(partial(self._talk, ask, self.retry_s))
+                return await self._insist(partial(self._talk, ask, self.retry_s, patient=True))
             except (Lost, WsaiosError) as error:
                 wanted = reached(ask, error) if trouble.lost else None
                 if wanted is not None:
@@ -308,23 +309,23 @@ class Mail:
                 await trouble.meet(error, again=repeats(ask))
                 ask = sent_again(ask)
 
-    async def _talk(self, ask: Ask[A], within_s: float) -> A:
-        """The owner's answer.
+    async def _talk(self, ask: Ask[A], within_s: float, *, patient: bool = False) -> A:
+        """The owner's answer; `patient`: an owner that lives and has the question may take longer.
 
         Raises:
             Lost: nobody knows whether the owner had the question; it is not there any more.
             LedgerUnavailable: nothing was asked.
         """
         async with self._ends.heard():
-            return await self._answered(ask, within_s)
+            return await self._answered(ask, within_s, patient=patient)
 
-    async def _answered(self, ask: Ask[A], within_s: float) -> A:
+    async def _answered(self, ask: Ask[A], within_s: float, *, patient: bool) -> A:
         """The same; the question is withdrawn when its caller gives up, be it on its way still."""
         number = (await self._outbox.lease(1)).first
         asked = asyncio.ensure_future(self._link.change("ask", question=number, body=written(cast("Question", ask))))
         try:
             await asyncio.shield(asked)
-            reply = self._replies.decode(await self._told(number, within_s))
+            reply = self._replies.decode(await self._told(number, within_s, patient=patient))
         except LedgerUnavailable as error:
             await self._retract(number)
             raise Lost(str(error)) from error
@@ -338,25 +339,30 @@ class Mail:
         found: A = msgspec.msgpack.decode(reply.value, type=answer_type(type(ask)))
         return found
 
-    async def _told(self, number: int, within_s: float) -> bytes:
+    async def _told(self, number: int, within_s: float, *, patient: bool) -> bytes:
         answers = self._ends.answers
         told: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
         answers[number] = told
         if not self._afar.running():
             self._ends.give_up()
         self._bell.press()
-        until_s = time.monotonic() + within_s
+        until_s, looks = time.monotonic() + within_s, 0
         try:
             while not (await asyncio.wait((told,), timeout=min(_LOOK_S, within_s)))[0]:
                 owner = await self._ends.owner()
                 if owner is not None and time.monotonic() < until_s:
                     continue
-                taken = not await self._link.change("withdraw", question=number)
-                if taken:
+                if not await self._link.change("withdraw", question=number):
+                    if patient and owner is not None and await self._link.rows("in_hand", question=number):
+                        continue
+                    looks += 1
+                    if patient and looks < _LOOKS:
+                        # The answer may just have come.
+                        continue
                     raise Lost("the scheduler took the question and gave no answer")
                 if owner is None:
                     raise NotRunning
-                raise LedgerOwned(self.name, owner.described())
+                raise LedgerOwned(self.name, owner.described(), "it gives no answers; see whether it stands still")
         finally:
             answers.pop(number, None)
         return told.result()

@@ -3,7 +3,6 @@
 import asyncio
 import time
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
@@ -14,16 +13,20 @@ from wsaios.door.desk import Desk
 from wsaios.door.faults import fault_of
 from wsaios.door.line import RETRY_S
 from wsaios.door.outbox import Outbox
-from wsaios.door.questions import ActOn, Ask, Done, Failed, Question
+from wsaios.door.questions import Done, Failed, Question, StatusOf, WhyOf
 from wsaios.door.taking import Taking
-from wsaios.kernel.errors import Fenced, LedgerUnavailable, NotRunning, WsaiosError
-from wsaios.kernel.events import Closed
+from wsaios.kernel.errors import Fenced, LedgerUnavailable, NotPossible, NotRunning, WrongVersion, WsaiosError
+from wsaios.kernel.events import Closed, Scope, Verb
+from wsaios.kernel.ids import encode
+from wsaios.kernel.states import State
 from wsaios.kernel.task import NewTask
+from wsaios.kernel.version import __version__
 from wsaios.ledger.postgres.link import Link
 from wsaios.planning.leaving import leave_built
 
 _LOOK_S: Final = 1.5
 _PAUSES_S: Final = (0.1, 2.0)
+_PATIENCE_S: Final = RETRY_S / 2
 _ABANDONED_US: Final = 24 * 3_600_000_000
 _HOUR_S: Final = 3600.0
 
@@ -43,12 +46,13 @@ class Mailroom:
         # Not the link of the door, which must not wait for what is left here.
         self._own = Link(url)
         self._outbox = Outbox(self._own, RETRY_S, self._alarm.ring)
-        parts.service.keyed = self._keyed
+        parts.service.keyed, parts.service.elsewhere = self._keyed, self._reach
         self._told: set[int] = set()
         self._open = False
         self._task: asyncio.Task[None] | None = None
-        self._later: list[tuple[int, Ask[Any]]] = []
         self._answering: set[asyncio.Task[None]] = set()
+        self._in_hand: set[int] = set()
+        self._turn = asyncio.Lock()
         self._decoder: msgspec.msgpack.Decoder[Any] = msgspec.msgpack.Decoder(Question)
         self._encode = msgspec.msgpack.Encoder().encode
         self._deaf: Callable[[], object] = lambda: None
@@ -94,7 +98,7 @@ class Mailroom:
             if self._loop.running():
                 raise
             raise NotRunning from error
-        taken = self._taking.taken(number, ahead=True)
+        taken = self._taking.taken(number)
         self._alarm.ring()
         await taken
         return [number]
@@ -120,9 +124,10 @@ class Mailroom:
                     tidied_s = time.monotonic()
                     await self._link.change("intake_abandoned", before_us=self._clock.now_us() - _ABANDONED_US)
                 while self._open:
-                    more = await self._taking.some()
+                    async with self._turn:
+                        more = await self._taking.some()
                     self._complain()
-                    await self._hear(drained=not more)
+                    await self._hear()
                     if not more:
                         break
                 pause_s = _PAUSES_S[0]
@@ -151,41 +156,88 @@ class Mailroom:
         if await self._link.change("send_back", body=self._encode(Failed(0, fault_of(NotRunning())))):
             self._bell.press()
 
-    async def _hear(self, *, drained: bool) -> None:
-        """Answer what was asked, but for what concerns work that is in the intake still."""
-        asked, self._later = self._later, []
-        for number, body in await self._link.rows("asked"):
-            # What cannot be read was asked by another version, which hears nothing and says so.
-            with suppress(msgspec.DecodeError):
-                asked.append((number, self._decoder.decode(body)))
-        for number, ask in asked:
-            if isinstance(ask, ActOn) and ask.scope.kind in {"lane", "all"} and not drained:
-                self._later.append((number, ask))
-                continue
-            task = asyncio.get_running_loop().create_task(self._answer(number, ask), name="wsaios-answer")
+    async def _hear(self) -> None:
+        """Answer what was asked."""
+        for number, body in await self._link.rows("asked", in_hand=list(self._in_hand)):
+            self._in_hand.add(number)
+            task = asyncio.get_running_loop().create_task(self._answer(number, body), name="wsaios-answer")
             self._answering.add(task)
             task.add_done_callback(self._answering.discard)
 
-    async def _answer(self, number: int, ask: Ask[Any]) -> None:
-        if await self._left(ask):
-            self._later.append((number, ask))
-            self._alarm.ring()
-            return
+    async def _answer(self, number: int, body: bytes) -> None:
         try:
-            body = self._encode(Done(number, msgspec.Raw(self._encode(await self._desk.ask(ask)))))
+            ask = self._decoder.decode(body)
+            if isinstance(ask, StatusOf | WhyOf):
+                await self._taken_in(ask.task)
+            answer = self._encode(Done(number, msgspec.Raw(self._encode(await self._desk.ask(ask)))))
         except Exception as error:  # noqa: BLE001  # whatever it is, this client is told and the others do not notice
-            if not isinstance(error, WsaiosError):
-                reason = f"{type(error).__name__}: {error}"
-                self._log.error("a client's question failed", asked=type(ask).__name__, reason=reason)
-            # Whoever owns the ledger by now can answer.
-            body = self._encode(Failed(number, fault_of(NotRunning() if isinstance(error, Fenced) else error)))
-        with suppress(WsaiosError):
-            await self._link.change("answered", questions=[number], bodies=[body])
-            self._bell.press()
+            answer = self._encode(Failed(number, fault_of(self._heard_of(error))))
+        await self._tell(number, answer)
 
-    async def _left(self, ask: Ask[Any]) -> bool:
-        """Whether it is about something that is in the intake still."""
-        number = ask.scope.number if isinstance(ask, ActOn) else getattr(ask, "task", 0)
-        with suppress(WsaiosError):
-            return bool(await self._link.rows("intake_of", id=number))
-        return False
+    def _heard_of(self, error: Exception) -> Exception:
+        """What a client hears of an error."""
+        if isinstance(error, Fenced):
+            # Whoever owns the ledger by now can answer.
+            return NotRunning()
+        if isinstance(error, msgspec.DecodeError):
+            return WrongVersion(__version__, "of another version")
+        if not isinstance(error, WsaiosError):
+            self._log.error("a client's question failed", reason=f"{type(error).__name__}: {error}")
+        return error
+
+    async def _tell(self, number: int, body: bytes) -> None:
+        """Leave an answer, as soon as the server is there; who asked waits as long as this scheduler lives."""
+        pause_s = _PAUSES_S[0]
+        while True:
+            try:
+                await self._link.change("answered", question=number, body=body)
+            except WsaiosError:
+                if not self._open:
+                    return
+                await asyncio.sleep(pause_s)
+                pause_s = min(pause_s * 2, _PAUSES_S[1])
+            else:
+                self._in_hand.discard(number)
+                self._bell.press()
+                return
+
+    async def _reach(self, verb: Verb, scope: Scope, reason: str) -> int:
+        """Have a verb concern what is in the intake as well; how many tasks of it are cancelled when they come in.
+
+        Raises:
+            NotPossible: a task stands behind what it depends on, or only a newer version can read it.
+        """
+
+        async def note(*, again: bool) -> int:
+            del again
+            # Not beside `Taking.some`, which may have read the rows already.
+            async with self._turn:
+                if verb == "cancel":
+                    return await self._taking.call_off(self._own, scope, reason)
+                return await self._own.change("intake_call_on", batch=scope.number)
+
+        if not self._open:
+            return 0
+        if scope.kind in {"lane", "all"}:
+            return await self._outbox.insist(note, writes=False) if verb == "cancel" else 0
+        if verb == "replay" and scope.kind == "batch":
+            await self._outbox.insist(note, writes=False)
+        if not await self._taken_in(scope.number):
+            hint = "it waits to be taken in, behind what it depends on or for a newer version; try again later"
+            name = encode(scope.number, "batch" if scope.kind == "batch" else "task")
+            raise NotPossible(verb, name, State.PENDING.word, hint)
+        return await self._outbox.insist(note, writes=False) if (verb, scope.kind) == ("cancel", "batch") else 0
+
+    async def _taken_in(self, number: int) -> bool:
+        """Take a task or batch in before others, if it is in the intake; False: that takes too long."""
+
+        async def there(*, again: bool) -> bool:
+            del again
+            return bool(await self._own.rows("intake_of", id=number))
+
+        if not await self._outbox.insist(there, writes=False):
+            return True
+        taken = self._taking.taken(number)
+        self._alarm.ring()
+        await asyncio.wait((taken,), timeout=_PATIENCE_S)
+        return not await self._outbox.insist(there, writes=False)

@@ -1,5 +1,6 @@
 """What a client may ask, what it is answered, and the messages that carry both."""
 
+import re
 from typing import Annotated, Any, ClassVar, Final, Generic, Protocol, TypeVar, cast, get_args
 
 import msgspec
@@ -318,14 +319,22 @@ class EmitEvent(Ask[int], frozen=True, tag="emit"):
     again: bool = False
 
 
-def written(message: object) -> bytes:
+def written(message: msgspec.Struct) -> bytes:
     """A question, or what carries it, as it is sent.
 
     Raises:
-        InvalidInput: something in it cannot be.
+        InvalidInput: something in it cannot be, or is not what belongs there.
     """
     try:
+        ask = message.ask if isinstance(message, Call) else message
+        if type(ask) not in _OFTEN:
+            _CHECK.decode(_encode(ask))
         return _encode(message)
+    except msgspec.ValidationError as error:
+        # Its fields stand behind its tag.
+        place = _PLACE.search(str(error))
+        field = ask.__struct_fields__[int(place[1]) - 1] if place else "options"
+        raise InvalidInput(field, str(error).partition(" - at ")[0]) from error
     except (TypeError, OverflowError, UnicodeEncodeError, RecursionError) as error:
         raise InvalidInput("options", f"cannot be sent to the scheduler: {error}") from error
 
@@ -455,3 +464,9 @@ def answer_type(ask: type[Ask[Any]]) -> Any:
     """The type that answers a question of this class."""
     (base,) = (base for base in getattr(ask, "__orig_bases__", ()) if get_args(base))
     return get_args(base)[0]
+
+
+_OFTEN: Final = frozenset({SubmitOne, ResultOf, BatchRows, FollowNext})
+"""What is in these was checked when it was made."""
+_CHECK: Final = msgspec.msgpack.Decoder(Question)
+_PLACE: Final = re.compile(r"\$\[(\d+)\]")

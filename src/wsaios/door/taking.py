@@ -6,20 +6,25 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput, NotRunning
-from wsaios.kernel.events import TakeBatch, TakeIn
+from wsaios.kernel.events import Scope, TakeBatch, TakeIn
+from wsaios.kernel.ids import IdRange
 from wsaios.kernel.intake import Kind, Leaving
-from wsaios.kernel.task import NewTask
-from wsaios.ledger.postgres.leaving import batch_of, calls_of, leavings_of
+from wsaios.kernel.task import NewTask, lane_of
+from wsaios.ledger.postgres.leaving import batch_of, calls_of, leavings_of, tasks_like
 from wsaios.ledger.postgres.link import Link
 from wsaios.planning.leaving import arrive
 from wsaios.scheduler.loop import Loop
 
 _ROWS: Final = 512
 _TASKS: Final = 5000
+_BYTES: Final = 16 << 20
 
 
 class Taking:
     """Reads rows of the intake in their order; the commit that accepts one takes it out.
+
+    Where there are many, tasks of their own go before the rows of batches: they may be urgent, and who left them may
+    wait for them.
 
     `unread` are places of rows that this version cannot read, and why: they stay for one that can.
     """
@@ -30,8 +35,12 @@ class Taking:
         self._max_payload_bytes = max_payload_bytes
         self.unread: dict[int, str] = {}
         self._awaited: list[tuple[int, asyncio.Future[None]]] = []
+        # First and last id of each of them.
+        self._barred: list[tuple[int, int]] = []
         self._over = False
         self._ahead: list[int] = []
+        # Behind this place there may be more; 0: there is no more.
+        self._seen = 0
 
     async def some(self) -> bool:
         """Take in what is there, up to some thousand tasks; whether there was anything.
@@ -42,25 +51,95 @@ class Taking:
         """
         if self._ahead:
             ahead, self._ahead = self._ahead, []
-            found = leavings_of(await self._link.rows("intake_ahead", ids=ahead, unread=list(self.unread)))
-            await self._take([each for each in found if _free(each)])
+            await self._take(await self._free(await self._with_parents(ahead)))
             await self._tell()
-        rows = leavings_of(await self._link.rows("intake_waiting", rows=_ROWS, most=_TASKS, unread=list(self.unread)))
-        if rows:
-            await self._take(rows)
+        if self._seen:
+            single = await self._waiting(self._seen, single=True)
+            self._seen = single[-1].place if single else self._seen
+            await self._take(await self._free(single))
+        rows = await self._waiting()
+        await self._take(rows)
+        full = len(rows) == _ROWS or sum(each.length for each in rows) >= _TASKS
+        full = full or sum(len(each.body) for each in rows) >= _BYTES
+        self._seen = max(self._seen, rows[-1].place) if full else 0
         if self._awaited:
             await self._tell()
         return bool(rows)
 
-    def taken(self, number: int, *, ahead: bool = False) -> "asyncio.Future[None]":
-        """Done when this task is in the intake no more, at the next look; or when nothing more is taken in here."""
+    async def _waiting(self, after: int = 0, *, single: bool = False) -> list[Leaving]:
+        unread = list(self.unread)
+        found = await self._link.rows(
+            "intake_waiting", rows=_ROWS, most=_TASKS, bytes=_BYTES, unread=unread, after=after, single=single
+        )
+        return leavings_of(found)
+
+    async def _with_parents(self, ids: list[int]) -> list[Leaving]:
+        """What holds these ids, and all that it depends on and is there as well, in their order."""
+        found: dict[int, Leaving] = {}
+        while ids:
+            rows = leavings_of(await self._link.rows("intake_ahead", ids=ids, unread=list(self.unread)))
+            ids = list({parent for row in rows if row.place not in found for parent in _parents(row)})
+            found.update((row.place, row) for row in rows)
+        return sorted(found.values(), key=lambda row: (row.kind != Kind.BATCH, row.place))
+
+    async def call_off(self, link: Link, scope: Scope, reason: str) -> int:
+        """Have all that is there of a lane or a batch, or everything, be cancelled when it is taken in; how many tasks.
+
+        Raises:
+            LedgerUnavailable: the server cannot be asked.
+        """
+        core = self._loop.core
+        if core is not None and scope.kind == "lane" and scope.name not in core.executor.lanes:
+            return 0
+        found = await link.rows("intake_call_off", scope=scope.key, batch=scope.number, reason=reason or "cancelled")
+        # Each task is counted for the first cancel that it meets.
+        rows = [
+            row
+            for row in leavings_of(found)
+            if not {"all:*", f"batch:{row.batch}", scope.key}.intersection(before for before, _ in row.called_off[:-1])
+        ]
+        if scope.kind != "lane":
+            return sum(row.length for row in rows if row.kind != Kind.BATCH)
+        if core is None:
+            # It is built anew, and nobody knows the lanes of handlers: they end all the same, uncounted.
+            return 0
+        # Rows of one batch are alike; where its head was taken in before them, some are known.
+        lanes = {shard.batch: lane_of(shard, core.executor.handlers) for shard in core.book.shards.values()}
+        count = 0
+        for row in sorted(rows, key=lambda row: row.kind):
+            tasks = tasks_like(row)
+            if row.kind == Kind.BATCH:
+                lanes.update((row.batch, lane_of(task, core.executor.handlers)) for task in tasks)
+            elif row.kind == Kind.ROWS:
+                count += row.length * (lanes.get(row.batch) == scope.name)
+            else:
+                count += sum(lane_of(task, core.executor.handlers) == scope.name for task in tasks)
+        return count
+
+    async def _free(self, rows: list[Leaving]) -> list[Leaving]:
+        """Those whose tasks depend on nothing that stays in the intake when these are taken in, in their order."""
+        parents = {row.place: _parents(row) for row in rows}
+        ids = list({parent for each in parents.values() for parent in each})
+        left = {number for (number,) in await self._link.rows("intake_left", ids=ids, unread=[])} if ids else set()
+        free = []
+        for row in rows:
+            if left.isdisjoint(parents[row.place]):
+                free.append(row)
+                last = IdRange(row.first, row.length).last
+                left = {number for number in left if not row.first <= number <= last}
+        return free
+
+    def taken(self, number: int) -> "asyncio.Future[None]":
+        """Done when this task or batch is in the intake no more, before others if it waits for none of them.
+
+        Also when nothing more is taken in here.
+        """
         told: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         if self._over:
             told.set_result(None)
         else:
             self._awaited.append((number, told))
-            if ahead:
-                self._ahead.append(number)
+            self._ahead.append(number)
         return told
 
     def end(self) -> None:
@@ -94,11 +173,19 @@ class Taking:
 
     async def _posted(self, leaving: Leaving) -> None:
         try:
+            needs = {leaving.batch, *_parents(leaving)} if self._barred else ()
+            if any(first <= number <= last for number in needs for first, last in self._barred):
+                self._pass_over(leaving, "what it belongs to, or depends on, cannot be read")
+                return
             token = self._post(leaving)
         except (msgspec.DecodeError, msgspec.ValidationError) as error:
-            self.unread[leaving.place] = str(error)
+            self._pass_over(leaving, str(error))
         else:
             await token
+
+    def _pass_over(self, leaving: Leaving, reason: str) -> None:
+        self.unread[leaving.place] = reason
+        self._barred.append((leaving.first, IdRange(leaving.first, leaving.length).last))
 
     def _post(self, leaving: Leaving) -> "asyncio.Future[Any]":
         if not self._loop.running():
@@ -108,7 +195,7 @@ class Taking:
             self._loop.post(TakeBatch(token, leaving.place, batch_of(leaving)))
             return token
         tasks, refused = self._arrived(leaving)
-        event = TakeIn(token, leaving.place, tasks, leaving.at_us, leaving.batch, refused)
+        event = TakeIn(token, leaving.place, tasks, leaving.at_us, leaving.batch, refused, leaving.called_off)
         self._loop.post(event, len(tasks), sum(len(task.payload) for task in tasks))
         return token
 
@@ -129,9 +216,11 @@ class Taking:
         return tasks, refused
 
 
-def _free(leaving: Leaving) -> bool:
-    """Whether its tasks wait for no others, which may stand in the intake still."""
+def _parents(leaving: Leaving) -> set[int]:
+    """What the tasks of a row depend on."""
+    if leaving.kind != Kind.TASKS:
+        return set()
     try:
-        return not any(left.task.depends_on for _, left in calls_of(leaving))
+        return {parent for _, left in calls_of(leaving) for parent in left.task.depends_on}
     except msgspec.MsgspecError:
-        return False
+        return set()

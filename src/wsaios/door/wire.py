@@ -1,6 +1,8 @@
 """A client's connection to the owner: many questions at once, each answer to the one that asked."""
 
 import asyncio
+import math
+import time
 from itertools import count
 from pathlib import Path
 from secrets import token_hex
@@ -69,6 +71,8 @@ class Wire(asyncio.Protocol):
         self._waits = asyncio.Semaphore(_WAITS)
         self._reason = "the connection to the scheduler broke"
         self._gone: asyncio.Future[None] = self._loop.create_future()
+        self.gone_s = math.inf
+        """Since when it is not alive, by the monotonic clock."""
         self._greetings = msgspec.msgpack.Decoder(Welcome | Refused | Closing)
         self._answers = msgspec.msgpack.Decoder(FromOwner)
         self._encode = msgspec.msgpack.Encoder().encode
@@ -180,6 +184,7 @@ class Wire(asyncio.Protocol):
             if not future.done():
                 future.set_exception(Lost(self._reason))
         self._gone.set_result(None)
+        self.gone_s = time.monotonic()
         if self._watcher is not None:
             self._watcher.cancel()
 

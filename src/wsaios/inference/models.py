@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from pathlib import Path
 
 import msgspec
 
@@ -39,7 +40,7 @@ class ModelCatalog:
 
         Raises:
             UnknownModel: none has this name; the message lists those there are.
-            MissingExtra: what it needs is not installed; the message says how to install it.
+            MissingExtra, ModelUnavailable: what it needs is not here; the message says how to get it.
         """
         builder = self._builders.get(name)
         if builder is None:
@@ -50,6 +51,18 @@ class ModelCatalog:
 def resolve(name: str) -> ModelHandler:
     """Return one of the models that WSAIOS knows; what it raises is said at `ModelCatalog.resolve`."""
     return ModelCatalog({MINILM: _minilm}).resolve(name)
+
+
+def check_model(name: str) -> None:
+    """Raise `UnknownModel` unless a model has this name; it need not be on this machine."""
+    if name != MINILM:
+        raise UnknownModel(name, [MINILM])
+
+
+def pull(name: str) -> Path:
+    """Download what is missing of a model, and return its folder; raises as `resolve`."""
+    check_model(name)
+    return minilm_folder(pull=True)
 
 
 def _minilm() -> ModelHandler:

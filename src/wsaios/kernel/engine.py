@@ -35,7 +35,8 @@ class Work(msgspec.Struct, gc=False):
 
     `timeout_s` bounds the whole call; None means no limit. After it has run for `quantum_us`, without what it awaited,
     it yields at its next checkpoint (None: only when it is asked to). At most once means that no row may be run twice,
-    not even to find the one that fails. Workers refuse to start it after `not_after_us`.
+    not even to find the one that fails. Workers refuse to start it after `not_after_us`. One that is `metered` is
+    called once, since a rate counts each call: it is the core that halves it.
     """
 
     handler: str
@@ -45,6 +46,7 @@ class Work(msgspec.Struct, gc=False):
     at_most_once: bool = False
     not_after_us: int | None = None
     quantum_us: int | None = None
+    metered: bool = False
 
 
 class Resumed(NamedTuple):
@@ -63,7 +65,10 @@ class Receipt(IntEnum):
 
 
 class Verdict(IntEnum):
-    """How an attempt ended, as its engine saw it. REFUSED: it failed, for a service that it called had too many."""
+    """How an attempt ended, as its engine saw it. REFUSED: it failed, for a service that it called had too many.
+
+    FAILED_TOGETHER: its metered micro-batch raised, and nobody knows for which row.
+    """
 
     SUCCEEDED = 0
     FAILED = 1
@@ -72,6 +77,7 @@ class Verdict(IntEnum):
     TIMED_OUT = 4
     CANCELLED = 5
     REFUSED = 6
+    FAILED_TOGETHER = 7
 
 
 class Started(msgspec.Struct):
@@ -86,7 +92,7 @@ class Ended(msgspec.Struct, gc=False):
 
     `result` is JSON for SUCCEEDED, `failure` belongs to the others; `retry_after_s` to RETRY_AFTER, and to REFUSED,
     where 0 says that no time was named. `ran_us` is how long the call ran, where the engine measured it: one that was
-    handed out ahead has held its slot for longer.
+    handed out ahead has held its slot for longer. `output` is the end of what it printed, where that is known.
     """
 
     task: int
@@ -97,6 +103,7 @@ class Ended(msgspec.Struct, gc=False):
     retry_after_s: float = 0.0
     freed: bool = True
     ran_us: int | None = None
+    output: str = ""
 
 
 class Freed(msgspec.Struct):
@@ -138,10 +145,11 @@ class Yielded(msgspec.Struct):
 
 
 class WorkerLost(msgspec.Struct):
-    """A worker died holding these attempts and nothing else; their slots are free."""
+    """A worker died holding these attempts and nothing else; their slots are free. `output` as in `Ended`."""
 
     held: list[AttemptRef]
     reason: str = "the worker died"
+    output: str = ""
 
 
 class Noted(msgspec.Struct):

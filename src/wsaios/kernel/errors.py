@@ -18,9 +18,9 @@ WsaiosError
 │   ├── LedgerOwned        another live scheduler holds the ledger
 │   ├── LedgerTooNew · LedgerBroken · LedgerUnavailable
 │   ├── WrongVersion       a client and the scheduler that it found do not speak the same protocol
-│   └── MissingExtra
+│   └── MissingExtra · ModelUnavailable
 ├── Unacknowledged         nobody knows whether it was committed: ask again with the same key
-├── Interrupted            the scheduler went away while the rows of a batch were sent; nothing was accepted
+├── Interrupted            scheduler or ledger went away while the rows of a batch were sent; nothing was accepted
 ├── NotRunning             the scheduler is not started or already stopped, or had to end by itself
 │   └── NoOwner            a client asked for what only a live scheduler can give, and none runs
 ├── IllegalTransition      a defect of ours
@@ -250,10 +250,9 @@ class OperatorError(WsaiosError):
 class LedgerOwned(OperatorError):
     """Another live scheduler holds the ledger."""
 
-    def __init__(self, ledger: str, owner: str) -> None:
-        super().__init__(
-            f"{ledger} is owned by {owner}; stop that one, or use another ledger (--ledger, WSAIOS_LEDGER)"
-        )
+    def __init__(self, ledger: str, owner: str, advice: str = "") -> None:
+        advice = advice or "stop that one, or use another ledger (--ledger, WSAIOS_LEDGER)"
+        super().__init__(f"{ledger} is owned by {owner}; {advice}")
         self.ledger = ledger
         self.owner = owner
 
@@ -282,16 +281,17 @@ class LedgerBroken(OperatorError):
 class LedgerUnavailable(OperatorError):
     """The ledger cannot be opened, read or written now.
 
-    `unmade`: it is not there, or has an older schema; an owner changes that when it starts.
+    `unmade`: it is not there, or has an older schema (`schema`, 0: none); an owner changes that when it starts.
     `still`: its scheduler listens and does not answer; it may go on at any time.
     """
 
-    def __init__(self, ledger: str, reason: str, *, unmade: bool = False, still: bool = False) -> None:
+    def __init__(self, ledger: str, reason: str, *, unmade: bool = False, still: bool = False, schema: int = 0) -> None:
         super().__init__(f"{ledger}: {reason}")
         self.ledger = ledger
         self.reason = reason
         self.unmade = unmade
         self.still = still
+        self.schema = schema
 
     @classmethod
     def missing(cls, ledger: str) -> Self:
@@ -307,7 +307,7 @@ class LedgerUnavailable(OperatorError):
     def older(cls, ledger: str, schema: int, known: int) -> Self:
         """An older version wrote it."""
         reason = f"it has schema {schema}, this version reads {known}; start a scheduler on it once"
-        return cls(ledger, reason, unmade=True)
+        return cls(ledger, reason, unmade=True, schema=schema)
 
 
 class WrongVersion(OperatorError):
@@ -320,6 +320,15 @@ class WrongVersion(OperatorError):
         )
         self.scheduler = scheduler
         self.client = client
+
+
+class ModelUnavailable(OperatorError):
+    """The weights of a model are not on this machine, or could not be downloaded."""
+
+    def __init__(self, name: str, reason: str) -> None:
+        super().__init__(f"model {name}: {reason}")
+        self.name = name
+        self.reason = reason
 
 
 class MissingExtra(OperatorError, ImportError):
@@ -337,15 +346,19 @@ class Unacknowledged(WsaiosError):
     """The commit failed or its end is unknown; repeat the call with the same idempotency_key."""
 
     def __init__(self, reason: str) -> None:
-        super().__init__(f"not acknowledged: {reason}; the work may or may not be accepted, repeat with the same key")
+        super().__init__(
+            f"not acknowledged: {reason}; it may or may not be done, repeat it with the same key if it has one"
+        )
         self.reason = reason
 
 
 class NotRunning(WsaiosError):
     """The scheduler is not started, or already stopped, or had to end by itself: then `reason` says why."""
 
-    def __init__(self, what: str = "the scheduler", reason: str = "") -> None:
+    def __init__(self, what: str = "the scheduler", reason: str = "", *, stopped: bool = False) -> None:
         hint = "is not running; call start() first, or use `async with scheduler:`"
+        if stopped:
+            hint = "was stopped; what it had accepted is kept, and goes on with a new Scheduler on the same ledger"
         if reason:
             hint = f"has ended by itself, and a new one is needed: {reason}"
         super().__init__(f"{what} {hint}")
@@ -363,14 +376,16 @@ class NoOwner(NotRunning):
 
 
 class Interrupted(WsaiosError):
-    """The scheduler went away while the rows of a batch were sent; nothing of it was accepted, submit it again."""
+    """Scheduler or ledger went away while rows of a batch were sent; nothing of it was accepted, submit it again."""
 
-    def __init__(self, ledger: str, rows: int) -> None:
+    def __init__(self, ledger: str, rows: int, reason: str = "") -> None:
+        why = f" ({reason})" if reason else ""
         super().__init__(
-            f"the scheduler of {ledger} went away after {rows} rows of a batch; "
+            f"{ledger} or its scheduler went away after {rows} rows of a batch{why}; "
             "nothing of it was accepted, submit it again"
         )
         self.ledger = ledger
+        self.reason = reason
         self.rows = rows
 
 

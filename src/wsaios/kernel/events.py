@@ -1,6 +1,6 @@
 """What goes into a step of the core and what comes out of it."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
 import msgspec
@@ -33,7 +33,8 @@ class Submit(msgspec.Struct):
 class TakeIn(msgspec.Struct):
     """Accept what a client left in row `place` of the intake, under the ids that it was promised.
 
-    Its commit takes the row out. What cannot be accepted fails with the reason in `refused`, by id. The reply is None.
+    Its commit takes the row out. What cannot be accepted fails with the reason in `refused`, by id, and what was
+    cancelled meanwhile is, as `Leaving.called_off` says. The reply is None.
     """
 
     token: Token
@@ -42,6 +43,7 @@ class TakeIn(msgspec.Struct):
     at_us: int
     batch: int = 0
     refused: dict[int, str] = {}
+    called_off: Sequence[Sequence[str]] = ()
 
 
 class TakeBatch(msgspec.Struct):

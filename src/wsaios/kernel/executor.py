@@ -4,10 +4,11 @@ The component behind it is put in by `assemble`.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
+from wsaios.kernel.gates import Gates
 from wsaios.kernel.ledger import Rows
-from wsaios.kernel.limit import Held, Limit, LimitView
+from wsaios.kernel.limit import Held, Limit
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.task import Body, Effective, HandlerSpec, LaneKind, LaneSpec, Shard, Task
 
@@ -54,8 +55,10 @@ class Window(Protocol):
     def head(self) -> Task | None:
         """The best one in memory."""
 
-    def take(self, most: int, now_us: int, *, lasting: bool = False) -> list[Task]:
-        """Remove up to `most` tasks with equal options from the front.
+    def take(
+        self, most: int, now_us: int, *, lasting: bool = False, admits: Callable[[Task], bool] | None = None
+    ) -> list[Task]:
+        """Remove up to `most` tasks from the front: with the options of the first, or those that it `admits`.
 
         After the first none whose time to expire has come; `lasting`: none that has such a time, or was in flight at a
         death of its owner.
@@ -101,6 +104,9 @@ class Timer(Protocol):
 
     def extend(self, tasks: Iterable[Task], bound: tuple[int, int] | None) -> None:
         """Take more from the ledger; None: there are no others."""
+
+    def of_shard(self, number: int) -> Iterator[Task]:
+        """Those of a shard that are in memory."""
 
     def reset(self) -> list[Task]:
         """Read everything anew; returns what is no longer kept for its time."""
@@ -225,50 +231,6 @@ class Lent(Protocol):
 
     def all(self) -> Iterable[tuple[str, str, int]]:
         """Lane, handler and rows."""
-
-
-class Usage(Protocol):
-    """What was taken of rates, as the ledger keeps it."""
-
-    @property
-    def any(self) -> bool:
-        """Whether there is something to write or to forget."""
-
-    def load(self, facts: Iterable[tuple[str, str, Any]]) -> None:
-        """Take over what the ledger knows; before the first task is looked at."""
-
-    def kept(self, now_us: int) -> list[tuple[str, str, Any]]:
-        """What the next commit writes, as facts."""
-
-
-class Gate(Protocol):
-    """One limit, and what is taken of it."""
-
-    def rows(self, options: Effective, now_us: int, *, single: bool = True) -> int:
-        """How many tasks with these options may start now; `single`: each in a call of its own, else all in one."""
-
-
-class Gates(Protocol):
-    """Limits, and what is taken of them; `any`: there are some, `learns`: one finds out how many may run."""
-
-    any: bool
-    learns: bool
-
-    def of(self, shard: Shard, lane: str) -> Sequence[Gate]:
-        """The limits that tasks of a shard are under in a lane."""
-
-    def timed(self, shard: Shard, lane: str) -> bool:
-        """Whether a limit of these tasks counts when they begin, not only how many run."""
-
-    def told(self, ref: Ref, wait_us: int | None, now_us: int) -> None:
-        """The call of an attempt ended well (None), or was refused and asked to wait so long."""
-
-    @property
-    def usage(self) -> Usage:
-        """What was taken of rates, for the ledger."""
-
-    def views(self, now_us: int) -> list[LimitView]:
-        """All limits by name, with what is taken of them."""
 
 
 class Queues(Protocol):
@@ -498,9 +460,18 @@ class Evictions(Protocol):
         There are slots for those `ahead` of them. And whether these are enough. `waiting` has to give the window.
         """
 
+    def displaced(self, now_us: int) -> tuple[Window, list[tuple[str, Ref]]] | None:
+        """A window that waits for a limit, and the processes of lower classes, with their lanes, that end for it."""
+
 
 class Forecast(Protocol):
-    """What of other tenants starts before a task, where tenants take turns."""
+    """What of other tenants starts before a task, where tenants take turns; and when its limits let it start."""
+
+    def under(self, name: str, options: Effective, handler: str, ahead: tuple[int, int], now_us: int) -> float | None:
+        """In how many µs a limit lets a task start behind so many (tasks, calls) like it; None: nobody knows."""
+
+    def keyed(self, key: str, options: Effective, handler: str, ahead: tuple[int, int], now_us: int) -> float | None:
+        """The same of a concurrency key."""
 
     def others_before(
         self,

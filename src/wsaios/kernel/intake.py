@@ -1,5 +1,6 @@
 """What clients leave in the intake of a ledger on a server, for its owner to take in."""
 
+from collections.abc import Sequence
 from enum import IntEnum
 from typing import Any
 
@@ -52,7 +53,10 @@ class LeftRows(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Leaving(msgspec.Struct, frozen=True):
-    """A row of the intake: it stands for `length` ids from `first`; `batch` 0 is none. `at_us` is when it came."""
+    """A row of the intake: it stands for `length` ids from `first`; `batch` 0 is none. `at_us` is when it came.
+
+    `called_off` has a (scope, reason) for each time that a lane or everything was cancelled since.
+    """
 
     place: int
     kind: int
@@ -61,3 +65,4 @@ class Leaving(msgspec.Struct, frozen=True):
     batch: int
     at_us: int
     body: bytes
+    called_off: Sequence[Sequence[str]] = ()

@@ -2,10 +2,12 @@
 
 import dataclasses
 import math
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
+from copy import copy
 from typing import Any, Final
 
 import msgspec
+from msgspec.structs import force_setattr
 
 from wsaios.kernel.task import Failure
 
@@ -42,13 +44,13 @@ class JsonWriter:
             sizes = f"{len(data)} bytes, the limit is {self._max_bytes}"
             return Failure("ResultTooLarge", f"{what} has {sizes}; store it elsewhere and hand on its place")
         # The encoder writes NaN and Infinity as null, so only a value with a null in its text can hold one.
-        if b"null" in data and value is not None:
+        if data.find(b"null") >= 0 and value is not None:
             flaw = _first_flaw(value, what, _not_finite)
             if flaw:
                 return Failure("ResultNotJson", flaw)
         # The encoder writes keys that are numbers or dates as text. A flat dict is seen at once, a list has none.
-        if b"{" in data:
-            if type(value) is dict and data.count(b"{") == 1:
+        if objects := data.count(b"{"):
+            if objects == 1 and type(value) is dict:
                 for key in value:
                     if type(key) is not str:
                         break
@@ -58,6 +60,25 @@ class JsonWriter:
             if flaw:
                 return Failure("ResultNotJson", flaw)
         return data
+
+
+def without_sets(value: Any) -> Any:
+    """A value that can be written, with its sets as lists whose order is the same in every process."""
+    if isinstance(value, set | frozenset):
+        return sorted(map(without_sets, value), key=_encode)
+    if isinstance(value, Mapping):
+        return {key: without_sets(item) for key, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [without_sets(item) for item in value]
+    names = _fields(value)
+    if names is None:
+        return value
+    # Its class says how it is written.
+    written = copy(value)
+    put = force_setattr if isinstance(value, msgspec.Struct) else object.__setattr__
+    for name in names:
+        put(written, name, without_sets(getattr(value, name)))
+    return written
 
 
 def _has_text_keys(value: dict[object, object]) -> bool:
@@ -134,12 +155,17 @@ def _inner(value: object, place: str) -> Iterator[tuple[str, object]] | None:
         return _entries(value, place)
     if isinstance(value, (list, tuple, set, frozenset)):
         return ((f"{place}[{index}]", item) for index, item in enumerate(value))
-    names: Iterator[str] | None = None
-    if isinstance(value, msgspec.Struct):
-        names = iter(value.__struct_fields__)
-    elif dataclasses.is_dataclass(value) and not isinstance(value, type):
-        names = (field.name for field in dataclasses.fields(value))
+    names = _fields(value)
     return None if names is None else ((f"{place}.{name}", getattr(value, name)) for name in names)
+
+
+def _fields(value: object) -> Iterator[str] | None:
+    """The names of what a Struct or dataclass holds; None for anything else."""
+    if isinstance(value, msgspec.Struct):
+        return iter(value.__struct_fields__)
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return (field.name for field in dataclasses.fields(value))
+    return None
 
 
 def _entries(value: dict[object, object], place: str) -> Iterator[tuple[str, object]]:

@@ -10,9 +10,9 @@ import msgspec
 
 MILLION: Final = 1_000_000
 TASKS: Final = "tasks"
-"""The unit of `Limit.running` that every running task takes one of."""
+"""The unit of `Limit.running` that every running call takes one of, also a micro-batch."""
 REQUESTS: Final = "requests"
-"""The unit of `Limit.rates` that every start of a task takes one of."""
+"""The unit of `Limit.rates` that every call takes one of, also a micro-batch."""
 EACH: Final = "*"
 REFUSALS: Final = frozenset({"RateLimitError", "TooManyRequests"})
 """Exceptions, by the names of their classes, that say that a service refused a call because of too many."""
@@ -57,10 +57,10 @@ class Limit(msgspec.Struct, frozen=True):
     """What may run at a time, and start in a time, for one lane, handler, tenant or concurrency key.
 
     `on` is ``"lane:gpu"``, ``"handler:embed"``, ``"tenant:acme"`` or ``"key:door"``; ``"tenant:*"`` is a limit of its
-    own for each tenant that has none under its name. `running` bounds what runs at a time: ``"tasks"`` counts them, any
-    other name is a resource that tasks ask for. `rates` bounds what starts in a time: ``"requests"`` counts starts, any
-    other name is a cost that tasks name. With `learn` the number at a time is found out as well. One that bounds
-    nothing is none.
+    own for each tenant that has none under its name. `running` bounds what runs at a time: ``"tasks"`` counts calls,
+    any other name is a resource that tasks ask for. `rates` bounds what starts in a time: ``"requests"`` counts calls,
+    any other name is a cost that tasks name. A micro-batch is one call. With `learn` the number at a time is found out
+    as well. One that bounds nothing is none.
     """
 
     on: str
@@ -103,7 +103,6 @@ class Held(msgspec.Struct, frozen=True):
     on: str
     detail: str
     holders: tuple[int, ...] = ()
-    queues: tuple[int, ...] = ()
 
 
 def millionths(amount: float) -> int:

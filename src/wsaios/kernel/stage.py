@@ -18,7 +18,7 @@ class Stage(msgspec.Struct, frozen=True):
 
     Of a batch at most `buffer` rows stand there, those that run included and paused ones not. With ``"wait"`` nothing
     begins at the handler before it that would find no place here; with ``"reject"`` a row that finds none fails, and
-    with ``"drop_oldest"`` the one that has waited longest is cancelled for it.
+    with ``"drop_oldest"`` the first row of the batch that waits there is cancelled.
     """
 
     handler: str

@@ -1,5 +1,6 @@
 """A task as the ledger stores it and the core holds it, its options, and its outcome."""
 
+from collections.abc import Mapping
 from enum import IntEnum
 from typing import Any, Final, Literal
 
@@ -18,6 +19,7 @@ DEFAULT_TENANT: Final = "default"
 MAX_PAYLOAD_BYTES: Final = 1 << 20
 IDEMPOTENCY_WINDOW_S: Final = 7 * 86_400.0
 HISTORY_KEPT: Final = 32
+MAX_BATCH_SIZE: Final = 100_000
 API_HANDLER: Final = "wsaios.api"
 """The handler that makes guarded calls over HTTP."""
 MODEL: Final = "model/"
@@ -118,11 +120,12 @@ class HandlerSpec(msgspec.Struct, frozen=True):
 class Processes(msgspec.Struct, frozen=True):
     """The workers of a lane of kind ``"process"``.
 
-    `count`: how many at most; None: one for each slot. With fewer, short calls wait in their pipes. They are started
-    when all that there are are at work; one that has had nothing to do for `idle_s` ends (0: never), as long as there
-    are more than `least`. A worker is
-    replaced after `max_tasks` works, or when it has more than `max_mib` MiB of memory after one (0: never). `nice` is
-    added to their niceness (0 to 19), `cpus` are the processors that they may use (none: all). One that takes
+    `count`: how many at most; None: one for each slot. With fewer, short calls wait in their pipes. Beyond `least`,
+    one is started when all are at work and calls have waited for `wait_s` on end, or `backlog` do (0: however many).
+    One that was at work for no more than `utilisation` (0 to 1) of `idle_s` ends (0: never), down to `least`.
+
+    A worker is replaced after `max_tasks` works, or when it has more than `max_mib` MiB of memory after one (0: never).
+    `nice` is added to their niceness (0 to 19), `cpus` are the processors that they may use (none: all). One that takes
     longer than `import_s` to import the module of a handler is killed, and the attempt that needs it fails.
     """
 
@@ -134,6 +137,9 @@ class Processes(msgspec.Struct, frozen=True):
     import_s: float = 60.0
     least: int = 1
     idle_s: float = 0.0
+    wait_s: float = 0.0
+    backlog: int = 0
+    utilisation: float = 0.0
 
 
 class LaneSpec(msgspec.Struct, frozen=True):
@@ -213,6 +219,11 @@ class Failure(msgspec.Struct, frozen=True, array_like=True):
     def __str__(self) -> str:
         """In one phrase; many exceptions have a name only."""
         return f"{self.kind}: {self.message}" if self.message else self.kind
+
+    def with_output(self, output: str) -> "Failure":
+        """The same, with what the call printed behind its traceback."""
+        trace = f"{self.traceback.rstrip()}\nOutput:\n{output}".lstrip()
+        return Failure(self.kind, self.message, trace) if output else self
 
 
 class Outcome(msgspec.Struct, array_like=True, gc=False):
@@ -331,6 +342,12 @@ def effective(own: Options | None, handler: Options | None) -> Effective:
     return Effective(at_most_once=at_most_once, **found)
 
 
+def lane_of(task: Shard | NewTask, handlers: Mapping[str, HandlerSpec]) -> str:
+    """The lane of a task, or of all of a shard: its own, else that of its handler; "" while nobody knows that."""
+    spec = handlers.get(task.handler)
+    return task.lane or ("" if spec is None else spec.lane)
+
+
 def keyed(shard: Shard, handler: HandlerSpec) -> Shard:
     """The shard under the concurrency key of its handler, where its tasks came without one.
 
@@ -352,4 +369,4 @@ def grade_of(priority: int) -> int:
 
 def clamp_priority(priority: int) -> int:
     """The priority within PRIORITY_MIN … PRIORITY_MAX."""
-    return min(PRIORITY_MAX, max(PRIORITY_MIN, priority))
+    return priority if PRIORITY_MIN <= priority <= PRIORITY_MAX else min(PRIORITY_MAX, max(PRIORITY_MIN, priority))

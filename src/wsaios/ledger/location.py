@@ -1,6 +1,7 @@
 """Where a ledger is: a path or a URL such as ``sqlite:///work.db`` or ``postgresql://host/database``."""
 
 import os
+import re
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -9,6 +10,7 @@ from wsaios.ledger.postgres.address import address_of, is_postgres
 
 _SCHEME: Final = "sqlite:///"
 _MEMORY: Final = ":memory:"
+_KEYWORDS: Final = re.compile(r"(^|\s)(host|hostaddr|dbname|password|service)\s*=|^postgres(ql)?:")
 _FORMS: Final = "use a path, sqlite:///relative.db, sqlite:////absolute/path.db, sqlite:///:memory: or postgresql://user@host/database"
 
 
@@ -43,9 +45,12 @@ def locate(path_or_url: str | os.PathLike[str]) -> Location:
     text = given = os.fspath(path_or_url)
     if is_postgres(text):
         return Location(address_of(text).name, None, remote=True)
+    # Neither is repeated, for it may hold a password.
+    if _KEYWORDS.search(text):
+        raise InvalidInput("ledger", f"this looks like a server, and is no URL; {_FORMS}")
     if "://" in text:
         if not text.startswith(_SCHEME):
-            raise InvalidInput("ledger", f"{text!r} is not a ledger URL that can be opened here; {_FORMS}")
+            raise InvalidInput("ledger", f"{text.partition('://')[0]}://… is not a ledger URL; {_FORMS}")
         text = text.removeprefix(_SCHEME)
         if "?" in text or "#" in text:
             raise InvalidInput("ledger", f"{given!r} has options, which a ledger URL does not take; {_FORMS}")

@@ -20,6 +20,7 @@ _POLL_S: Final = 0.01
 _WRITING_S: Final = 0.2
 _FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC
 _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
+_OWN: Final = "that is this very process: stop that scheduler, on its own event loop, or start the process anew"
 _DEAD: Final = frozenset("ZXx")
 
 
@@ -180,8 +181,11 @@ class OwnerLock:
             # Whoever took the lock is about to write its name over what is here.
             if waited_s >= max(_WRITING_S, wait_s):
                 raise LedgerOwned(self._ledger, "a process that does not say its name")
-        elif holder.kind == "owner" or waited_s >= wait_s:
-            raise LedgerOwned(self._ledger, holder.described())
+        elif holder.kind == "owner":
+            mine = holder == myself(holder.kind, holder.who, holder.since_us)
+            raise LedgerOwned(self._ledger, holder.described(), _OWN if mine else "")
+        elif waited_s >= wait_s:
+            raise LedgerOwned(self._ledger, holder.described(), "it writes to it for long; try again when it is done")
 
 
 def _forget(lock: OwnerLock) -> Callable[[], None]:

@@ -1,6 +1,6 @@
 """A commit in the words of a database, and the names of statements that every database here has."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -9,6 +9,10 @@ from wsaios.kernel.errors import LedgerBroken
 from wsaios.kernel.failpoints import FAMILIES
 from wsaios.kernel.ledger import Commit, Question
 
+STATEMENT_BYTES: Final = 64 << 20
+"""Of arguments, results or checkpoints in one statement; neither database takes more than 1 GB."""
+_HEAVY: Final = {"payloads": "payloads", "passed": "passed", "saved": "saved", "ended": "results"}
+"""Families with bytes of any length, and where these are."""
 CHECKPOINTS_REMOVE: Final = "checkpoints_remove"
 PASSED: Final = "a stored fence of a task that goes on with another handler"
 OF_LIVE_TASKS: Final = (
@@ -79,8 +83,20 @@ def prepare(ledger: str, batch: Commit, makers: Makers) -> Prepared:
     if strays:
         raise LedgerBroken(ledger, f"{len(strays)} results belong to no task that ended; nothing was written")
     owner = {"epoch": batch.epoch, "id_high": batch.id_high, "now_us": batch.now_us}
-    families = [(family, makers[family](batch)) for family in FAMILIES if getattr(batch, family)]
+    families = [(family, list(_writes(batch, family, makers))) for family in FAMILIES if getattr(batch, family)]
     return Prepared(owner, families, list(batch.purged), batch.purge_rows, list(batch.questions), list(batch.fetch))
+
+
+def _writes(batch: Commit, family: str, makers: Makers) -> Iterator[Write]:
+    """The statements of a family; several times over where its rows are too large for one."""
+    heavy = getattr(batch, _HEAVY[family]) if family in _HEAVY else ()
+    sizes = [len(item.data) for item in heavy]
+    if sum(sizes) <= STATEMENT_BYTES:
+        yield from makers[family](batch)
+        return
+    rows, step = getattr(batch, family), max(1, STATEMENT_BYTES // max(sizes))
+    for first in range(0, len(rows), step):
+        yield from makers[family](msgspec.structs.replace(batch, **{family: rows[first : first + step]}))
 
 
 def matched(ledger: str, write: Write, changed: int) -> None:

@@ -10,7 +10,7 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode
-from wsaios.kernel.json_text import JsonWriter
+from wsaios.kernel.json_text import JsonWriter, without_sets
 from wsaios.kernel.limit import MOST_AMOUNT, REQUESTS, TASKS, UNIT, Amounts, amounts
 from wsaios.kernel.retry import LONGEST_WAIT_S
 from wsaios.kernel.signature import check_names
@@ -85,27 +85,31 @@ class Calls:
         Raises:
             InvalidInput: names the option or argument and what is wrong with it.
         """
-        new = NewTask(name("handler", handler), self.encode(arguments, spec))
+        new = NewTask(name("handler", handler), self.encode(arguments, spec, keyed="idempotency_key" in options))
         options = with_defaults(options, spec)
         if options:
             self.choose(new, options, now_us)
         return new
 
-    def encode(self, arguments: Mapping[str, object] | None, spec: HandlerSpec | None) -> bytes:
-        """The arguments as JSON.
+    def encode(self, arguments: Mapping[str, object] | None, spec: HandlerSpec | None, *, keyed: bool = False) -> bytes:
+        """The arguments as JSON; with an idempotency key (`keyed`) the same ones are the same in every process.
 
         Raises:
             InvalidInput: not a mapping with string keys, not JSON, too large, or one that the handler requires is
             missing or that it does not take is given.
         """
         given: Mapping[str, object] = {} if arguments is None else arguments
-        if not isinstance(given, Mapping):
-            raise InvalidInput("arguments", f"must be a mapping of names to values, not {type(given).__name__}")
-        data = self._writer.write(given if type(given) is dict else dict(given), "arguments")
+        if type(given) is not dict:
+            if not isinstance(given, Mapping):
+                raise InvalidInput("arguments", f"must be a mapping of names to values, not {type(given).__name__}")
+            given = dict(given)
+        data = self._writer.write(given, "arguments")
         if isinstance(data, Failure):
             raise InvalidInput("arguments", data.message)
         if spec is not None:
             check_names(given, spec)
+        if keyed and b"[" in data:
+            return msgspec.json.encode(without_sets(given))
         return data
 
     def plain(self, what: str, value: dict[str, Any]) -> dict[str, Any]:

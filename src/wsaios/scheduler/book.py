@@ -42,13 +42,11 @@ class Book(Draft):
         self.tasks[task.id] = self._dirty[task.id] = task
         self.commit.payloads.append(payload)
         self._fresh[task.id] = payload
-        self.transitions[0, task.state] += 1
 
     def stage(self, tasks: list[Task], payloads: list[Payload]) -> None:
         """Write new tasks that nobody may start yet, without keeping them in memory; they may share their body."""
         self.commit.accepted += tasks
         self.commit.payloads += payloads
-        self.transitions[0, State.PENDING] += len(tasks)
 
     def move(self, task: Task, state: State, reason: str | None = None, *, fence: bool = False) -> None:
         """Change the state of a live task; `fence` raises it, so that whoever holds the task now may no longer commit.
@@ -62,7 +60,7 @@ class Book(Draft):
         if fence:
             task.fence += 1
         task.state = state
-        self._write_down(task, was, reason)
+        self._write_down(task, reason)
         self._dirty[task.id] = task
         if was == _RUNNING:
             self.standing.come(self.shards[task.shard], -1)
@@ -77,14 +75,13 @@ class Book(Draft):
         if was == _READY:
             self._left_line(task)
 
-    def _write_down(self, task: Task, was: int, reason: str | None) -> None:
+    def _write_down(self, task: Task, reason: str | None) -> None:
         """The state that a live task has now goes into its history."""
         body = task.body
         body.reason = reason
         body.history.append((task.state, self.now_us, task.fence, reason))
         if len(body.history) > HISTORY_KEPT:
             self._spill(task)
-        self.transitions[was, task.state] += 1
 
     def start(self, tasks: list[Task], shard: Shard) -> list[Attempt]:
         """Ready tasks of one shard run now, each under a new fence.
@@ -113,7 +110,6 @@ class Book(Draft):
             else:
                 codec, data = payload.codec, payload.data
             attempts.append(Attempt(number, fence, body.attempts, codec, data, tenant, batch, None, body.traceparent))
-        self.transitions[_READY, _RUNNING] += len(tasks)
         if batch:
             self.standing.come(shard, len(tasks))
         return attempts
@@ -135,7 +131,7 @@ class Book(Draft):
         self.notes.pop(task.id, None)
         payload = self._fresh[task.id] = Payload(task.id, Codec.JSON, b"[" + result + b"]")
         self.commit.passed.append(Passed(task.id, task.stored_fence, task.shard, shard.id, payload.codec, payload.data))
-        self._write_down(onward, _RUNNING, f"{before.handler}{PASSED_ON}{shard.handler}")
+        self._write_down(onward, f"{before.handler}{PASSED_ON}{shard.handler}")
         if shard.batch:
             self.standing.come(before, -1)
             self.standing.stand(before, -1)
@@ -174,7 +170,6 @@ class Book(Draft):
         body = task.body
         body.reason = reason
         body.history.append((state, self.now_us, task.fence, reason))
-        self.transitions[was, state] += 1
         outcome = Outcome(
             task.id,
             stored,
@@ -278,7 +273,6 @@ class Book(Draft):
         task = Task(outcome.id, outcome.shard, state, fence, key, due_us, outcome.expires_us, body)
         self.tasks[task.id] = self._dirty[task.id] = task
         self._reborn.add(task.id)
-        self.transitions[outcome.state, state] += 1
         if len(body.history) > HISTORY_KEPT:
             self._spill(task)
         if shard.batch:

@@ -163,6 +163,7 @@ class Core:
                 book.unanswered.add(token)
             self._handle[type(event)](event)
         self._timers()
+        self.cycle.emptied, self.cycle.stalled = self._verbs.hasten()
         self.triggers.events.tell()
         self.runs.run()
         self.triggers.run(self._pursuit.run() if self._pursuit is not None else ())
@@ -170,7 +171,8 @@ class Core:
 
     def finish(self) -> ev.Effects:
         """Everything decided since the last `finish`: what to commit, and what may leave once that is durable."""
-        self._batches.purge()
+        if self._batches.purging:
+            self._batches.purge()
         if self.book.commit.releases:
             self._links.release()
         self.triggers.settle()
@@ -198,7 +200,8 @@ class Core:
             # They leave now: a core that takes over must not believe that its engine never heard of them.
             self.book.effects = ev.Effects(self.book.commit)
         self.heritage.landed()
-        self.book.unanswered.difference_update([reply.token for reply in effects.replies])
+        for reply in effects.replies:
+            self.book.unanswered.discard(reply.token)
         if self._changes is not None:
             self._changes.kept()
 
@@ -221,10 +224,12 @@ class Core:
     def wake_us(self) -> int | None:
         """When to step again without an event (µs UTC); None: not before one."""
         executor = self.executor
-        goals = self._pursuit.next_us() if self._pursuit is not None else None
+        first = self._pursuit.next_us() if self._pursuit is not None else None
         own = (self.triggers.next_us(), self.runs.next_us())
-        times = (executor.due.next_us(), executor.expiring.next_us(), self.cycle.next_us(), goals, *own)
-        return min([time for time in times if time is not None], default=None)
+        for at_us in (executor.due.next_us(), executor.expiring.next_us(), self.cycle.next_us(), *own):
+            if at_us is not None and (first is None or at_us < first):
+                first = at_us
+        return first
 
     def unanswered(self) -> list[ev.Token]:
         """Those who still wait for a reply that needs the ledger's answer first."""
@@ -395,9 +400,11 @@ class Core:
     def _refill(self) -> None:
         """Keep the best rows of every shard in memory, and no more than that."""
         book, executor = self.book, self.executor
-        room = executor.room()
-        for window in executor.touched():
-            if window.thirsty(room) and window.parked in {"", "fill", "key", "limit"}:
+        touched = executor.touched()
+        room = executor.room() if touched else 0
+        for window in touched:
+            wants = window.thirsty(room) and window.parked in {"", "fill", "key", "limit"}
+            if wants and not self._verbs.empties(window):
                 window.asked = True
                 question = ReadyAfter(window.shard.id, *window.bound, room // 2)
                 book.ask(question, partial(self._loaded, window, room // 2))

@@ -75,6 +75,15 @@ class Sheet:
         self._prepared: dict[int, Prepared] = {}
         self.payloads: dict[int, bytes] = {}
         """Arguments, as JSON, that are the same in every run."""
+        self._hearers: dict[str, list[int]] = {}
+
+    def hearers(self, event: str) -> list[int]:
+        """The steps that wait for an event of this name when they have their turn."""
+        if not self._hearers:
+            for number, step in enumerate(self.plan.steps):
+                if step.wait_for is not None:
+                    self._hearers.setdefault(step.wait_for.event, []).append(number)
+        return self._hearers.get(event, [])
 
     def prepared(self, number: int, language: Expressions) -> Prepared:
         """One step, ready to run."""

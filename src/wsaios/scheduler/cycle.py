@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterable
+from collections.abc import Set as AbstractSet
 from typing import Final
 
 from wsaios.kernel.engine import AttemptRef, Resumed, Work
@@ -11,6 +12,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Effective, Flag, Shard, Task
 from wsaios.scheduler.book import Book
 from wsaios.scheduler.lifting import Lifting
+from wsaios.scheduler.purse import Purse
 from wsaios.scheduler.quarantine import Quarantine, pause_for_want
 from wsaios.scheduler.standing import Key
 
@@ -18,7 +20,9 @@ _STARTED: Final = Flag.STARTED
 GAVE_WAY: Final = "gave its slot to work of a higher class"
 MOST_INTERRUPTIONS: Final = 3
 """After so many a call in a process runs to its end, whatever waits: otherwise it might begin for ever."""
+UNLIMITED: Final = "a task asks for something that none of its limits has; check its name, or set a limit for it"
 
+_UNITS: Final = 4096
 _LOOKS: Final = 8
 """So many tasks of other classes are looked at closely in a step."""
 
@@ -30,7 +34,8 @@ class Cycle:
     nothing is looked at twice in vain. Filters (paused, limits) come before the choice of rows; what is reserved is
     given back by `Slots.leave`. `first` is the task for which nothing else starts, as `quarantine` says (0: there is
     none). `promised` are concurrency keys of which a place is kept for the first of a shard, while these processes end
-    for it.
+    for it. `emptied` are keys of lanes where what is to be cancelled has not ended yet, `stalled` of those where
+    something may stand behind it in the ledger.
     """
 
     def __init__(self, book: Book) -> None:
@@ -40,7 +45,10 @@ class Cycle:
         self._keyed: dict[Key, list[int]] = {}
         self._freed: dict[str, tuple[int, int]] = {}
         self.promised: dict[str, tuple[list[Ref], int]] = {}
+        self._units: set[tuple[str, str]] = set()
         self.held = False
+        self.emptied: frozenset[str] = frozenset()
+        self.stalled: frozenset[str] = frozenset()
         self.only = 0
         self.first = 0
         self.quarantine = Quarantine(book, self._start_alone, self._resume, self._lets)
@@ -60,20 +68,23 @@ class Cycle:
         if self._stands:
             return
         executor = self._executor
-        self._filled()
-        first = [*self._lanes_freed(), *(self._woken() if self._gates.any else ())]
+        if self._fills:
+            self._filled()
+        first = self._lanes_freed()
+        if self._gates.any:
+            first += self._woken()
         if executor.evictions.any:
             executor.evictions.begin()
             # Before anything starts: who loses its slot may be better than what would start elsewhere.
             for lane in self._open():
                 self._preempt(lane)
-        for lane in dict.fromkeys((*first, *self._open())):
+        for lane in dict.fromkeys((*first, *self._open())) if first else self._open():
             self._fill(lane)
-        while self._queues.moved or self._freed:
+        while self._queues.moved or self._freed or (self._gates.any and self._displace()):
             # What started, or could not, may have stood before others under a limit of which there is some left.
             for lane in dict.fromkeys((*self._lanes_freed(), *(self._woken() if self._queues.moved else ()))):
                 self._fill(lane)
-        if executor.resting and self._waits:
+        if self._waits and executor.resting:
             self._lift_again()
         self._queues.rest(self._book.now_us)
 
@@ -94,6 +105,10 @@ class Cycle:
         freed = self._queues.next_us() if self._gates.any else None
         times = [each for each in (asked, freed, self.quarantine.again_us) if each is not None]
         return min((*self._fills.values(), *times), default=None)
+
+    def fills_until_us(self, number: int) -> int | None:
+        """When the under-filled micro-batch of a shard starts at the latest."""
+        return self._fills.get(number)
 
     def wake(self, reason: str) -> None:
         """Look again at every window that was parked for this reason."""
@@ -117,6 +132,8 @@ class Cycle:
 
     def _lanes_freed(self) -> list[str]:
         """The lanes with a task that may have a place under a concurrency key, that of the best first."""
+        if not (self.promised or self._freed):
+            return []
         for key, (refs, number) in list(self.promised.items()):
             if not any(self._executor.slots.seat(ref) for ref in refs):
                 del self.promised[key]
@@ -143,7 +160,7 @@ class Cycle:
         return self._lets(window.shard, window.lane)
 
     def _lets(self, shard: Shard, lane: str) -> bool:
-        paused = self._book.paused
+        paused = self._paused()
         if self.only and shard.batch != self.only:
             return False
         return not paused or not {"all:*", f"lane:{lane}", f"batch:{shard.batch}"} & paused
@@ -227,7 +244,7 @@ class Cycle:
     def _set_going(self) -> None:
         """Put calls that stopped where they belong now."""
         resting, yields = self._executor.resting, self._executor.yields
-        if yields.lifted or (resting and (self._waits or yields.rested)):
+        if yields.lifted or ((self._waits or yields.rested) and resting):
             self._lifting.run()
         if resting:
             self._let_run()
@@ -235,7 +252,7 @@ class Cycle:
 
     def _let_run(self) -> None:
         """Where nothing may start, what runs already goes on, or it could never end."""
-        paused = self._book.paused
+        paused = self._paused() | self.stalled
         for lane in self._executor.resting.lanes():
             if self.held or f"lane:{lane}" in paused or "all:*" in paused:
                 self._go_on(lane, whatever_waits=True)
@@ -253,9 +270,12 @@ class Cycle:
                 return
         self._executor.evictions.add(lane, (head.id, head.fence), head.key)
 
+    def _paused(self) -> AbstractSet[str]:
+        return self._book.paused | self.emptied if self.emptied else self._book.paused
+
     def _open(self) -> list[str]:
         """The lanes with something to start that nobody has paused."""
-        paused, awake = self._book.paused, self._executor.lanes_awake()
+        paused, awake = self._paused(), self._executor.lanes_awake()
         if not paused:
             return awake
         return [] if "all:*" in paused else [lane for lane in awake if f"lane:{lane}" not in paused]
@@ -283,23 +303,39 @@ class Cycle:
         for window in claims if self._gates.any else ():
             self._queues.claim(window, self._book.now_us)
 
+    def _displace(self) -> bool:
+        """End processes that hold what a better task of a higher class lacks of a limit; whether there were any."""
+        evictions, now_us = self._executor.evictions, self._book.now_us
+        found = evictions.displaced(now_us) if evictions.any else None
+        if found is None:
+            return False
+        window, victims = found
+        self._queues.claim(window, now_us)
+        for lane, ref in victims:
+            self._interrupt(lane, ref)
+        # One that began in this very step has left already.
+        self._queues.moved = True
+        return True
+
     def _calls(self, window: Window, lane: str, asked: Counter[object]) -> int:
-        """How many slots a window can make use of now; `asked` is how many tasks were let before, by limit and key."""
+        """How many slots a window can make use of now; `asked` is what was let before: calls by limit, tasks by key."""
         executor, shard, head, key = self._executor, window.shard, window.head(), window.shard.concurrency_key
         if head is None:
             return 0
         spec, gates = executor.handlers[shard.handler], self._gates.of(shard, lane)
         options, size, rows = executor.options(head, shard.handler), spec.batch_size, min(self._places, self._rows)
         for gate in gates:
-            rows = min(rows, gate.rows(options, self._book.now_us, single=size == 1) - asked[gate])
+            rows = min(rows, size * (gate.rows(options, self._book.now_us) - asked[gate]))
         if key:
             room = executor.slots.key_room(key, options.concurrency_limit)
             rows, self._waits = min(rows, room - asked[key]), self._waits or room <= 0
         if min(size, rows) > 1 and self._fills_up(window, min(size, rows), spec.max_wait_us):
             return 0
         rows = window.ready(max(0, min(rows, size * executor.slots.slots(lane))))
-        asked.update(dict.fromkeys((*gates, key) if key else gates, rows))
-        return -(-rows // size)
+        calls = -(-rows // size)
+        asked.update(dict.fromkeys(gates, calls))
+        asked[key] += rows
+        return calls
 
     def _interrupt(self, lane: str, ref: tuple[int, int]) -> None:
         """A coroutine is asked to stop at its next checkpoint; a process ends, and its task waits again."""
@@ -329,6 +365,9 @@ class Cycle:
             window.parked = "only"
         elif not self._places:
             window.parked = "queue"
+        elif self._gates.any and self._key_is_taken(window):
+            # Before its limits, which takes long to find out where many wait.
+            self._wait_for_key(window)
         elif self._gates.any:
             self._rows = self._queues.rows(window, self._executor.handlers[shard.handler], self._book.now_us)
             if self._rows > 0:
@@ -404,8 +443,9 @@ class Cycle:
         most = min(most, room, self._rows, self._places)
         if most > 1 and self._fills_up(window, most, spec.max_wait_us):
             return
-        tasks = window.take(most, book.now_us, lasting=lent)
-        self._dispatch(tasks, lane, shard, options)
+        purse = Purse(executor, shard.handler, options, self._rows) if most > 1 and options.costs else None
+        tasks = window.take(most, book.now_us, lasting=lent, admits=None if purse is None else purse.admits)
+        self._dispatch(tasks, lane, shard, options if purse is None else purse.options)
         if self._gates.any:
             self._queues.started(window)
 
@@ -418,10 +458,20 @@ class Cycle:
         room = executor.slots.key_room(shard.concurrency_key, options.concurrency_limit)
         if room > 0 and not self._after_others(shard.concurrency_key, head):
             return room
-        window.parked, self._waits = "key", True
-        self._keyed.setdefault(shard.concurrency_key, []).append(shard.id)
+        self._wait_for_key(window)
         self._queues.left(shard.id)
         return 0
+
+    def _key_is_taken(self, window: Window) -> bool:
+        shard, head = window.shard, window.head() if window.shard.concurrency_key else None
+        if head is None:
+            return False
+        options = self._executor.options(head, shard.handler)
+        return self._executor.slots.key_room(shard.concurrency_key, options.concurrency_limit) <= 0
+
+    def _wait_for_key(self, window: Window) -> None:
+        window.parked, self._waits = "key", True
+        self._keyed.setdefault(window.shard.concurrency_key, []).append(window.shard.id)
 
     def _after_others(self, key: str, head: Task) -> bool:
         """Whether a better one waits under this key: with a smaller limit it would wait for ever behind such as this.
@@ -441,15 +491,17 @@ class Cycle:
         self._dispatch([task], lane, shard, self._executor.options(task, shard.handler))
 
     def _dispatch(self, tasks: list[Task], lane: str, shard: Shard, options: Effective) -> None:
-        """One slot for all of these tasks."""
+        """One slot for all of these tasks; the costs in `options` are those of all."""
         book, handler = self._book, shard.handler
         attempts = book.start(tasks, shard)
         if options.at_most_once:
             _mark_once(tasks)
+        self._heed_units(shard, lane, options)
         refs = [(task.id, task.fence) for task in tasks]
         self._executor.slots.take(lane, shard, refs, options, book.now_us)
         quantum = self._executor.yields.quantum_us()
         work = Work(handler, lane, attempts, options.timeout_s, options.at_most_once, None, quantum)
+        work.metered = len(tasks) > 1 and any(gate.limit.rates for gate in self._gates.of(shard, lane))
         book.effects.works.append(work)
         if self._executor.handlers[handler].preemptible:
             self._may_yield(lane, tasks, options)
@@ -460,17 +512,29 @@ class Cycle:
         take, attempts, now_us = executor.slots.take, self._book.start(tasks, shard), self._book.now_us
         known = tasks[0].body.options
         options = executor.options(tasks[0], handler)
+        self._heed_units(shard, lane, options)
         quantum, preemptible = executor.yields.quantum_us(), executor.handlers[handler].preemptible
         for task, attempt in zip(tasks, attempts, strict=True):
             if task.body.options is not known:
                 known = task.body.options
                 options = executor.options(task, handler)
+                self._heed_units(shard, lane, options)
             if options.at_most_once:
                 _mark_once((task,))
             take(lane, shard, [(task.id, task.fence)], options, now_us)
             works.append(Work(handler, lane, [attempt], options.timeout_s, options.at_most_once, None, quantum))
             if preemptible:
                 self._may_yield(lane, [task], options)
+
+    def _heed_units(self, shard: Shard, lane: str, options: Effective) -> None:
+        """Say once of a resource or cost that nothing limits it: its name may be misspelt."""
+        for unit, _ in options.resources + options.costs:
+            if (shard.handler, unit) in self._units or len(self._units) >= _UNITS:
+                continue
+            self._units.add((shard.handler, unit))
+            known = {name for gate in self._gates.of(shard, lane) for name in (*gate.limit.running, *gate.limit.rates)}
+            if unit not in known:
+                self._book.warn(UNLIMITED, handler=shard.handler, unit=unit, limited=sorted(known))
 
     def _fills_up(self, window: Window, most: int, max_wait_us: int) -> bool:
         """Whether an under-filled micro-batch should still wait for more rows."""

@@ -15,6 +15,7 @@ from wsaios.planning.callbacks import Ended
 SEALED: Final = "its batch was sealed"
 CALLED_OFF: Final = "called_off"
 """Facts about batches that were cancelled while some of their rows were in the intake: by number, the reason."""
+_PENDING: Final = int(State.PENDING)
 _READY: Final = int(State.READY)
 _RUNNING: Final = int(State.RUNNING)
 
@@ -60,7 +61,6 @@ class Draft:
         self.visited: list[int] = []
         self.onward: list[Task] = []
         self.counts: Counter[str] = Counter()
-        self.transitions: Counter[tuple[int, int]] = Counter()
         self.shard_ids = {shard_key(shard): shard.id for shard in opening.shards}
         self._next_shard = opening.shard_high + 1
         self._dirty: dict[int, Task] = {}
@@ -159,16 +159,16 @@ class Draft:
         commit.id_high, commit.now_us = self.id_high, self.now_us
         self.drafting = False
         asked = self._asked
-        commit.questions.extend(question for question, _ in asked)
         self._dirty, self._touched_batches, self._fresh, self._asked = {}, {}, {}, []
         if self.left:
             self.left[-1].update(self.ended_now)
         self.effects.ended = self.ended_now
         self._reborn, self._visiting, self.visited, self.ended_now = set(), [], [], {}
-        self.effects.again = bool(asked or commit.purged)
-        if self.effects.again:
+        if asked or commit.purged:
+            commit.questions.extend(question for question, _ in asked)
             self.left.append(set())
-        self.effects.alone = bool(commit.purged) or any(type(question) is not ReadyAfter for question, _ in asked)
+            self.effects.again = True
+            self.effects.alone = bool(commit.purged) or any(type(question) is not ReadyAfter for question, _ in asked)
         return self.effects, asked
 
     def handed(self, effects: Effects) -> None:
@@ -224,12 +224,11 @@ class Draft:
         """Let the history of a staged row say when its batch was sealed, which one row told for all of them."""
         history = task.body.history
         number = self.shards[task.shard].batch
-        if number and task.state == _READY and history[-1][0] == State.PENDING:
+        if number and task.state == _READY and history[-1][0] == _PENDING:
             batch = self.batches.get(number)
             if batch is not None and batch.sealed_us:
                 task.body.reason = None
-                history.append((State.READY, batch.sealed_us, task.fence, SEALED))
-                self.transitions[State.PENDING, State.READY] += 1
+                history.append((_READY, batch.sealed_us, task.fence, SEALED))
 
     def _staged(self, task: Task) -> bool:
         batch = self.batches.get(self.shards[task.shard].batch)

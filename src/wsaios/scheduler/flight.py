@@ -12,6 +12,8 @@ from wsaios.kernel.ledger import Commit, Committed
 from wsaios.scheduler.notices import Call
 from wsaios.scheduler.threads import CallThread
 
+RESULT_BYTES: Final = 32 << 20
+"""With so much of results a commit is full: it must land well within a lease."""
 _FULL: Final = 128
 _IN_THE_AIR: Final = 2
 
@@ -19,13 +21,14 @@ _IN_THE_AIR: Final = 2
 class Flight:
     """What was taken in and decided since the last launch; `told` is the ledger's answer.
 
-    None: there is nothing that the ledger should write.
+    None: there is nothing that the ledger should write. `room_bytes` is how much more of results it takes.
     """
 
-    __slots__ = ("calls", "effects", "events", "rows", "size_bytes", "told")
+    __slots__ = ("calls", "effects", "events", "room_bytes", "rows", "size_bytes", "told")
 
     def __init__(self) -> None:
         self.events: list[Event] = []
+        self.room_bytes = RESULT_BYTES
         self.rows = 0
         self.size_bytes = 0
         self.calls: list[Call] = []

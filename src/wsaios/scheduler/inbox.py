@@ -1,13 +1,15 @@
 """Events that came in and were not stepped for yet, in order."""
 
 from collections.abc import Callable, Iterable
+from itertools import takewhile
 from typing import Final
 
-from wsaios.kernel.engine import Report
-from wsaios.kernel.events import Event, Reported
-from wsaios.scheduler.flight import reports_in
+from wsaios.kernel.engine import Ended, Report
+from wsaios.kernel.events import Event, Reported, Submit, TakeIn
+from wsaios.scheduler.flight import Flight, reports_in
 
 _SPLIT: Final = 64
+_CROWD: Final = 256
 _FEW: Final = 16
 
 
@@ -48,18 +50,24 @@ class Inbox:
         events, self._events = self._events, []
         return events
 
-    def take_some(self, running: int, backlog: Callable[[], bool]) -> list[Event]:
+    def take_some(self, flight: Flight, running: int, backlog: Callable[[], bool]) -> list[Event]:
         """All of it; but when nearly everything that ran is over at once and more waits for its slots, only half.
 
         Then that half is committed, and the next tasks run, while the other half is stepped; otherwise handlers and
-        ledger would take turns for ever. `running` is how many attempts were running.
+        ledger would take turns for ever. So would a crowd of callers who each submit again when they have their result:
+        of very many ends it is half in any case. `running` is how many attempts were running.
+
+        It ends where the `flight` that it is for has no more room for results.
         """
         events = self.take()
-        reports = sum(len(event.reports) for event in events if type(event) is Reported)
-        if reports < _SPLIT or reports * 4 < running * 3 or not backlog():
+        reports = reports_in(events)
+        room = len(reports)
+        if room >= _SPLIT and room * 4 >= running * 3 and (room >= _CROWD or backlog()):
+            room //= 2
+        room = _board(flight, reports[:room])
+        if room == len(reports):
             return events
         now: list[Event] = []
-        room = reports // 2
         for place, event in enumerate(events):
             if type(event) is not Reported:
                 now.append(event)
@@ -68,13 +76,29 @@ class Inbox:
                 if room:
                     now.append(Reported(None, event.reports[:room]))
                 self._events = [Reported(event.token, event.reports[room:]), *events[place + 1 :]]
-                return now
+                return now if flight.room_bytes > 0 else now + self._submissions()
             room -= len(event.reports)
             now.append(event)
         return now
+
+    def _submissions(self) -> list[Event]:
+        """Take out new work that stands behind nothing but reports: it need not wait for gigabytes of results."""
+        front = list(takewhile(lambda event: isinstance(event, Reported | Submit | TakeIn), self._events))
+        self._events[: len(front)] = [event for event in front if isinstance(event, Reported)]
+        return [event for event in front if not isinstance(event, Reported)]
 
     def counted(self) -> tuple[int, int]:
         """Rows and bytes that were posted since this was asked last."""
         counted = self._rows, self._size_bytes
         self._rows = self._size_bytes = 0
         return counted
+
+
+def _board(flight: Flight, reports: list[Report]) -> int:
+    """Take room in a flight for results; for how many of these reports there was some."""
+    for count, report in enumerate(reports):
+        if flight.room_bytes <= 0:
+            return count
+        if type(report) is Ended:
+            flight.room_bytes -= len(report.result)
+    return len(reports)

@@ -7,6 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.errors import UnknownBatch, UnknownTask
+from wsaios.kernel.executor import Window
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.intake import LEFT
 from wsaios.kernel.ledger import PausedKeys, Reads, Rows, TaskView
@@ -122,23 +123,37 @@ class Inspector:
         place, since_us = rest
         where = outlook.where_kept(core, self._lane(view), view.shard.grade)
         detail = f"attempt {task.body.attempts} stopped at a checkpoint, and waits to go on in {where}"
-        ahead = await self._ahead(view, place)
+        ahead, _ = await self._ahead(view, place, *outlook.rivals(core, self._lane(view)))
         kind = "order" if ahead else "slot"
         return Why(encode(task.id), State.RUNNING.word, kind, detail, moment(since_us), ahead)
 
     async def _waits(self, view: TaskView, task: Task) -> Why:
         kind, detail = self._left(task) or await self._waits_for(view, task)
         core, lane, ahead, wait_s = self._core(), self._lane(view), None, None
-        if core is not None and lane not in core.executor.lanes:
-            core = None
         if kind in {"slot", "order", "limit"}:
-            ahead = await self._ahead(view, (task.key, task.id))
-            if kind == "slot" and ahead and core is not None:
-                kind, detail = "order", f"waits for its turn in {outlook.where_kept(core, lane, view.shard.grade)}"
+            if core is None or lane not in core.executor.lanes:
+                ahead, _ = await self._ahead(view, (task.key, task.id))
+            else:
+                ahead, wait_s = await self._turn(core, view, task, limited=kind == "limit")
+                if kind == "slot" and ahead:
+                    kind, detail = "order", f"waits for its turn in {outlook.where_kept(core, lane, view.shard.grade)}"
         word = State.PENDING.word if kind == "seal" else State(task.state).word
-        if core is not None and ahead is not None and kind != "limit":
-            wait_s = outlook.starts_in_s(core, lane, view.shard.grade, ahead, self._clock.now_us())
         return Why(encode(task.id), word, kind, detail, moment(task.body.history[-1][1]), ahead, wait_s)
+
+    async def _turn(self, core: Core, view: TaskView, task: Task, *, limited: bool) -> tuple[int, float | None]:
+        """How many stand before a task, and in how many seconds it may start: the most of its lane, limits and key."""
+        lane, place, now_us = self._lane(view), (task.key, task.id), self._clock.now_us()
+        ahead, calls = await self._ahead(view, place, *outlook.rivals(core, lane))
+        waits_s: list[float | None] = [outlook.fills_for_s(core, view, now_us)]
+        if not limited or core.executor.slots.room(lane, view.shard.grade) <= 0:
+            waits_s.append(outlook.starts_in_s(core, lane, view.shard.grade, calls, now_us))
+        for each in outlook.bottlenecks(core, view, task):
+            there = await self._ahead(view, place, each.windows)
+            ahead, wait_us = max(ahead, there[0]), each.wait_us(there, now_us)
+            waits_s.append(None if wait_us is None else wait_us / 1e6)
+        known = [wait_s for wait_s in waits_s if wait_s is not None]
+        # Who waits although there is enough for it lets a better one go first, nobody knows for how long.
+        return ahead, max(known) if len(known) == len(waits_s) and any(known) else None
 
     async def batch(self, number: int) -> BatchView:
         """Where a batch stands, by the last commit: what the core counts may not be durable yet.
@@ -221,23 +236,33 @@ class Inspector:
         if core is None:
             return "slot", UNOWNED
         lane = self._lane(view)
-        held = outlook.missing(core, view, lane) or outlook.parked(core, view, task)
+        held = outlook.missing(core, view, lane) or outlook.parked(core, view, task, self._clock.now_us())
         return held or ("slot", outlook.taken(core, lane, view.shard.grade))
 
-    async def _ahead(self, view: TaskView, place: outlook.Place) -> int:
+    async def _ahead(
+        self,
+        view: TaskView,
+        place: outlook.Place,
+        windows: Sequence[Window] = (),
+        rests: Sequence[tuple[outlook.Place, str]] = (),
+    ) -> tuple[int, int]:
+        """How many tasks of its shard and of these stand before a place, and how many calls these are."""
         core, lane, own = self._core(), self._lane(view), view.shard
-        windows, rests = ([], []) if core is None else outlook.rivals(core, view, lane)
         fair = core is not None and core.executor.ordering.fair is not None
-        alike = [window.shard.id for window in windows if not fair or window.shard.tenant == own.tenant]
+        alike = [window.shard for window in windows if not fair or window.shard.tenant == own.tenant]
         found = sum(at < place for at, tenant in rests if not fair or tenant == own.tenant)
-        found += await self._count(Rows(sorted({*alike, own.id}), place, AHEAD_COUNTED))
+        together = 0
+        for size, shards in outlook.by_batch_size(core, own, *alike).items():
+            rows_ahead = await self._count(Rows(shards, place, max(0, AHEAD_COUNTED - found)))
+            found, together = found + rows_ahead, together + rows_ahead - rows_ahead // size
         if core is not None and fair:
             others = Counter(tenant for _, tenant in rests if tenant != own.tenant)
             known, asked = core.executor.forecast.others_before(lane, own, place, found, windows, others)
             found += known
             for rows in asked:
                 found += await self._count(rows._replace(most=min(rows.most, max(0, AHEAD_COUNTED - found))))
-        return min(found, AHEAD_COUNTED)
+        found = min(found, AHEAD_COUNTED)
+        return found, max(0, found - together)
 
     async def _count(self, rows: Rows) -> int:
         return int(await self._read(self._reads.ahead, rows.shards, *rows.place, rows.most)) if rows.most else 0

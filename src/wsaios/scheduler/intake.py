@@ -4,12 +4,12 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, UnknownLane, UnknownTask
-from wsaios.kernel.events import Submit, TakeBatch, TakeIn
+from wsaios.kernel.events import Scope, Submit, TakeBatch, TakeIn
 from wsaios.kernel.ids import encode
 from wsaios.kernel.intake import LEFT
 from wsaios.kernel.ledger import Answer, ById, IdempotencyOf, IdempotencyRow, Payload
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Body, Failure, Flag, NewTask, Options, Task, clamp_priority
+from wsaios.kernel.task import Body, Failure, Flag, NewTask, Options, Task, clamp_priority, lane_of
 from wsaios.scheduler.book import Book
 
 _READY: Final = int(State.READY)
@@ -88,22 +88,33 @@ class Intake:
     def _take_in(self, event: TakeIn, live: dict[int, Task], over: dict[int, State]) -> None:
         book = self._book
         book.commit.taken.append(event.place)
-        called_off = book.called_off.get(event.batch)
         for new in event.tasks:
+            called_off = self._called_off(new, event)
             gone = _refused(new, None, live, over) if new.depends_on else None
             reason = event.refused.get(new.id) or (None if gone is None else str(gone))
-            if reason is not None:
-                self._turn_away(new, event, State.FAILED, reason, Failure("InvalidInput", reason))
-            elif called_off is not None:
-                self._turn_away(new, event, State.CANCELLED, called_off, None)
+            lacking = sum(over.get(parent) != State.SUCCEEDED for parent in set(new.depends_on))
+            if called_off is not None:
+                self._turn_away(new, event, State.CANCELLED, called_off, lacking)
+            elif reason is not None:
+                self._turn_away(new, event, State.FAILED, reason, lacking)
             else:
                 self._take(new, live, over, event.batch, event.at_us)
         book.reply(event.token)
 
-    def _turn_away(self, new: NewTask, event: TakeIn, state: State, reason: str, failure: Failure | None) -> None:
-        book = self._book
+    def _called_off(self, new: NewTask, event: TakeIn) -> str | None:
+        """Why a task was cancelled before it was taken in; None: it was not."""
+        reason = self._book.called_off.get(event.batch)
+        if reason is not None or not event.called_off:
+            return reason
+        lane = lane_of(new, self._book.executor.handlers)
+        keys = {scope.key for scope in (Scope("all"), Scope("lane", name=lane), Scope("batch", event.batch))}
+        return next((reason for scope, reason in event.called_off if scope in keys), None)
+
+    def _turn_away(self, new: NewTask, event: TakeIn, state: State, reason: str, lacking: int) -> None:
+        """End a task that never was ready; `lacking` is how many had not succeeded that it depends on."""
+        book, failure = self._book, Failure("InvalidInput", reason) if state == State.FAILED else None
         task = make(book, new, event.batch, event.at_us)
-        task.state, task.body.reason = _PENDING, LEFT
+        task.state, task.body.reason, task.body.dependencies_left = _PENDING, LEFT, lacking
         start(task, book.now_us)
         book.add(task, Payload(task.id, new.codec, new.payload))
         book.close(task, state, reason, failure=failure)
@@ -114,6 +125,11 @@ class Intake:
 
         def found(answer: Answer) -> None:
             self._found(answer, live, over)
+            for parent in parents - live.keys() - over.keys():
+                # With parents of its own it was taken in a moment ago, in this very step: the answer is older.
+                task = self._book.tasks.get(parent)
+                if task is not None:
+                    live[parent], self._depths[parent] = task, task.body.depth
             then(live, over)
 
         self._book.ask(ById(tuple(sorted(parents))), found)

@@ -51,7 +51,7 @@ class Linger:
         # After the end of a step a run may have ended, which somebody may wait for.
         if any(outcome.body.flags & Flag.ONCE or outcome.body.step is not None for outcome in ended):
             return False
-        return book.only_ends() and not self._watch.waits_for(outcome.id for outcome in ended)
+        return not self._watch.waits_for(outcome.id for outcome in ended) and book.only_ends()
 
     def _noticed(self) -> None:
         if self._timer is not None:

@@ -68,6 +68,7 @@ class Loop:
         notices: Notices | None = None,
     ) -> None:
         """`build(opening, died)` makes a core from what the ledger says."""
+        self.name = ledger.name
         self._ledger = ledger
         self._engine = engine
         self._clock = clock
@@ -98,7 +99,7 @@ class Loop:
         self._home_thread = 0
         self._failures = 0
         self._airway = Airway(ledger.name, self._thread, self._wake)
-        self._next = Flight()
+        self._next = self._landed = Flight()
         self._linger = Linger(self.watch, self._wake)
         self._chores = Chores(self._thread)
         self.ended: BaseException | None = None
@@ -185,7 +186,7 @@ class Loop:
 
     def not_running(self) -> NotRunning:
         """What to raise when it takes no events."""
-        return NotRunning(reason="" if self.ended is None else str(self.ended))
+        return NotRunning(reason="" if self.ended is None else str(self.ended), stopped=self._stopping)
 
     async def over(self) -> BaseException:
         """Return when it has ended by itself, with the reason."""
@@ -203,7 +204,7 @@ class Loop:
         if self._lease is not None:
             self._lease.stop()
         await self._engine.stop()
-        self._refuse_all(NotRunning())
+        self._refuse_all(self.not_running())
         await asyncio.gather(self._thread.call(self._ledger.close), return_exceptions=True)
         self._thread.stop()
         self._driver = None
@@ -255,6 +256,10 @@ class Loop:
         except asyncio.CancelledError:
             self._end(RuntimeError("its task was cancelled, as by a program that cancels all that it finds"))
             raise
+        except KeyboardInterrupt:
+            # What it was doing is half done, and only the ledger knows what of it counts.
+            self._end(RuntimeError("it was interrupted in the middle of a step; stop it, and make a new Scheduler"))
+            raise
 
     async def _turn(self) -> bool:
         """Whatever can be done now: land, take, launch, let go, wait; False when all is done and it should stop."""
@@ -290,7 +295,7 @@ class Loop:
         flight = self._airway.landed()
         if flight is None:
             return None
-        told = None if flight.told is None else flight.told.result()
+        self._landed, told = flight, None if flight.told is None else flight.told.result()
         self._airway.leave()
         self._settle(flight, told)
         return flight
@@ -325,7 +330,7 @@ class Loop:
         """Whether there is something to step for, and nothing on its way that a step must hear first."""
         if not self._airway.empty() and (self._chores or self._airway.closed()):
             return False
-        return self._again or self._due() or (bool(self._inbox) and not self._gathers())
+        return self._again or self._due() or (bool(self._inbox) and self._next.room_bytes > 0 and not self._gathers())
 
     def _gathers(self) -> bool:
         """Whether little came in while a commit is on its way: all of it is stepped for at once, when that lands."""
@@ -347,7 +352,7 @@ class Loop:
     def _take(self) -> None:
         core, flight = self.core, self._next
         assert core is not None
-        events = [] if self._keeps_back() else self._inbox.take_some(core.executor.slots.taken(), core.backlog)
+        events = [] if self._keeps_back() else self._inbox.take_some(flight, core.executor.slots.taken(), core.backlog)
         self._remember(events)
         flight.events += events
         rows, size = self._inbox.counted()
@@ -539,7 +544,7 @@ class Loop:
         self._over.set()
         self._stopping = True
         reason = Unacknowledged(str(error))
-        self._refuse(self._next.events, reason)
+        self._refuse([*self._landed.events, *self._next.events], reason)
         for token in self.core.unanswered() if self.core is not None else ():
             _answer(token, None, reason)
         self._refuse_all(error if isinstance(error, WsaiosError) else self.not_running())

@@ -1,14 +1,16 @@
 """What the core has in mind of a task in its lane: what keeps it, what goes before it, and when its turn may come."""
 
-from collections.abc import Collection, Sequence
-from typing import Final
+from collections.abc import Callable, Collection, Sequence
+from functools import partial
+from operator import attrgetter
+from typing import Final, NamedTuple
 
 from wsaios.kernel.executor import Window
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ledger import TaskView
 from wsaios.kernel.limit import TOO_MUCH, Held
 from wsaios.kernel.states import State
-from wsaios.kernel.task import CALLBACK_HANDLER, GRADES, Task, keyed
+from wsaios.kernel.task import CALLBACK_HANDLER, GRADES, Shard, Task, keyed
 from wsaios.kernel.views import amount, moment
 from wsaios.planning.callbacks import HOW_TO_SIGN
 from wsaios.scheduler.core import Core
@@ -16,6 +18,13 @@ from wsaios.scheduler.quarantine import TRIAL_US
 
 Place = tuple[int, int]
 _NAMED: Final = 3
+_IN_LINE: Final = frozenset({"", "fill", "limit", "key"})
+_SCOPES: Final = {
+    "lane": attrgetter("lane"),
+    "handler": attrgetter("shard.handler"),
+    "tenant": attrgetter("shard.tenant"),
+    "key": attrgetter("shard.concurrency_key"),
+}
 _PARKED: Final = {
     "pause": ("pause", "its batch is paused"),
     "seal": ("seal", "its batch is not sealed yet"),
@@ -33,12 +42,38 @@ def rests(core: Core, task: Task) -> tuple[Place, int] | None:
     return (seat.turn.key, task.id), seat.since_us
 
 
-def rivals(core: Core, view: TaskView, lane: str) -> tuple[list[Window], list[tuple[Place, str]]]:
-    """What may go before a task: the windows, and the calls that wait to go on, with their places and tenants."""
-    windows, held = core.executor.windows, limit(core, view)
-    if held is not None:
-        # They wait for the same limit, in whatever lane.
-        return [windows[number] for number in (*held.queues, view.shard.id) if number in windows], []
+class Bottleneck(NamedTuple):
+    """A limit or a concurrency key: the windows under it, and the wait in µs behind so many (tasks, calls)."""
+
+    windows: list[Window]
+    wait_us: Callable[[tuple[int, int], int], float | None]
+
+
+def bottlenecks(core: Core, view: TaskView, task: Task) -> list[Bottleneck]:
+    """All that a ready task must pass beside its lane, whether or not it has come to wait there yet."""
+    executor = core.executor
+    own = executor.windows.get(view.shard.id)
+    if own is None:
+        return []
+    gates, key, handler = executor.slots.gates, own.shard.concurrency_key, own.shard.handler
+    options, found = executor.options(task, handler), []
+    names = [gate.name for gate in gates.of(own.shard, own.lane)]
+    if not (names or key):
+        return []
+    waiting = [each for each in executor.windows.values() if each.parked in _IN_LINE and executor.queues.heeds(each)]
+    for name in names:
+        scope, _, value = name.partition(":")
+        under = [each for each in waiting if _SCOPES[scope](each) == value]
+        found.append(Bottleneck(under, partial(executor.forecast.under, name, options, handler)))
+    if key:
+        under = [each for each in waiting if each.shard.concurrency_key == key]
+        found.append(Bottleneck(under, partial(executor.forecast.keyed, key, options, handler)))
+    return found
+
+
+def rivals(core: Core, lane: str) -> tuple[list[Window], list[tuple[Place, str]]]:
+    """What may go before a task in a lane: the windows, and the calls that wait to go on, with places and tenants."""
+    windows = core.executor.windows
     seats = ((ref, core.executor.slots.seat(ref)) for ref in core.executor.resting.refs())
     rests = [
         ((seat.turn.key, ref[0]), seat.turn.tenant)
@@ -46,6 +81,15 @@ def rivals(core: Core, view: TaskView, lane: str) -> tuple[list[Window], list[tu
         if seat is not None and seat.turn is not None and seat.lane == lane
     ]
     return [each for each in windows.values() if each.lane == lane and each.parked in {"", "fill"}], rests
+
+
+def by_batch_size(core: Core | None, *shards: Shard) -> dict[int, list[int]]:
+    """The numbers of shards by how many of their tasks a call takes."""
+    found: dict[int, set[int]] = {}
+    for shard in shards:
+        spec = None if core is None else core.executor.handlers.get(shard.handler)
+        found.setdefault(1 if spec is None else spec.batch_size, set()).add(shard.id)
+    return {size: sorted(numbers) for size, numbers in found.items()}
 
 
 def taken(core: Core, lane: str, grade: int) -> str:
@@ -70,7 +114,7 @@ def where_kept(core: Core, lane: str, grade: int) -> str:
 
 
 def starts_in_s(core: Core, lane: str, grade: int, ahead: int, now_us: int) -> float | None:
-    """When a task starts that so many stand before; None: nobody knows.
+    """When a task starts that so many calls stand before; None: nobody knows.
 
     A call is taken to hold its slot as long as calls of the lane did lately, or has held it already; slots that are
     kept for higher classes are not counted, nor those of calls that outlived their attempts.
@@ -92,9 +136,21 @@ def starts_in_s(core: Core, lane: str, grade: int, ahead: int, now_us: int) -> f
     return (at_hand + ahead + 1) / (rate * usable * 1e6)
 
 
+def fills_for_s(core: Core, view: TaskView, now_us: int) -> float:
+    """For how long the micro-batch of a task may wait for more rows."""
+    window = core.executor.windows.get(view.shard.id)
+    until_us = core.cycle.fills_until_us(view.shard.id) if window is not None and window.parked == "fill" else None
+    return 0.0 if until_us is None else max(0.0, (until_us - now_us) / 1e6)
+
+
 def in_time(core: Core, view: TaskView, task: Task, starts_in_s: float | None, now_us: int) -> bool | None:
-    """Whether a task ends by its deadline, if its call takes as long as others of its handler; None: nobody knows."""
-    deadline_us, run_us = task.body.deadline_us, core.executor.run_us(view.shard.handler)
+    """Whether a task ends by its deadline, if its calls take as long as others of their handlers; None: nobody knows.
+
+    How long its result may wait between two handlers is not counted.
+    """
+    deadline_us = task.body.deadline_us
+    calls_us = [core.executor.run_us(handler) for handler in (view.shard.handler, *task.body.then)]
+    run_us = sum(calls_us)
     if deadline_us is None:
         return None
     if task.state == State.RUNNING and rests(core, task) is None:
@@ -107,7 +163,7 @@ def in_time(core: Core, view: TaskView, task: Task, starts_in_s: float | None, n
         return False if now_us + left_us > deadline_us else None
     if now_us + left_us > deadline_us:
         return False
-    return True if run_us else None
+    return True if all(calls_us) else None
 
 
 def missing(core: Core, view: TaskView, lane: str) -> tuple[str, str] | None:
@@ -161,7 +217,7 @@ def switched_off(keys: Sequence[str]) -> list[str]:
     return found
 
 
-def parked(core: Core, view: TaskView, task: Task) -> tuple[str, str] | None:
+def parked(core: Core, view: TaskView, task: Task, now_us: int) -> tuple[str, str] | None:
     """What keeps the whole shard, or this one task, from its turn."""
     if core.cycle.first or task.id in core.executor.suspects:
         return "alone", _suspected(core, task)
@@ -177,9 +233,12 @@ def parked(core: Core, view: TaskView, task: Task) -> tuple[str, str] | None:
         there = amount(queue.taken + queue.coming, "row")
         missing = "" if queue.handler in core.executor.handlers else ", which is not registered"
         return "queue", f"{there} of its batch stand before {queue.handler!r}{missing} or are on the way there"
-    held = limit(core, view)
+    held = limit(core, view, now_us)
     if held is not None:
-        return "limit", f"{held.detail}{_held_by(held.holders)}"
+        head = window.head()
+        other = head is not None and head.id != task.id and head.body.options != task.body.options
+        first = f"{encode(head.id)} goes before it, and waits: " if head is not None and other else ""
+        return "limit", f"{first}{held.detail}{_held_by(held.holders)}"
     return _PARKED.get(window.parked)
 
 
@@ -194,10 +253,10 @@ def put_aside(core: Core | None, view: TaskView, task: Task, lane: str) -> str:
     return core.executor.queues.never(task, shard, lane) or enough
 
 
-def limit(core: Core, view: TaskView) -> Held | None:
+def limit(core: Core, view: TaskView, now_us: int) -> Held | None:
     """The limit that a task's shard waits for."""
     window = core.executor.windows.get(view.shard.id)
-    return None if window is None else core.executor.queues.why(window, core.book.now_us)
+    return None if window is None else core.executor.queues.why(window, max(now_us, core.book.now_us))
 
 
 def _held_by(numbers: Sequence[int]) -> str:

@@ -7,7 +7,7 @@ from wsaios.kernel.executor import RESTS, Ref, Seat
 from wsaios.kernel.ids import encode
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Flag, Shard, Task, keyed
+from wsaios.kernel.task import Flag, Shard, Task, keyed, lane_of
 from wsaios.scheduler.book import Book
 
 TRIAL_US: Final = 30_000_000
@@ -51,7 +51,7 @@ class Quarantine:
         self.again_us = None
         if self._began_us is None:
             self._began_us = self._book.now_us
-        if held:
+        if held or not (self._aside or self.group or self._executor.suspects):
             return 0
         for ref, until_us in list(self._aside.items()):
             if not self._book.served(ref) or not self._later(until_us):
@@ -140,9 +140,8 @@ class Quarantine:
     def _lane(self, task: Task) -> str | None:
         """Where it may start, as far as people let it."""
         shard = self._book.shards[task.shard]
-        spec = self._executor.handlers.get(shard.handler)
-        lane = shard.lane or (spec.lane if spec else "")
-        known = spec is not None and lane in self._executor.lanes
+        lane = lane_of(shard, self._executor.handlers)
+        known = shard.handler in self._executor.handlers and lane in self._executor.lanes
         return lane if known and self._lets(shard, lane) else None
 
     def _set_aside(self, task: Task, lane: str) -> bool:

@@ -47,6 +47,9 @@ from wsaios.scheduler.stages import Stages
 _SUCCEEDED: Final = Verdict.SUCCEEDED
 _ASKED_TO_WAIT: Final = frozenset({Verdict.RETRY_AFTER, Verdict.REFUSED})
 _RUNNING: Final = int(State.RUNNING)
+_INTERRUPTED: Final = "its program was interrupted"
+_MOST_INTERRUPTS: Final = 3
+_MOST_DOUBLINGS: Final = 4
 _UNASKED: Final = Failure("Cancelled", "the attempt ended itself as cancelled")
 GIVEN_BACK: Final = "given back before it began"
 _NO_FAILURE: Final = Failure("Unknown", "the engine gave no reason")
@@ -99,7 +102,8 @@ class Reports:
                 if task.body.then:
                     self._stages.pass_on(task, report.result)
                 else:
-                    book.close(task, State.SUCCEEDED, result=report.result)
+                    said = f"Output: {storable(report.output).rstrip()}" if report.output else None
+                    book.close(task, State.SUCCEEDED, said, result=report.result)
             else:
                 self._ended(report)
 
@@ -159,12 +163,16 @@ class Reports:
         options = self._options(task)
         self._charge(task, seat, report.ran_us)
         self._chance.of(seat)
+        size = self.sizes.pop(AttemptRef(*ref), 1) if seat is None else seat.size
         if report.verdict == Verdict.FAILED:
+            # Whom it was kept apart from, it may join again in its next attempt.
+            task.body.cap = 0
             self._failed(task, options, failure)
+        elif report.verdict == Verdict.FAILED_TOGETHER:
+            self._failed_together(task, options, failure, size)
         elif report.verdict == Verdict.TIMED_OUT and suspect and not task.body.flags & Flag.ONCE:
             self._requeue(task, "its time was over while others were held back for it; tried again")
         elif report.verdict == Verdict.TIMED_OUT:
-            size = self.sizes.pop(AttemptRef(*ref), 1) if seat is None else seat.size
             self._timed_out(task, options, failure, size)
         elif report.verdict == Verdict.RETRY_AFTER:
             task.body.attempts -= 1
@@ -187,10 +195,21 @@ class Reports:
 
     def _failed(self, task: Task, options: Effective, failure: Failure) -> None:
         reason = str(failure)
-        if exhausted(options, task.body.attempts):
+        if failure.kind == KeyboardInterrupt.__name__ and not options.at_most_once and not _often_interrupted(task):
+            # Ctrl-C hits whatever coroutine runs just then.
+            self._requeue(task, _INTERRUPTED)
+        elif exhausted(options, task.body.attempts):
             self._book.close(task, State.FAILED, reason, failure=failure)
         else:
             self._retry(task, backoff_s(options, task.body.attempts, self._chance), reason)
+
+    def _failed_together(self, task: Task, options: Effective, failure: Failure, size: int) -> None:
+        """It may be the service and no row: once more as a whole, then in halves, each after a longer wait."""
+        body = task.body
+        body.cap, how = (half(size), "in halves") if body.cap else (size, "as a whole")
+        body.attempts -= 1
+        wait_s = backoff_s(options, min(task.fence - 1, _MOST_DOUBLINGS), self._chance)
+        self._retry(task, wait_s, f"its micro-batch of {size} failed; tried again {how}: {failure}")
 
     def _timed_out(self, task: Task, options: Effective, failure: Failure, size: int) -> None:
         if size > 1 and not task.body.flags & Flag.ONCE:
@@ -208,12 +227,9 @@ class Reports:
         task.due_us = book.now_us + wait_us(wait_s)
         book.executor.due.add(task)
 
-    def _requeue(self, task: Task, reason: str, *, counted: bool = False) -> None:
-        """Back to the queue under a new fence, or `lost` where a second run is not allowed."""
+    def _requeue(self, task: Task, reason: str) -> None:
+        """Back to the queue under a new fence."""
         book = self._book
-        if counted:
-            book.close(task, State.LOST, reason, failure=Failure("Lost", reason), fence=True)
-            return
         task.body.attempts -= 1
         task.due_us = None
         book.move(task, State.READY, reason, fence=True)
@@ -228,7 +244,8 @@ class Reports:
             if task is None:
                 continue
             if task.body.flags & Flag.ONCE:
-                self._requeue(task, report.reason, counted=True)
+                failure = Failure("Lost", report.reason).with_output(storable(report.output))
+                book.close(task, State.LOST, report.reason, failure=failure, fence=True)
             elif not alone:
                 size = min(len(report.held), seat.size) if seat is not None else len(report.held)
                 task.body.cap = half(size)
@@ -237,7 +254,8 @@ class Reports:
                 task.body.losses += 1
                 if task.body.losses >= POISON_LOSSES:
                     reason = f"poison: {task.body.losses} workers died while they held this attempt and nothing else"
-                    book.close(task, State.FAILED, reason, failure=Failure("Poison", reason), fence=True)
+                    failure = Failure("Poison", reason).with_output(storable(report.output))
+                    book.close(task, State.FAILED, reason, failure=failure, fence=True)
                 else:
                     self._requeue(task, report.reason)
 
@@ -295,3 +313,8 @@ class Reports:
 def _storable(failure: Failure) -> Failure:
     """What an engine said, whatever engine it was: nothing of it may stand in the way of the commit."""
     return Failure(storable(failure.kind), storable(failure.message), storable(failure.traceback))
+
+
+def _often_interrupted(task: Task) -> bool:
+    """Whether it must have been the handler itself."""
+    return sum(entry[3] == _INTERRUPTED for entry in task.body.history) >= _MOST_INTERRUPTS

@@ -18,13 +18,17 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from wsaios.kernel.errors import (
+    Interrupted,
     InvalidInput,
     LedgerUnavailable,
+    NotPossible,
     QueueFull,
     TaskFailed,
+    Unacknowledged,
     UnknownBatch,
     UnknownLane,
     UnknownTask,
+    WsaiosError,
 )
 from wsaios.kernel.events import (
     AbortBatch,
@@ -61,12 +65,15 @@ from wsaios.scheduler.watch import Whole
 from wsaios.scheduler.workflows import FROM_HERE, Sent, Workflows
 
 T = TypeVar("T")
+Keyed = Callable[[NewTask], Awaitable[list[int]]]
 CHUNK_ROWS: Final = 2000
 CHUNK_BYTES: Final = 1 << 20
 _CHUNKS_SENT: Final = 2
 _PAGE: Final = 5000
 _MOMENT_S: Final = 0.5
 _OUTCOMES: Final = 500
+_GIVEN_UP: Final = (UnknownBatch, NotPossible)
+_LOST: Final = (*_GIVEN_UP, Unacknowledged)
 _NEAR: Final = 100 << 22  # ids of a tenth of a second
 _TURN_S: Final = 0.005
 _RUNS: Final = {"async": "coroutines", "thread": "plain functions", "process": "functions that worker processes import"}
@@ -90,6 +97,8 @@ class Submissions(Steering):
         """`read` runs a call of `reads` off the loop; `languages` are those of triggers.
 
         `keyed` accepts a task with an idempotency key where others may take that key, too; None: nobody else can.
+        `elsewhere` has a verb concern work that was left for this scheduler and is not known to it yet; it returns how
+        many tasks that are.
         """
         super().__init__(loop)
         self._reads = reads
@@ -98,7 +107,8 @@ class Submissions(Steering):
         self._limits = limits
         self._calls = Calls(limits.payload_bytes)
         self.specs: Mapping[str, HandlerSpec] = {}
-        self.keyed: Callable[[NewTask], Awaitable[list[int]]] | None = None
+        self.keyed: Keyed | None = None
+        self.elsewhere: Callable[[Verb, Scope, str], Awaitable[int]] | None = None
         self._keyed_rows = self._keyed_bytes = 0
         self._ends = Ends(reads, read)
         self.inspector = Inspector(reads, read, lambda: loop.core, clock)
@@ -133,7 +143,19 @@ class Submissions(Steering):
             raise QueueFull(rows, held, 0.1)
         if new.idempotency_key and self.keyed is not None:
             return self._leave(self.keyed(new), size)
+        if new.depends_on and self.keyed is not None:
+            return asyncio.ensure_future(self._after(new, sent, size, self.keyed))
         return self._post(lambda token: Submit(token, [new], sent.token, again=sent.again), 1, size)
+
+    async def _after(self, new: NewTask, sent: Sent, size: int, keyed: Keyed) -> list[int]:
+        """Accept a task that depends on others, which may have been left elsewhere and not be known here yet."""
+        try:
+            ids: list[int] = await self._post(lambda token: Submit(token, [new], sent.token, again=sent.again), 1, size)
+        except InvalidInput as error:
+            if error.field != "depends_on":
+                raise
+            return await self._leave(keyed(new), size)
+        return ids
 
     def _leave(self, keyed: Awaitable[list[int]], size: int) -> "asyncio.Future[list[int]]":
         def over(_: object) -> None:
@@ -184,6 +206,8 @@ class Submissions(Steering):
 
         Raises:
             InvalidInput: names the row (from 1).
+            Interrupted: the ledger went away meanwhile; nothing was accepted.
+            Unacknowledged: it went away at the very end; nobody knows whether all of it was accepted.
         """
         for option in ("idempotency_key", "depends_on"):
             if options.get(option):
@@ -197,10 +221,10 @@ class Submissions(Steering):
         refuse_unsigned(template.callback, signs=self.workflows.signs)
         kept = for_the_whole(template, kept)
         batch = Batch(0, 0, handler, template.tenant, 0, keep=keep, key=key, meta=kept)
-        number = int(await self._ask(lambda token: OpenBatch(token, batch)))
+        number = int(await self._staged(self._ask(lambda token: OpenBatch(token, batch)), 0))
         try:
-            await self._stage(number, template, rows)
-            sealed = await self._ask(lambda token: SealBatch(token, number))
+            read = await self._stage(number, template, rows)
+            sealed = await self._staged(self._ask(lambda token: SealBatch(token, number)), read, _GIVEN_UP)
         except BaseException:
             if self._loop.running():
                 await asyncio.shield(
@@ -212,7 +236,8 @@ class Submissions(Steering):
 
     async def _stage(
         self, number: int, template: NewTask, rows: Iterable[Mapping[str, object]] | AsyncIterable[Mapping[str, object]]
-    ) -> None:
+    ) -> int:
+        """Write rows as they are read; how many there were."""
         sent: deque[asyncio.Future[Any]] = deque()
         gathered = Gathered(self._calls, self._spec(template.handler))
         clock = asyncio.get_running_loop().time
@@ -220,27 +245,42 @@ class Submissions(Steering):
         if isinstance(rows, AsyncIterable):
             async for row in rows:
                 if gathered.add(row):
-                    await self._send(number, template, *gathered.take(), sent)
+                    await self._send(number, template, gathered.count, *gathered.take(), sent)
         else:
             for row in rows:
                 if gathered.add(row):
-                    await self._send(number, template, *gathered.take(), sent)
+                    await self._send(number, template, gathered.count, *gathered.take(), sent)
                 # A slow source must not keep everything else waiting.
                 if clock() > until_s:
                     await asyncio.sleep(0)
                     until_s = clock() + _TURN_S
         if gathered.rows:
-            await self._send(number, template, *gathered.take(), sent)
+            await self._send(number, template, gathered.count, *gathered.take(), sent)
         for each in sent:
-            await each
+            await self._staged(each, gathered.count)
+        return gathered.count
+
+    async def _staged(self, step: Awaitable[T], rows: int, lost: tuple[type[WsaiosError], ...] = _LOST) -> T:
+        """What a step of a batch brings; errors that are `lost` mean that what was written of it is given up."""
+        try:
+            return await step
+        except lost as error:
+            reason = error.reason if isinstance(error, Unacknowledged) else ""
+            raise Interrupted(self._loop.name, rows, reason) from error
 
     async def _send(
-        self, number: int, template: NewTask, chunk: list[bytes], size: int, sent: "deque[asyncio.Future[Any]]"
+        self,
+        number: int,
+        template: NewTask,
+        rows: int,
+        chunk: list[bytes],
+        size: int,
+        sent: "deque[asyncio.Future[Any]]",
     ) -> None:
         """Rows are read and encoded while the chunk before is committed."""
         loop, limits = self._loop, self._limits
         while len(sent) >= _CHUNKS_SENT:
-            await sent.popleft()
+            await self._staged(sent.popleft(), rows)
         while loop.pending_rows and (
             loop.pending_rows + len(chunk) > limits.pending_rows or loop.pending_bytes + size > limits.pending_bytes
         ):
@@ -277,7 +317,7 @@ class Gathered:
     def __init__(self, calls: Calls, spec: HandlerSpec | None) -> None:
         self._encode = calls.encode
         self._spec = spec
-        self._count = 0
+        self.count = 0
         self._size_bytes = 0
         self.rows: list[bytes] = []
 
@@ -287,11 +327,11 @@ class Gathered:
         Raises:
             InvalidInput: names the row (from 1).
         """
-        self._count += 1
+        self.count += 1
         try:
             data = self._encode(row, self._spec)
         except InvalidInput as error:
-            raise InvalidInput(f"row {self._count}, {error.field}", error.reason) from error
+            raise InvalidInput(f"row {self.count}, {error.field}", error.reason) from error
         self.rows.append(data)
         self._size_bytes += len(data)
         return len(self.rows) >= CHUNK_ROWS or self._size_bytes >= CHUNK_BYTES
@@ -319,10 +359,11 @@ class Service(Submissions):
         told = storable(reason)
         if scope.kind == "run" and verb == "replay":
             await self.workflows.ready_again(scope.number)
+        more = 0 if self.elsewhere is None else await self.elsewhere(verb, scope, told)
         answer = int(await self._ask(lambda token: Act(token, verb, scope, told)))
         if scope.kind == "run":
             return RunState(answer).word
-        return State(answer).word if scope.kind == "task" else answer
+        return State(answer).word if scope.kind == "task" else answer + more
 
     async def result(self, number: int, timeout_s: float | None = None) -> Any:
         """The result of a task, waiting for its end.
@@ -539,10 +580,9 @@ def unpack(outcome: Outcome, result: bytes) -> Any:
     Raises:
         TaskFailed: it did not succeed.
     """
-    state = State(outcome.state)
-    if state == State.SUCCEEDED:
+    if outcome.state == State.SUCCEEDED:
         return msgspec.json.decode(result)
-    failure = outcome.failure
+    state, failure = State(outcome.state), outcome.failure
     if failure is None:
         raise TaskFailed(encode(outcome.id), state.word, "", outcome.body.reason or "")
     raise TaskFailed(encode(outcome.id), state.word, failure.kind, failure.message, failure.traceback)

@@ -26,10 +26,13 @@ class Stages:
         like.concurrency_key = self._key(before, handler)
         shard = book.shard(like, before.batch)
         queue = queue_of(book.batches[shard.batch].meta, handler) if shard.batch else None
-        fits = queue is None or self._finds_place(queue, shard)
         onward = book.pass_on(task, shard, result)
-        if queue is None or fits:
+        if queue is None or queue.overflow == "wait" or queue.taken <= queue.buffer:
             book.executor.offer(onward, shard)
+            return
+        if queue.overflow == "drop_oldest":
+            book.executor.offer(onward, shard)
+            self._drop(queue, shard, onward)
             return
         queue.lost += 1
         reason = (
@@ -46,18 +49,17 @@ class Stages:
         )
         return following if before.concurrency_key == own else before.concurrency_key
 
-    def _finds_place(self, queue: Queue, shard: Shard) -> bool:
-        """Whether a row may stand there; where that is wanted, the one that has waited longest is dropped for it.
+    def _drop(self, queue: Queue, shard: Shard, newest: Task) -> None:
+        """Cancel the first row of those that wait there, `newest` among them.
 
-        One that runs is not, so there may be one row more than the buffer takes.
+        One that runs does not wait: where all others do, there may be one row more than the buffer takes.
         """
-        if queue.overflow == "wait" or queue.taken < queue.buffer:
-            return True
-        if queue.overflow == "reject":
-            return False
-        window = self._book.executor.windows.get(shard.id)
-        oldest = window.head() if window is not None else None
-        if oldest is not None:
-            queue.lost += 1
-            self._book.close(oldest, State.CANCELLED, f"{DROPPED} that came to {queue.handler}")
-        return True
+        window = self._book.executor.windows[shard.id]
+        oldest = window.head() or newest
+        if oldest is newest and len(window) <= 1:
+            again = [*self._book.executor.due.of_shard(shard.id)]
+            if not again and queue.taken <= queue.buffer + 1:
+                return
+            oldest = min((newest, *again), key=lambda task: task.id)
+        queue.lost += 1
+        self._book.close(oldest, State.CANCELLED, f"{DROPPED} that came to {queue.handler}")

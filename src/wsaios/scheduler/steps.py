@@ -398,12 +398,14 @@ class Steps:
     def _task(self, course: Course, number: int, item: int, payload: bytes, said: str | None) -> None:
         """Make the task of a step or of an item, in the commit at hand."""
         book, run, step = self._book, course.run, course.plan.steps[number]
-        name, key = handler_of(step), step.concurrency_key
-        if not key:
-            spec = book.executor.handlers.get(name)
-            key = spec.calls.get("concurrency_key", "") if spec is not None and spec.calls else ""
-        new = NewTask(name, payload, 0, step.lane, run.tenant, run.priority + step.priority)
-        new.options, new.concurrency_key = step.options, key
+        name = handler_of(step)
+        spec = book.executor.handlers.get(name)
+        usual = {} if spec is None else spec.calls
+        priority = usual.get("priority", 0) if step.priority is None else step.priority
+        new = NewTask(name, payload, 0, step.lane, run.tenant, run.priority + priority)
+        new.options, new.concurrency_key = step.options, step.concurrency_key or usual.get("concurrency_key", "")
+        if step.deadline_s is not None:
+            new.deadline_us = run.created_us + round(step.deadline_s * 1e6)
         if step.then:
             new.then = tuple(Stage(handler) for handler in step.then)
         new.path_us, new.elapsed_us = self._ahead_us(course, number), book.now_us - run.created_us

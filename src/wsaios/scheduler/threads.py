@@ -30,7 +30,7 @@ class CallThread:
         """A future of what the function returns or raises; NotRunning before `start` and after `stop`."""
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         if self._loop is None or self._stopped:
-            future.set_exception(NotRunning())
+            future.set_exception(NotRunning(stopped=self._stopped))
         else:
             self._jobs.put((future, function, arguments))
         return future

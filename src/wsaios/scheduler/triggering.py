@@ -32,13 +32,24 @@ class TriggerService:
     ) -> None:
         """`post` hands an event to the core; `languages` None: what is declared is checked by whoever fires it.
 
-        `check` refuses what could start no workflow; `handler` gives what is known of one.
+        `check` refuses what could start no workflow; `handler` gives what is known of one, `importing` makes one known.
         """
         self._post = post
         self._max_data_bytes = max_data_bytes
         self._languages = languages
         self._check = check
         self._handler = handler
+        self.importing: Callable[[str], None] = lambda _: None
+
+    def want(self, spec: TriggerSpec) -> None:
+        """Have the function that a trigger names as MODULE:FUNCTION known here.
+
+        Raises:
+            UnknownHandler: it cannot be imported.
+        """
+        name = "" if isinstance(spec.start, StartWorkflow) else spec.start.handler
+        if ":" in name and self._handler(name) is None:
+            self.importing(name)
 
     async def put(self, spec: TriggerSpec) -> TriggerView:
         """Declare a trigger, or change the one of that name.
@@ -46,8 +57,10 @@ class TriggerService:
         Raises:
             InvalidInput, MissingExtra: it could never fire, or start nothing with what it gives; says why.
             UnknownWorkflow: it starts a workflow that was not published.
+            UnknownHandler: as `want`.
         """
         await self._check(spec)
+        self.want(spec)
         handler = None if isinstance(spec.start, StartWorkflow) else self._handler(spec.start.handler)
         if handler is not None:
             check_call(spec, handler)

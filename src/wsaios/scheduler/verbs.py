@@ -9,15 +9,17 @@ import msgspec
 
 from wsaios.kernel.errors import NotPossible, UnknownBatch, UnknownLane, UnknownTask
 from wsaios.kernel.events import Act, Scope, Token
+from wsaios.kernel.executor import Window
 from wsaios.kernel.ids import IdRange, encode, of_ledger
 from wsaios.kernel.ledger import Answer, BatchById, ById, EndedAfter, LiveAfter
 from wsaios.kernel.states import ENDED, State
-from wsaios.kernel.task import Batch, BatchState, Flag, Outcome, Task
+from wsaios.kernel.task import Batch, BatchState, Flag, Outcome, Task, lane_of
 from wsaios.scheduler.book import Book, free_keys
 from wsaios.scheduler.draft import CALLED_OFF, finished
 from wsaios.scheduler.stages import DROPPED
 
 _PIECE: Final = 1000
+_NO_LANES: Final = frozenset[str](), frozenset[str]()
 _BROKEN: Final = (int(State.FAILED), int(State.LOST))
 _REPLAYABLE: Final = (*_BROKEN, int(State.CANCELLED))
 
@@ -42,6 +44,10 @@ class Sweep(msgspec.Struct):
         """Whether it was asked for before this time."""
         return 0 < self.asked_us < at_us
 
+    def ahead(self, number: int) -> bool:
+        """Whether a task is among those that it has yet to look at."""
+        return any(first <= number <= last for first, last in self.spans)
+
 
 class Verbs:
     """The verbs of people. A sweep that a crash interrupts goes on after the restart: it is a fact until it is done.
@@ -53,6 +59,10 @@ class Verbs:
         """`facts` tell of sweeps that a dead owner left."""
         self._book = book
         self._sweeps: dict[str, Sweep] = {}
+        self._by_scope: dict[str, list[Sweep]] | None = None
+        # Shards that are not loaded for a cancel; `changed`: one is over since, or is about less.
+        self._emptied: set[int] = set()
+        self._changed = False
         for component, key, value in facts:
             if component == "sweep":
                 sweep = self._sweeps[key] = msgspec.convert(value, Sweep)
@@ -80,6 +90,92 @@ class Verbs:
         if task.state == State.RUNNING:
             self._book.cancel_attempt(task)
         self._book.close(task, State.CANCELLED, reason, fence=True)
+
+    def hasten(self) -> tuple[frozenset[str], frozenset[str]]:
+        """End what runs or would start next, where a cancel under way will meet it.
+
+        Returns the keys of lanes where nothing may start yet: those with more of it than a step has room for, and those
+        whose first queue is not loaded until its cancel is over.
+        """
+        if not (self._sweeps or self._changed or self._emptied):
+            return _NO_LANES
+        self._look_again()
+        return self._cancel_ahead(), self._stalled()
+
+    def _cancel_ahead(self) -> frozenset[str]:
+        if not self._cancels():
+            return frozenset()
+        room, lanes = _PIECE, set()
+        about: dict[int, list[Sweep]] = {}
+        for task in list(self._book.tasks.values()):
+            if task.shard not in about:
+                about[task.shard] = self._about(task.shard)
+            for sweep in about[task.shard]:
+                if not sweep.ahead(task.id) or _replayed_since(task, sweep):
+                    continue
+                if room:
+                    room -= 1
+                    self._cancel_for(sweep, task)
+                else:
+                    lanes.add(Scope("lane", name=self._lane(task.shard)).key)
+                break
+        return frozenset(lanes)
+
+    def empties(self, window: Window) -> bool:
+        """Whether a cancel under way will end the tasks of a shard; until it is over, none of them is loaded in vain.
+
+        Nor does a batch stand in the way of others meanwhile, if all of it is cancelled.
+        """
+        shard = window.shard
+        sweeps = self._about(shard.id) if self._cancels() else []
+        parts = [IdRange(*part) for part in self._ranges(shard.batch)]
+        if not sweeps or (parts and not any(sweep.ahead(part.last) for sweep in sweeps for part in parts)):
+            return False
+        if parts and not window.parked and window.head() is None:
+            whole = any(all(sweep.ahead(part.last) for part in parts) for sweep in sweeps)
+            window.parked = "cancel" if whole else ""
+        self._emptied.add(shard.id)
+        return True
+
+    def _stalled(self) -> frozenset[str]:
+        windows = (self._book.executor.windows.get(number) for number in self._emptied)
+        headless = (window for window in windows if window is not None and not window.parked and window.head() is None)
+        return frozenset(Scope("lane", name=window.lane).key for window in headless)
+
+    def _ranges(self, number: int) -> list[tuple[int, int]]:
+        batch = self._book.batches.get(number)
+        return [] if batch is None else batch.ranges
+
+    def _look_again(self) -> None:
+        """What was not loaded may be wanted when its cancel is over, or is about less; and what came since."""
+        for number in list(self._emptied):
+            window = self._book.executor.windows.get(number)
+            if window is None or self._changed:
+                self._emptied.discard(number)
+            if window is not None and (self._changed or window.head() is not None) and window.parked in {"", "cancel"}:
+                self._book.executor.unpark(window)
+        self._changed = False
+
+    def _cancels(self) -> dict[str, list[Sweep]]:
+        """Those under way, by what they are about."""
+        if self._by_scope is None:
+            self._by_scope = {}
+            for sweep in self._sweeps.values():
+                if sweep.verb == "cancel":
+                    self._by_scope.setdefault(sweep.scope.key, []).append(sweep)
+        return self._by_scope
+
+    def _about(self, number: int) -> list[Sweep]:
+        """The cancels under way that are about a shard."""
+        shard, known = self._book.shards.get(number), self._cancels()
+        if shard is None:
+            return []
+        scopes = Scope("all"), Scope("lane", name=self._lane(number)), Scope("batch", shard.batch)
+        found = [sweep for scope in scopes for sweep in known.get(scope.key, ())]
+        return [sweep for sweep in found if self._concerns(sweep, number)]
+
+    def _lane(self, number: int) -> str:
+        return lane_of(self._book.shards[number], self._book.executor.handlers)
 
     def _unknown(self, event: Act) -> bool:
         book, scope = self._book, event.scope
@@ -248,6 +344,7 @@ class Verbs:
         keys = (f"{verb} {scope.key} {place}" for place in count(1))
         key = next(key for key in keys if key not in self._sweeps)
         sweep = self._sweeps[key] = Sweep(verb, scope, reason, spans, token, key, asked_us=self._book.now_us)
+        self._by_scope = None
         self._keep(sweep)
         self._next(sweep)
 
@@ -262,6 +359,7 @@ class Verbs:
             elif scope.kind != sweep.scope.kind and scope not in sweep.but:
                 sweep.but.append(scope)
                 self._keep(sweep)
+                self._changed = True
 
     def _keep(self, sweep: Sweep) -> None:
         kept = msgspec.to_builtins(msgspec.structs.replace(sweep, token=None))
@@ -270,6 +368,7 @@ class Verbs:
     def _end(self, sweep: Sweep) -> None:
         del self._sweeps[sweep.key]
         self._book.commit.facts.append(("sweep", sweep.key, None))
+        self._by_scope, self._changed = None, True
         self._book.reply(sweep.token, sweep.met)
 
     def _next(self, sweep: Sweep) -> None:
@@ -294,18 +393,19 @@ class Verbs:
     def _cancel_piece(self, sweep: Sweep, answer: Answer) -> None:
         for task in self._book.adopt(answer.tasks):
             if self._concerns(sweep, task.shard) and not _replayed_since(task, sweep):
-                self.cancel(task, sweep.reason or "cancelled")
-                sweep.met += 1
+                self._cancel_for(sweep, task)
         self._advance(sweep, [task.id for task in answer.tasks])
+
+    def _cancel_for(self, sweep: Sweep, task: Task) -> None:
+        self.cancel(task, sweep.reason or "cancelled")
+        sweep.met += 1
 
     def _replay_piece(self, sweep: Sweep, answer: Answer) -> None:
         if self._missing(answer.outcomes):
             self._next(sweep)
             return
         for outcome in answer.outcomes:
-            # A run that ended is run again as a whole, and what a queue gave up is wanted no more.
-            wanted = outcome.body.step is None and not (outcome.body.reason or "").startswith(DROPPED)
-            if wanted and not sweep.before(outcome.ended_us) and self._concerns(sweep, outcome.shard):
+            if _is_wanted(outcome) and not sweep.before(outcome.ended_us) and self._concerns(sweep, outcome.shard):
                 self._again(outcome)
                 sweep.met += 1
         self._advance(sweep, [outcome.id for outcome in answer.outcomes])
@@ -327,14 +427,18 @@ class Verbs:
         if scope.kind == "batch":
             return shard.batch == scope.number
         if scope.kind == "lane":
-            spec = self._book.executor.handlers.get(shard.handler)
-            return (shard.lane or (spec.lane if spec else "")) == scope.name
+            return lane_of(shard, self._book.executor.handlers) == scope.name
         return True
 
 
+def _is_wanted(outcome: Outcome) -> bool:
+    """Whether it runs again with others: a run does so as a whole, and what a queue gave up is wanted no more."""
+    return outcome.body.step is None and not _lacks(outcome) and not (outcome.body.reason or "").startswith(DROPPED)
+
+
 def _lacks(outcome: Outcome) -> bool:
-    """Whether a task was cancelled before all had succeeded that it depends on."""
-    return outcome.state == State.CANCELLED and outcome.body.dependencies_left > 0
+    """Whether a task ended before all had succeeded that it depends on."""
+    return outcome.body.dependencies_left > 0
 
 
 def _replayed_since(task: Task, sweep: Sweep) -> bool:

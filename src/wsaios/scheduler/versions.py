@@ -35,9 +35,16 @@ class Versions:
     """Names, and what they stand for."""
 
     def __init__(
-        self, reads: Reads, read: Read, post: Post, clock: Clock, plan: Callable[[str], Awaitable[Plan]]
+        self,
+        reads: Reads,
+        read: Read,
+        post: Post,
+        clock: Clock,
+        plan: Callable[[str], Awaitable[Plan]],
+        ready: Callable[[Plan], None],
     ) -> None:
-        """`plan` gives the plan of a version."""
+        """`plan` gives the plan of a version; `ready` raises for one of which no run could begin here."""
+        self._ready = ready
         self._reads = reads
         self._read = read
         self._post = post
@@ -46,6 +53,7 @@ class Versions:
 
     async def publish(self, plan: Plan, note: str, who: str) -> int:
         """A plan is that of its name from now on: all new runs by that name get it. Returns its number there."""
+        self._ready(plan)
         stored = StoredDefinition(plan.version, plan.name, 0, plan.content)
         return int(await self._post(lambda token: Publish(token, stored, note, who), 1, len(plan.content)))
 

@@ -123,12 +123,13 @@ class Waits:
 
         What is sent to one run is taken by one step, the one that has waited longest, or kept for the first that will.
         """
+        now_us = self._book.now_us
         if event.run:
-            self.sifting.add(event.run, self._signal(event))
+            self.sifting.add(event.run, self._signal(event, now_us))
         else:
-            self._for_all(self._signal(event), self._book.now_us)
+            self._for_all(self._signal(event, now_us), now_us)
 
-    def _signal(self, event: Signal) -> Search:
+    def _signal(self, event: Signal, came_us: int) -> Search:
         if event.again:
             # In its turn: the first one may have waited for its own.
             answer = yield IdempotencyOf(((SIGNALLED, event.client_token),), self._book.now_us)
@@ -141,11 +142,12 @@ class Waits:
             return
         data = msgspec.json.decode(event.data)
         if not event.run:
-            takers = yield from self._takers(list(self._by_event.get(event.event, ())), data)
+            waiting = [place for place in self._by_event.get(event.event, ()) if self._in_time(place, came_us)]
+            takers = yield from self._takers(waiting, data)
             self.tell(takers, event.data)
             self._say(event, len(takers))
             return
-        places = self._meant(event)
+        places = self._meant(event, came_us)
         for place in places or ():
             try:
                 takes = yield from self._chosen([place], data, {}, strict=True)
@@ -168,7 +170,11 @@ class Waits:
 
     def _hear(self, event: Emitted, found: Callable[[list[Place]], None]) -> Search:
         waiting = self._by_event.get(event.name, {})
-        places = [place for place, since_us in waiting.items() if since_us <= event.at_us]
+        places = [
+            place
+            for place, since_us in waiting.items()
+            if since_us <= event.at_us and self._in_time(place, event.at_us)
+        ]
         found((yield from self._takers(places, event.data)))
 
     def _for_all(self, search: Search, came_us: int) -> None:
@@ -262,7 +268,7 @@ class Waits:
             book.commit.keys.append(IdempotencyRow(SIGNALLED, token, took, "", book.now_us + CLIENT_WINDOW_US))
         book.reply(event.token, took)
 
-    def _meant(self, event: Signal) -> list[Place] | None:
+    def _meant(self, event: Signal, came_us: int) -> list[Place] | None:
         """Who waits for it in its run, the longest first; None: it was refused, for nobody ever will."""
         course = self._courses[event.run]
         if event.step and event.step not in course.plan.index:
@@ -270,25 +276,30 @@ class Waits:
             reason = f"{course.name} has no step {event.step!r}; those that wait for events: {known}"
             self._book.reply(event.token, error=InvalidInput("step", reason))
             return None
-        now, waiting = self._among(course, event, StepState.WAITING), self._by_event.get(event.event, {})
+        waiting = [(event.run, number) for number in self._among(course, event, StepState.WAITING)]
+        now = [place for place in waiting if self._in_time(place, came_us)]
         if not now and not self._among(course, event, StepState.PENDING):
             what = f"step {event.step!r}" if event.step else f"event {event.event!r}"
             hint = f"nothing of it will wait for {what}; {_awaited(course)}"
+            if waiting:
+                hint = f"the time to wait for {what} is over"
             state = RunState(course.run.state).word
             self._book.reply(event.token, error=NotPossible("signal", course.name, state, hint))
             return None
-        return sorted(((event.run, number) for number in now), key=lambda place: waiting.get(place, 0))
+        since = self._by_event.get(event.event, {})
+        return sorted(now, key=lambda place: since.get(place, 0))
 
     def _among(self, course: Course, event: Signal, *among: StepState) -> list[int]:
         """The steps in one of these states that an event is meant for; in a run that cannot go on there are none."""
         if course.stopping:
             return []
+        numbers = [course.plan.index[event.step]] if event.step else course.sheet.hearers(event.event)
         steps, states = course.plan.steps, course.states
-        return [
-            number
-            for number, step in enumerate(steps)
-            if states[number] in among and _meant_for(event.event, event.step, step)
-        ]
+        return [number for number in numbers if states[number] in among and steps[number].wait_for is not None]
+
+    def _in_time(self, place: Place, came_us: int) -> bool:
+        """Whether a step had not waited long enough when an event came; it may have been over while nobody ran."""
+        return came_us <= self._until.get(place, came_us)
 
     def _holds(self, until_us: int, run: int, number: int) -> bool:
         """Whether a step waits until then: it may have gone on, and may wait again in another try of its run."""

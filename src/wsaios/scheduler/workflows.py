@@ -58,7 +58,7 @@ class Workflows:
         self._reads = reads
         self._read = read
         self._post = post
-        self.versions = Versions(reads, read, post, clock, self.plan)
+        self.versions = Versions(reads, read, post, clock, self.plan, lambda plan: self.ready(plan))  # noqa: PLW0108  # it is set later
         self.language: Expressions = NoLanguage()
         self.signs = True
         """Whether callbacks can be signed, by this scheduler or one that comes later."""

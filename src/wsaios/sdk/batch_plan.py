@@ -12,7 +12,7 @@ from wsaios.inference.models import resolve
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import REQUESTS, Limit
 from wsaios.kernel.stage import BUFFER, MOST_WAITING, OVERFLOWS
-from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
 from wsaios.planning.batch_key import batch_key
 from wsaios.planning.calls import retries, stages_of, whole
 from wsaios.planning.inputs import Checked, Intake, check, entries, kind_of, read_rows
@@ -23,7 +23,6 @@ from wsaios.sdk.handler_import import import_function
 from wsaios.sdk.input_file import InputFile, OnBytes
 from wsaios.sdk.result_files import Paths, RowId
 
-MAX_BATCH_SIZE = 100_000
 MAX_WAIT_S = 0.01
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final, Literal, Protocol
 
 from wsaios.bootstrap import GRACE_S, Parts, Settings, ledger_url
-from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable, Unacknowledged
+from wsaios.kernel.errors import Interrupted, LedgerBroken, LedgerUnavailable, Unacknowledged
 from wsaios.kernel.events import Hold, Only, Scope
 from wsaios.kernel.ids import IdRange, decode, encode, walk
 from wsaios.kernel.states import State
@@ -113,13 +113,28 @@ class BatchRun:
             if plan.request.resume:
                 self._listener.note("there is nothing to resume: the batch starts")
             found = await self._accept()
-        elif not _over(found):
+        elif (given_up_before := await self._given_up(found)) or not _over(found):
             if not owns_out(plan, found):
                 refuse_unknown(plan, plan.paths.existing())
             self._listener.note(f"going on with {encode(found.id, 'batch')}")
+            found = await self._wanted_again(found, given_up_before)
         for earlier in given_up(plan, known, encode(found.id, "batch")):
             await parts.service.act("cancel", Scope("batch", decode(earlier, "batch")), _GIVEN_UP)
         return found
+
+    async def _given_up(self, batch: Batch) -> list[int]:
+        """Rows that were cancelled for nothing but the files that another run wanted."""
+        if not batch.ended.get(State.CANCELLED):
+            return []
+        outcomes = self._parts.service.outcomes(batch.ranges)
+        return [outcome.id async for outcome, _ in outcomes if outcome.body.reason == _GIVEN_UP]
+
+    async def _wanted_again(self, batch: Batch, rows: list[int]) -> Batch:
+        service = self._parts.service
+        for first in range(0, len(rows), _TOLD_EVERY):
+            some = rows[first : first + _TOLD_EVERY]
+            await asyncio.gather(*(service.act("replay", Scope("task", row)) for row in some))
+        return await service.batch(batch.id) if rows else batch
 
     async def _accept(self) -> Batch:
         plan = self._plan
@@ -129,9 +144,9 @@ class BatchRun:
             return await self._parts.service.submit_many(
                 plan.request.callee, rows, {"then": plan.request.way}, keep=True, key=plan.key, meta=plan.meta()
             )
-        except Unacknowledged as error:
+        except (Unacknowledged, Interrupted) as error:
             # Whether it was accepted or not: the key of the batch leads the next run to what is there.
-            reason = f"{error.reason}; nothing is lost, run the same command again"
+            reason = f"{error.reason or 'it went away for a moment'}; nothing is lost, run the same command again"
             raise LedgerUnavailable("--ledger", reason) from error
 
     def _counted(self, rows: Iterator[Mapping[str, object]]) -> Iterator[Mapping[str, object]]:

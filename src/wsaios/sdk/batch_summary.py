@@ -13,7 +13,10 @@ _ENDS: Final = (State.SUCCEEDED, State.FAILED, State.CANCELLED, State.EXPIRED, S
 
 
 class Summary(msgspec.Struct, frozen=True):
-    """How a run ended. `ran` rows ended in it, the others before; `errors` is None when no row failed."""
+    """How a run ended. `ran` rows ended in it, the others before; `errors` is None when no row failed.
+
+    `first_out` is where results of the batch went first: only there its files are replaced when rows ran again.
+    """
 
     id: str | None
     finished: bool
@@ -26,6 +29,7 @@ class Summary(msgspec.Struct, frozen=True):
     ran: int
     seconds: float
     out: str
+    first_out: str
     errors: str | None
     ledger: str
 
@@ -57,6 +61,7 @@ def summary_of(plan: Plan, batch: Batch | None, before: int, *, whole: bool, sec
         ran=done - before,
         seconds=seconds,
         out=str(plan.paths.results),
+        first_out=str(plan.paths.results if batch is None else batch.meta["out"]),
         errors=str(plan.paths.errors) if finished and done > succeeded else None,
         ledger=ledger,
         **{state.word: ended.get(state, 0) for state in _ENDS},

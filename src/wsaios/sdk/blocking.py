@@ -11,6 +11,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.sdk.handles import Batch, Run, Task
+from wsaios.sdk.loops import loop_factory
 from wsaios.sdk.triggering import Triggers
 
 P = ParamSpec("P")
@@ -33,6 +34,8 @@ class LoopThread:
     def __init__(self) -> None:
         self._lives = {os.getpid(): _Life()}
         self._over = False
+        # Not with the first call: a process that is forked during an import waits for its end for ever.
+        self._new_loop = loop_factory() or asyncio.new_event_loop
 
     def run(self, awaitable: Awaitable[R]) -> R:
         """Wait for it; an interrupt of this thread cancels it.
@@ -95,7 +98,7 @@ class LoopThread:
             if self._over:
                 raise _closed()
             if life.loop is None:
-                life.loop = _new_loop()
+                life.loop = self._new_loop()
                 life.thread = threading.Thread(target=_serve, args=(life.loop,), name="wsaios-client", daemon=True)
                 life.thread.start()
             # Still under the gate: a loop that is stopped has begun whatever it was given, and ends it.
@@ -256,15 +259,6 @@ class BlockingRun(Blocking[Run]):
 
 def _closed() -> InvalidInput:
     return InvalidInput("client", "it was closed; make a new one")
-
-
-def _new_loop() -> asyncio.AbstractEventLoop:
-    """The faster one where it is installed, as on the command line."""
-    try:
-        import uvloop  # noqa: PLC0415  # an extra
-    except ImportError:
-        return asyncio.new_event_loop()
-    return uvloop.new_event_loop()
 
 
 def _serve(loop: asyncio.AbstractEventLoop) -> None:

@@ -110,7 +110,7 @@ class AsyncClient:
             Unacknowledged: no owner came back to say what became of it.
             LedgerOwned: a scheduler works on this ledger that lets no clients in.
         """
-        data = self._calls.encode(arguments, None)
+        data = self._calls.encode(arguments, None, keyed="idempotency_key" in options)
         question = ask.SubmitOne(checked_name("handler", handler), data, plain(options), self._token())
         return Task(self, await self._line.ask(question))
 
@@ -195,7 +195,7 @@ class AsyncClient:
         holder = live_owner(self.url) if UNOWNED in found.detail else None
         if holder is None:
             return found
-        owned = f"{holder.described()} owns this ledger, and lets nobody in to ask more"
+        owned = f"{holder.described()} owns this ledger, and gave no answer"
         return msgspec.structs.replace(found, detail=found.detail.replace(UNOWNED, owned))
 
     async def batch_status(self, batch_id: str) -> BatchView:
@@ -262,7 +262,7 @@ class AsyncClient:
         """Begin a run, as `Scheduler.run_workflow`; handlers are those of the scheduler."""
         called = name_in(definition)
         content = b"" if called else (await plan_from(definition)).content
-        values = self._calls.encode(input, None)
+        values = self._calls.encode(input, None, keyed="idempotency_key" in options)
         question = ask.RunStart(content, values, plain(options), self._token(), name=called)
         return Run(self, await self._line.ask(question))
 

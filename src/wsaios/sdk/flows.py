@@ -32,6 +32,9 @@ class Flows:
         """Have new runs by the name of a workflow get this definition; runs that began stay with theirs.
 
         Returns which version of that name it is, from 1; the same content published again keeps its number.
+
+        Raises:
+            UnknownHandler, InvalidInput: no run of it could begin; the version before it stays.
         """
         return await self._service.workflows.versions.publish(await plan_from(definition), note, who)
 

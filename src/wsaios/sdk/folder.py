@@ -13,12 +13,14 @@ from wsaios.kernel.errors import (
     InvalidInput,
     LedgerUnavailable,
     MissingExtra,
+    UnknownHandler,
     UnknownWorkflow,
     WsaiosError,
 )
 from wsaios.kernel.run import Published
 from wsaios.planning.workflow.plan import Plan
 from wsaios.scheduler.loop import Log
+from wsaios.sdk.names import user
 from wsaios.sdk.runs import SUFFIXES
 from wsaios.sdk.workflows import read_plan
 
@@ -151,12 +153,12 @@ class Folder:
             return await self._published(file, plan)
         except MissingExtra:
             raise
-        except CallerError as error:
-            flaw = str(error)
         except WsaiosError as error:
-            # Nothing is wrong with the file: it is looked at again.
-            flaw, self._doubtful = str(error), True
-            del self._seen[file]
+            flaw = str(error)
+            if isinstance(error, UnknownHandler) or not isinstance(error, CallerError):
+                # Nothing need be wrong with the file: it is looked at again.
+                self._doubtful = True
+                del self._seen[file]
         return WatchedFile(file, *self._good.get(file, ("", 0)), flaw=flaw)
 
     async def _published(self, file: str, plan: Plan) -> WatchedFile:
@@ -166,7 +168,7 @@ class Folder:
         number = 0 if file in self._good else await self._number(plan)
         fresh = not number
         if fresh:
-            number = await self._verbs.publish(plan, note=f"from {file}")
+            number = await self._verbs.publish(plan, note=f"from {file}", who=user())
         self._good[file] = (plan.name, number)
         return WatchedFile(file, plan.name, number, fresh)
 

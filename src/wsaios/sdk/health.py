@@ -110,7 +110,7 @@ def _examine_remote(url: str, name: str) -> Health:
         _judge_work(overview, holder, wrong)
     return Health(
         versions=_versions(),
-        ledger=name,
+        ledger=name if overview is not None or wrong else f"{name} (not there yet)",
         owner="" if holder is None else holder.described(),
         live={} if overview is None else overview.live,
         ended={} if overview is None else overview.ended,
@@ -137,6 +137,8 @@ def _asked(url: str, wrong: list[Trouble]) -> Overview | None:
         with Client(url) as client:
             return client.overview()
     except WsaiosError as error:
+        if isinstance(error, LedgerUnavailable) and error.unmade and not error.schema:
+            return None
         what, _, remedy = str(error).rpartition("; ")
         wrong.append(Trouble(what or remedy, remedy if what else "look at the file and its folder"))
         return None

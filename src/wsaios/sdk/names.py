@@ -1,5 +1,7 @@
 """What users write to name things: ids or handles of tasks, batches and runs, rows, and what a verb is meant for."""
 
+import getpass
+import os
 from collections.abc import AsyncIterable, Iterable, Mapping
 from typing import Any
 
@@ -49,3 +51,11 @@ def scope_of(target: object) -> Scope:
         return Scope("lane", name=text.removeprefix("lane:"))
     kind: Any = next((each for each in ("batch", "run") if text.startswith(f"{each}_")), "task")
     return Scope(kind, number_of(text, kind))
+
+
+def user() -> str:
+    """The name of who runs this program, or the number where there is no name, as in many containers."""
+    try:
+        return getpass.getuser()
+    except (KeyError, OSError):  # KeyError: before Python 3.13
+        return f"uid {os.getuid()}"

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 
 from wsaios.bootstrap import Parts
 from wsaios.door.lines import door_of
-from wsaios.sdk.runs import Recalls
+from wsaios.sdk.runs import Recalls, recall_triggers
 from wsaios.sdk.triggering import Declarations
 
 
@@ -29,6 +29,7 @@ class Ownership:
         try:
             await self._recalls.now({run.version for run in opening.runs})
             await self._declarations.begin()
+            await recall_triggers(self._parts.service.triggers, self._parts.log)
             await self._door.open()
         except BaseException:
             self._declarations.end()

@@ -5,12 +5,14 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from typing import Any, Protocol
 
-from wsaios.inference.models import resolve
+from wsaios.engines.local.handlers import Handler, Handlers
+from wsaios.inference.models import check_model, resolve
 from wsaios.kernel.errors import CallerError, InvalidInput, UnknownHandler, WsaiosError
 from wsaios.kernel.task import MODEL
 from wsaios.planning.workflow.definition import handler_of
 from wsaios.planning.workflow.plan import Plan
 from wsaios.scheduler.loop import Log
+from wsaios.scheduler.triggering import TriggerService
 from wsaios.scheduler.workflows import Workflows
 from wsaios.sdk.handler_import import import_function
 from wsaios.sdk.workflows import Workflow, plan_in, read_plan
@@ -66,13 +68,18 @@ async def plan_from(definition: Definition) -> Plan:
 
 
 def make_ready(scheduler: HasHandlers, known: Collection[str], plan: Plan) -> None:
-    """Make known whatever a plan calls: MODULE:FUNCTION is imported, a model is loaded when it is first called.
+    """Make known whatever a plan calls, as `make_known`."""
+    make_known(scheduler, known, (each for step in plan.steps for each in (handler_of(step), *step.then)))
+
+
+def make_known(scheduler: HasHandlers, known: Collection[str], names: Iterable[str]) -> None:
+    """Make handlers known: MODULE:FUNCTION is imported, a model is loaded when it is first called.
 
     Raises:
         UnknownHandler: names all that nobody has.
     """
     missing: dict[str, str] = {}
-    for name in dict.fromkeys(each for step in plan.steps for each in (handler_of(step), *step.then)):
+    for name in dict.fromkeys(names):
         if not name or name in known:
             continue
         try:
@@ -84,9 +91,20 @@ def make_ready(scheduler: HasHandlers, known: Collection[str], plan: Plan) -> No
             else:
                 missing[name] = "no handler of this name is registered"
         except CallerError as error:
-            missing[name] = str(error)
+            missing[name] = str(error).removeprefix(f"handler {name!r}: ")
     if missing:
         raise UnknownHandler(", ".join(missing), "; ".join(dict.fromkeys(missing.values())))
+
+
+def look_up(name: str) -> Handler | None:
+    """A handler as far as it can be known without a scheduler: MODULE:FUNCTION is imported.
+
+    Raises:
+        CallerError: there is no such function or model.
+    """
+    if name.startswith(MODEL):
+        check_model(name.removeprefix(MODEL))
+    return Handlers().add(name, import_function(name, Path.cwd(), "handler")) if ":" in name else None
 
 
 def check_lanes(plan: Plan, lanes: Collection[str]) -> None:
@@ -145,6 +163,15 @@ class Recalls:
         wanted = [version for version in failed if self._failed.pop(version)]
         if wanted:
             self.begun(wanted)
+
+
+async def recall_triggers(triggers: TriggerService, log: Log) -> None:
+    """Make known what the triggers of a ledger start; what nobody has waits for its handler, and `why` says so."""
+    for view in await triggers.views():
+        try:
+            triggers.want(view.spec)
+        except WsaiosError as error:
+            log.warning("what a trigger starts is not here", trigger=view.name, reason=str(error))
 
 
 async def recall_handlers(

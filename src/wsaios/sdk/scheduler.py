@@ -37,7 +37,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import Limit, LimitView
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.states import State
-from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, HandlerSpec, LaneSpec
+from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MAX_BATCH_SIZE, HandlerSpec, LaneSpec
 from wsaios.kernel.views import BatchView, Status, Transition, Why
 from wsaios.ledger.location import locate
 from wsaios.planning.calls import ASKS, CALL_DEFAULTS, TRIES, retries, seconds, whole
@@ -55,11 +55,20 @@ from wsaios.sdk.lanes import lanes_of
 from wsaios.sdk.marshal import AtHome, Home, at_home, fetched
 from wsaios.sdk.names import Rows, number_of, ranges_of, scope_of
 from wsaios.sdk.ownership import Ownership
-from wsaios.sdk.runs import Definition, Recalls, check_lanes, make_ready, name_in, plan_from, recall_handlers
+from wsaios.sdk.runs import (
+    Definition,
+    Recalls,
+    check_lanes,
+    make_known,
+    make_ready,
+    name_in,
+    plan_from,
+    recall_handlers,
+)
 from wsaios.sdk.standby import Standby, or_handed_in, or_heard_of
+from wsaios.sdk.workflows import check_arguments
 
 F = TypeVar("F", bound=Callable[..., Any])
-MAX_BATCH: int = 100_000
 _HANDLER_OPTIONS: Final = (*TRIES, *ASKS, *CALL_DEFAULTS, "preemptible", "running", "rates", "learn")
 
 
@@ -126,6 +135,7 @@ class Scheduler(Declares, Flows):
         if self._parts.callback_keys:
             self.add_handler(CALLBACK_HANDLER, self._callback, lane=CALLBACK_LANE, **CALLED_BACK)
         self._service.workflows.ready = self._ready
+        self._service.triggers.importing = lambda name: make_known(self, self._specs, (name,))
         recall = partial(recall_handlers, self, self._specs, self._service.workflows, self._parts.log)
         self._recalls = Recalls(recall)
         self._ownership = Ownership(self.url, self._parts, self._recalls, self._declarations)
@@ -187,7 +197,7 @@ class Scheduler(Declares, Flows):
     ) -> None:
         """The same as `handler`, for a function that is there already."""
         if batch_size is not None:
-            whole("batch_size", batch_size, 1, MAX_BATCH)
+            whole("batch_size", batch_size, 1, MAX_BATCH_SIZE)
         preemptible = options.pop("preemptible", False)
         limit = of_handler(name, options.pop("running", None), options.pop("rates", None), options.pop("learn", None))
         unknown = set(options) - {*TRIES, *ASKS, *CALL_DEFAULTS}
@@ -279,6 +289,7 @@ class Scheduler(Declares, Flows):
         """Refuse a run that could not go on here, and make known what it calls."""
         check_lanes(plan, self._parts.lanes)
         make_ready(self, self._specs, plan)
+        check_arguments(plan, self._specs.get)
 
     async def _over(self) -> BaseException:
         """Return when it has ended by itself and does not begin again, with the reason."""

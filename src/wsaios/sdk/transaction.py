@@ -16,7 +16,7 @@ from wsaios.planning.leaving import leave
 from wsaios.scheduler.service import Limits
 from wsaios.sdk.outward import plain
 
-_TYPES: Final = ("bytea", "bytea", "bytea", "text", "bigint", "bigint[]", "text")
+_TYPES: Final = ("text", "bytea", "bytea", "bytea", "text", "bigint", "bigint[]")
 _NOT_THERE: Final = {"3F000", "42883", "42P01"}  # no such schema, function, table
 _HALF: Final = "55000"  # what `refuse_half` of the schema raises
 _WANTED: Final = (
@@ -97,16 +97,16 @@ async def _submit(
     connection: Any, handler: str, arguments: Mapping[str, object] | None, schema: str, options: dict[str, Any]
 ) -> str:
     calls = Calls(Limits().payload_bytes)
-    left = leave(calls, handler, calls.encode(arguments, None), plain(options))
+    left = leave(calls, handler, calls.encode(arguments, None, keyed="idempotency_key" in options), plain(options))
     task = left.task
     given = [
+        channel_of(checked_schema(text("schema", schema)), "in"),
         msgspec.msgpack.encode([left]),
         task.tenant.encode(),
         task.idempotency_key.encode() or None,
         task.digest,
         task.idempotency_window_us,
         list(task.depends_on),
-        channel_of(checked_schema(text("schema", schema)), "in"),
     ]
     try:
         number, known, missing = await _one_row(connection, schema, given)
@@ -120,8 +120,10 @@ async def _submit(
             raise LedgerUnavailable("the connection's database", reason) from error
         raise
     if missing is not None:
-        raise InvalidInput("depends_on", str(UnknownTask(encode(missing))))
-    if known is not None and known != task.digest:
+        hint = "under REPEATABLE READ or SERIALIZABLE it must have been submitted before this transaction began"
+        raise InvalidInput("depends_on", f"{UnknownTask(encode(missing))}; {hint}")
+    # Where psycopg does not know the encoding it gives bytes.
+    if known is not None and (known.decode() if isinstance(known, bytes) else known) != task.digest:
         raise IdempotencyConflict(task.idempotency_key, encode(number))
     return encode(number)
 
@@ -152,8 +154,10 @@ async def _one_row(connection: Any, schema: str, given: Sequence[object]) -> Any
 
 
 def _query(schema: str, values: list[str]) -> str:
-    *leaving, channel = values
+    channel, *leaving = values
     return (
         "SELECT told.id, told.known, told.missing "  # noqa: S608  # the schema is checked
-        f"FROM \"{schema}\".intake_leave(NULL, {', '.join(leaving)}) AS told, pg_notify({channel}, '')"
+        # The id is NULL; it is made of the setting, so that this is there before the row (0008_bell.sql).
+        f"FROM set_config('wsaios.bell_{schema}', {channel}, true) AS bell, "
+        f'"{schema}".intake_leave(nullif(bell, bell)::bigint, {", ".join(leaving)}) AS told'
     )

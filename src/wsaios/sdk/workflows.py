@@ -11,6 +11,7 @@ from wsaios.expressions import Cel
 from wsaios.kernel.errors import InputError, InvalidDefinition, InvalidInput
 from wsaios.kernel.flaw import Flaw
 from wsaios.kernel.json_value import checked
+from wsaios.planning.workflow.callees import Find, check_callees
 from wsaios.planning.workflow.check import check_text, check_value, format_of
 from wsaios.planning.workflow.finding import Finding, Findings
 from wsaios.planning.workflow.plan import Plan
@@ -29,6 +30,7 @@ class StepOptions(TypedDict, total=False):
     on_failure: str | None
     lane: str | None
     priority: int | None
+    deadline_s: float | None
     concurrency_key: str | None
     resources: Mapping[str, float] | None
     costs: Mapping[str, float] | None
@@ -136,8 +138,8 @@ class Workflow:
         return made
 
 
-def read_plan(path: str | Path, handlers: Collection[str] | None = None) -> Plan:
-    """The plan of a definition in a file ending in .yaml, .yml or .json.
+def read_plan(path: str | Path, handlers: Collection[str] | None = None, find: Find | None = None) -> Plan:
+    """The plan of a definition in a file ending in .yaml, .yml or .json; `handlers` and `find` as in `check_text`.
 
     Raises:
         InputError: it cannot be read.
@@ -151,7 +153,7 @@ def read_plan(path: str | Path, handlers: Collection[str] | None = None) -> Plan
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error)
         raise InputError(source, "", f"it cannot be read: {reason}") from error
-    return check_text(data, source=source, form=form, language=Cel(), handlers=handlers)
+    return check_text(data, source=source, form=form, language=Cel(), handlers=handlers, find=find)
 
 
 def _caller() -> tuple[str, int]:
@@ -174,6 +176,18 @@ def plan_in(definition: Mapping[str, Any]) -> Plan:
         source = f"workflow {name!r:.80}" if isinstance(name, str) else "this definition"
         raise InvalidDefinition(source, tuple(_flaw(finding) for finding in findings))
     return plan
+
+
+def check_arguments(plan: Plan, find: Find) -> None:
+    """Refuse a plan of which a handler does not take what its step gives.
+
+    Raises:
+        InvalidDefinition: names all such steps.
+    """
+    findings = Findings()
+    check_callees(plan.definition, find, findings)
+    if findings:
+        raise InvalidDefinition(f"workflow {plan.name!r}", tuple(_flaw(finding) for finding in findings))
 
 
 def _flaw(found: Finding) -> Flaw:

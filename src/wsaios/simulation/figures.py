@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.simulation.replay import Run
+from wsaios.simulation.replay import Run, Setting
 from wsaios.simulation.trace import S, Trace
 
 ALL: Final = "all"
@@ -39,7 +39,7 @@ class Result(msgspec.Struct, frozen=True):
     """Of one policy. `fairness` is Jain's index of the mean slowdowns of the tenants: 1 when all are alike.
 
     `makespan_s` is from the first arrival to the last end, `bound_s` what no order can be below: the last arrival with
-    its service, the longest chain, and all work divided by the slots.
+    its service, the longest chain, and all work divided by the slots (and by the rows of a micro-batch).
     """
 
     policy: str
@@ -65,16 +65,19 @@ def waits(trace: Trace, run: Run) -> Waits:
     The wait is the part of it in which it had no slot, though it could have begun.
     """
     found = Waits([], [], [])
-    for job, end_us in zip(trace.jobs, run.end_us, strict=True):
-        ready = max([job.arrival_us, *(run.end_us[parent] for parent in job.parents)])
+    for job, end_us, over_us in zip(trace.jobs, run.end_us, run.over_us, strict=True):
+        ready = job.arrival_us
+        for parent in job.parents:
+            ready = max(ready, run.end_us[parent])
         found.ready.append(ready)
         found.completion.append(end_us - ready)
-        found.wait.append(end_us - ready - job.least_us)
+        found.wait.append(end_us - ready - job.least_us - over_us)
     return found
 
 
-def result(policy: str, trace: Trace, run: Run, slots: int, slo_ms: float | None = None) -> Result:
+def result(policy: str, trace: Trace, run: Run, setting: Setting, slo_ms: float | None = None) -> Result:
     """The figures of one replay."""
+    slots, sizes = setting.all_slots, setting.batch_sizes
     seen = waits(trace, run)
     grades = sorted({job.grade for job in trace.jobs})
     everything = range(len(trace.jobs))
@@ -85,14 +88,16 @@ def result(policy: str, trace: Trace, run: Run, slots: int, slo_ms: float | None
             classes.append(_figures(grade, places, trace, run, seen, slo_ms))
     first = min(job.arrival_us for job in trace.jobs)
     last = max(run.end_us)
-    work = sum(job.service_us for job in trace.jobs)
+    # No micro-batch is shorter than the mean of its rows.
+    work = sum(job.service_us / sizes.get(job.handler, 1) for job in trace.jobs)
+    busy = sum(run.turns[1::2]) - sum(run.turns[::2])
     latest = max(job.arrival_us + job.least_us for job in trace.jobs) - first
     span = last - first
     return Result(
         policy,
         classes,
         _fairness(trace, seen),
-        work / (slots * span) if span else 0.0,
+        busy / (slots * span) if span else 0.0,
         run.yields,
         span / S,
         max(latest, trace.path_us, work / slots) / S,

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.engine import AttemptRef, Ended, Report, Resumed, Verdict, Work, Yielded
+from wsaios.kernel.engine import Attempt, AttemptRef, Ended, Report, Resumed, Verdict, Work, Yielded
 from wsaios.kernel.ledger import (
     Answer,
     ById,
@@ -138,14 +138,15 @@ class LeanLedger:
 class Call(msgspec.Struct, eq=False):
     """A call: what is left of it, since when it has run, and in which turn between two rests it is.
 
-    `again_us`: it fails, and asks to be called again after so long. `quantum_us` is the time of its level, `sunk` how
-    often it used that up.
+    `again_us`, for each of its attempts: it fails, and asks to be called again after so long. `quantum_us` is the time
+    of its level, `sunk` how often it used that up.
     """
 
     ref: AttemptRef
+    attempts: Sequence[Attempt]
+    again_us: Sequence[int | None]
     left_us: int
     since_us: int
-    again_us: int | None = None
     turn: int = 0
     rests: bool = False
     quantum_us: int | None = None
@@ -204,10 +205,10 @@ class LeanEngine:
             heappop(agenda)
             self._plan(last_us, call, what)
 
-    def take(self, work: Work, service_us: int, now_us: int, again_us: int | None = None) -> None:
-        """Begin a call."""
+    def take(self, work: Work, service_us: int, now_us: int, again_us: Sequence[int | None]) -> None:
+        """Begin a call; `again_us` has as many as the work has attempts."""
         ref = AttemptRef(work.attempts[0].task, work.attempts[0].fence)
-        call = self._calls[ref] = Call(ref, service_us, now_us, again_us)
+        call = self._calls[ref] = Call(ref, work.attempts, again_us, service_us, now_us)
         self._go(call, work.quantum_us)
 
     def resume(self, resumed: Sequence[Resumed], now_us: int) -> None:
@@ -243,7 +244,7 @@ class LeanEngine:
             else:
                 call.turn += 1
                 del self._calls[call.ref]
-                told.append(_end(call))
+                told.extend(map(_end, call.attempts, call.again_us))
         return told
 
     def _go(self, call: Call, quantum_us: int | None) -> None:
@@ -259,8 +260,8 @@ class LeanEngine:
         heappush(self._agenda, (at_us, self._number, call, call.turn, what))
 
 
-def _end(call: Call) -> Ended:
-    if call.again_us is None:
-        return Ended(call.ref[0], call.ref[1], Verdict.SUCCEEDED)
+def _end(attempt: Attempt, again_us: int | None) -> Ended:
+    if again_us is None:
+        return Ended(attempt.task, attempt.fence, Verdict.SUCCEEDED)
     # Half a microsecond more: what is made of it is cut off, not rounded.
-    return Ended(call.ref[0], call.ref[1], Verdict.RETRY_AFTER, retry_after_s=(call.again_us + 0.5) / S)
+    return Ended(attempt.task, attempt.fence, Verdict.RETRY_AFTER, retry_after_s=(again_us + 0.5) / S)

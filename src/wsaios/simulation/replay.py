@@ -31,6 +31,9 @@ class Setting(msgspec.Struct, frozen=True):
     `homes` the lanes of handlers. Under the concurrency keys of `keys` (``"*"``: all) as many run at a time as `limits`
     say, where a task has no limit of its own; under any other one. `reserved` are the slots of lanes that are kept for
     classes of work, as in `LaneSpec`.
+
+    `batch_sizes` are those of handlers that are called with micro-batches. Such a call takes as long as the longest of
+    its rows, and waits at most `max_wait_us` for more of them.
     """
 
     slots: int
@@ -41,6 +44,8 @@ class Setting(msgspec.Struct, frozen=True):
     limits: tuple[Limit, ...] = ()
     keys: frozenset[str] = frozenset()
     reserved: Mapping[str, dict[str, int]] = {}
+    batch_sizes: Mapping[str, int] = {}
+    max_wait_us: int = 10_000
 
     @property
     def all_slots(self) -> int:
@@ -53,12 +58,14 @@ class Run(msgspec.Struct):
 
     A job that was tried again stands in the order with every attempt, and began with the last one.
     `turns` are the beginnings and ends of all turns on a slot; `yields` counts how often a call had to wait to go on.
+    `over_us` is how long a job was done and had its slot still, for longer ones of its micro-batch.
     """
 
     start_us: "array[int]"
     end_us: "array[int]"
     order: "array[int]"
     turns: "array[int]"
+    over_us: "array[int]"
     yields: int
 
 
@@ -74,7 +81,7 @@ class Replay:
         handlers = sorted({job.handler for job in trace.jobs})
         self._lanes = {LANE: setting.slots, **setting.lanes}
         lanes = [LaneSpec(name, slots, reserved=setting.reserved.get(name, {})) for name, slots in self._lanes.items()]
-        specs = [HandlerSpec(each, setting.homes.get(each, LANE), preemptible=setting.preempt) for each in handlers]
+        specs = [_spec(each, setting) for each in handlers]
         self._core = assemble(
             self._ledger.open(
                 trace.jobs[0].accepted_us, [(LIMITS, limit.on, msgspec.to_builtins(limit)) for limit in setting.limits]
@@ -88,7 +95,7 @@ class Replay:
         self._places: dict[int, int] = {}
         self._tried: Counter[int] = Counter()
         count = bytes(8 * len(trace.jobs))
-        self._run = Run(array("q", count), array("q", count), array("q"), self._engine.turns, 0)
+        self._run = Run(array("q", count), array("q", count), array("q"), self._engine.turns, array("q", count), 0)
         self._ended = 0
         self._stuck: object = "a limit lets them wait for ever"
 
@@ -149,7 +156,7 @@ class Replay:
             deadline_us=job.deadline_us,
             options=self._options(job) if job.key and self._keys else job.options,
             concurrency_key=job.key,
-            depends_on=tuple(self._ids[parent] for parent in job.parents),
+            depends_on=tuple(self._ids[parent] for parent in job.parents) if job.parents else (),
             path_us=job.path_us,
             elapsed_us=job.elapsed_us,
             due_us=job.arrival_us if job.before_us else None,
@@ -162,7 +169,7 @@ class Replay:
         return msgspec.structs.replace(own, concurrency_limit=MANY)
 
     def _let_go(self, effects: Effects, now_us: int) -> None:
-        engine, run, places, jobs = self._engine, self._run, self._places, self._jobs
+        engine, run, places = self._engine, self._run, self._places
         for reply in effects.replies:
             if reply.error is not None:
                 raise reply.error
@@ -170,13 +177,7 @@ class Replay:
                 self._ids[place] = number
                 places[number] = place
         for work in effects.works:
-            place = places[work.attempts[0].task]
-            run.start_us[place] = now_us
-            run.order.append(place)
-            if jobs[place].tries:
-                self._try(work, place, now_us)
-            else:
-                engine.take(work, jobs[place].service_us, now_us)
+            self._begin(work, now_us)
         if effects.preempts:
             engine.preempt(effects.preempts, now_us)
         if effects.resumes:
@@ -187,21 +188,38 @@ class Replay:
             run.end_us[places.pop(closed.outcome.id)] = now_us
         self._ended += len(effects.closed)
 
-    def _try(self, work: Work, place: int, now_us: int) -> None:
-        """Begin the next attempt of a job that was tried again."""
-        job, done = self._jobs[place], self._tried[place]
+    def _begin(self, work: Work, now_us: int) -> None:
+        run, called = self._run, [self._places[attempt.task] for attempt in work.attempts]
+        times = [self._attempt(place) for place in called]
+        longest_us = max(ran_us for ran_us, _ in times)
+        for place, (ran_us, _) in zip(called, times, strict=True):
+            run.start_us[place] = now_us
+            run.over_us[place] += longest_us - ran_us
+        run.order.extend(called)
+        self._engine.take(work, longest_us, now_us, [again_us for _, again_us in times])
+
+    def _attempt(self, place: int) -> tuple[int, int | None]:
+        """How long the next attempt of a job takes, and the pause after it (None: it succeeds)."""
+        job = self._jobs[place]
+        if not job.tries:
+            return job.service_us, None
+        done = self._tried[place]
         self._tried[place] += 1
         if done < len(job.tries):
-            ran_us, again_us = job.tries[done]
-            self._engine.take(work, ran_us, now_us, again_us)
-        else:
-            self._engine.take(work, job.service_us - sum(ran_us for ran_us, _ in job.tries), now_us)
+            return job.tries[done]
+        return job.service_us - sum(ran_us for ran_us, _ in job.tries), None
+
+
+def _spec(handler: str, setting: Setting) -> HandlerSpec:
+    lane, rows = setting.homes.get(handler, LANE), setting.batch_sizes.get(handler, 1)
+    return HandlerSpec(handler, lane, rows, setting.max_wait_us, preemptible=setting.preempt)
 
 
 def _groups(trace: Trace) -> Iterator[tuple[int, ...]]:
     """Places that are submitted together: those of one instant; where jobs wait for others, those of one depth too."""
     depths = [0] * len(trace.jobs)
     for place, job in enumerate(trace.jobs):
-        depths[place] = 1 + max((depths[parent] for parent in job.parents), default=-1)
+        if job.parents:
+            depths[place] = 1 + max(depths[parent] for parent in job.parents)
     for _, same in groupby(range(len(trace.jobs)), key=lambda place: (trace.jobs[place].accepted_us, depths[place])):
         yield tuple(same)

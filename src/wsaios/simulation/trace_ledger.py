@@ -19,7 +19,7 @@ _PAGE: Final = 1000
 _STATES: Final = (State.SUCCEEDED, State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST)
 IN_CODE: Final = (
     "what lanes and handlers say of themselves in code, for it is in no ledger: slots, limits, costs, micro-batches, "
-    "and which handler runs in which lane; --slots, --reserve, --limit and --lane say it"
+    "and which handler runs in which lane; --slots, --reserve, --limit, --batch-size and --lane say it"
 )
 PARENTS: Final = "dependencies: what waited for other tasks may start from when it was ready in the recorded run"
 KEYS_IN_CODE: Final = (

@@ -1,6 +1,7 @@
 """Whose files are whose: one batch for one --out, --fresh to change that, and one owner for one ledger."""
 
 import os
+import shlex
 import time
 
 import pytest
@@ -103,6 +104,37 @@ def test_fresh_gives_up_what_an_unfinished_run_left(folder: Folder) -> None:
     assert (fresh.status, fresh.summary["succeeded"], len(folder.ended())) == (0, 5, 5)
     again = folder.run(*command("a.csv"), "--json")
     assert (again.summary["id"], again.summary["ran"]) == (fresh.summary["id"], 0)
+
+
+def test_rows_that_another_files_fresh_run_gave_up_run_when_they_are_wanted_again(folder: Folder) -> None:
+    folder.texts("a.csv", 5)
+    folder.texts("b.csv", 2)
+    assert folder.run(*command("a.csv"), WSAIOS_FAILPOINT="driver.before_dispatch").status == -9
+    (*_, row) = folder.run("task", "list", "--json").json
+    assert folder.run("task", "cancel", row["id"]).status == 0
+    assert folder.run(*command("b.csv"), "--fresh").status == 0
+    before = folder.run("batch", "list", "--json").json
+    folder.write("theirs.jsonl", "precious")
+    assert folder.batch("a.csv", "work:shout", out="theirs.jsonl").status == 2
+    assert folder.run("batch", "list", "--json").json == before
+    again = folder.batch("a.csv", "work:shout", "--json", out="other.jsonl")
+    # What somebody cancelled by its name stays so.
+    assert (again.status, again.summary["succeeded"], again.summary["cancelled"]) == (1, 4, 1)
+    assert len(folder.lines("other.jsonl")) == 4
+
+
+def test_rows_run_again_with_the_command_that_is_advised_wherever_their_results_went(folder: Folder) -> None:
+    folder.texts("a.csv", 3)
+    folder.write("work.py", folder.read("work.py").decode() + "\n\ndef whole(text):\n    open('door').close()\n")
+    for out in ("one.jsonl", "two words.jsonl"):
+        done = folder.batch("a.csv", "work:whole", "--max-attempts", "1", out=out)
+        assert (done.status, "3 failed" in done.err + done.out) == (1, True)
+    advice = shlex.split((done.err + done.out).splitlines()[-1])
+    assert advice[-1].endswith("one.jsonl")
+    folder.write("door", "")
+    assert folder.run("batch", "replay", advice[advice.index("replay") + 1].rstrip(",")).status == 0
+    assert folder.batch("a.csv", "work:whole", "--max-attempts", "1", out=advice[-1]).status == 0
+    assert len(folder.lines("one.jsonl")) == 3
 
 
 def test_resume_with_nothing_to_resume_says_so_and_starts(folder: Folder) -> None:

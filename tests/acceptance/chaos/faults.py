@@ -150,7 +150,8 @@ async def _terminate(stage: Stage, for_s: float) -> None:
 async def _exhaust(stage: Stage, for_s: float) -> None:
     admin, held, ended = await _stranger(stage), [], 0
     until_s, next_s = time.monotonic() + for_s, 0.0
-    while time.monotonic() < until_s:
+    # On a slow machine it takes longer to have them all.
+    while time.monotonic() < until_s or not ended:
         try:
             held.append(await _stranger(stage))
         except asyncpg.TooManyConnectionsError:
@@ -161,7 +162,6 @@ async def _exhaust(stage: Stage, for_s: float) -> None:
                 await asyncio.sleep(0.01)
     for connection in (*held, admin):
         await connection.close()
-    assert ended, "the server did not run out of connections"
 
 
 async def _idle(stage: Stage, for_s: float) -> None:

@@ -106,7 +106,7 @@ def test_killed_at_every_place_it_goes_on_where_it_was(fresh: Fresh, direction: 
         command = [sys.executable, "-m", "tests.integration.copying.victim", source, target, place]
         done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=60, check=False)
         assert (place, done.returncode, done.stderr) == (place, -signal.SIGKILL, "")
-        if place not in ("copy.owned", "copy.entered", "copy.finished"):
+        if place not in ("open.migrating", "copy.owned", "copy.entered", "copy.finished"):
             with pytest.raises(LedgerUnavailable, match="unfinished copy of"):
                 desk_at(target)
     done_at_last = copy(source, target)

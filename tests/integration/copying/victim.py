@@ -39,7 +39,7 @@ def main() -> None:
     copy(source, target, Deaf(), failpoint)
 
 
-ONCE = ("copy.owned", "copy.entered", "copy.marked")
+ONCE = ("open.migrating", "copy.owned", "copy.entered", "copy.marked")
 REPEATED = ("copy.read", "copy.written", "copy.added")
 AT_THE_END = ("copy.moved", "copy.compared", "copy.finished")
 

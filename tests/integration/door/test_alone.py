@@ -1,13 +1,15 @@
 """A client while no owner lives, and one that comes."""
 
 import asyncio
+import subprocess
+import sys
 from pathlib import Path
 
 import apsw
 import pytest
 from typer.testing import CliRunner
 
-from tests.integration.door.owners import Owner
+from tests.integration.door.owners import Owner, environment
 from wsaios import AsyncClient, Client, Limit, Rate, Scheduler, Settings
 from wsaios.cli.root import app
 from wsaios.door.wire import Wire
@@ -243,3 +245,48 @@ async def test_a_client_that_is_closed_while_it_looks_for_an_owner_writes_nothin
     with pytest.raises(InvalidInput, match="it was closed"):
         await submitting
     assert not ledger.exists()
+
+
+def test_a_key_stands_for_its_task_in_every_process_also_where_arguments_are_sets(url: str, absent: Owner) -> None:
+    program = """
+import dataclasses, sys
+import msgspec
+from wsaios import Client
+@dataclasses.dataclass(frozen=True, slots=True)
+class Page:
+    tags: set
+class Site(msgspec.Struct, frozen=True, rename="camel"):
+    all_pages: list
+with Client(sys.argv[1]) as client:
+    tags = {"b", "a", "ü", 1, None, ("x", frozenset("yz"))}
+    site = Site([Page(set("abcdef"))])
+    print(client.submit("index", {"tags": tags, "more": [{"in": site}]}, idempotency_key="page 1").id)
+"""
+    found = {
+        subprocess.run(
+            [sys.executable, "-c", program, url],
+            env={**environment(), "PYTHONHASHSEED": seed},
+            check=True,
+            capture_output=True,
+            text=True,
+        ).stdout
+        for seed in "123"
+    }
+    assert len(found) == 1
+
+
+@pytest.mark.parametrize("stream", ["<&-", ">&-", "2>&-"])
+def test_a_program_without_a_standard_stream_goes_on_after_its_client_was_closed(
+    url: str, absent: Owner, tmp_path: Path, stream: str
+) -> None:
+    program = """
+import pathlib, sys
+from wsaios import Client
+with Client(sys.argv[1]) as client:
+    client.submit("index")
+pathlib.Path(sys.argv[2]).touch()
+"""
+    after = tmp_path / "after"
+    shell = f'exec "$0" -c "$1" "$2" "$3" {stream}'
+    subprocess.run(["/bin/sh", "-c", shell, sys.executable, program, url, str(after)], env=environment(), check=True)
+    assert after.exists()

@@ -126,6 +126,20 @@ async def test_an_owner_that_does_not_come_back_is_named(owner: Owner, url: str)
             await waiting
 
 
+async def test_who_asks_when_an_owner_has_just_died_waits_for_the_next_one(owner: Owner, url: str) -> None:
+    async with AsyncClient(url, retry_s=60) as client:
+        held = await client.submit("holds", {"name": "a"})
+        owner.await_line("holds a")
+        owner.kill()
+        # The ledger itself answers that.
+        assert (await client.status(held.id)).state == "running"
+        waiting = asyncio.create_task(held.result())
+        await asyncio.to_thread(owner.start)
+        owner.await_line("holds a")
+        await client.submit("frees")
+        assert await waiting == "a"
+
+
 async def test_a_graceful_stop_answers_what_was_asked_and_loses_nothing(owner: Owner, client: AsyncClient) -> None:
     held = await client.submit("holds", {"name": "a"})
     owner.await_line("holds a")

@@ -80,6 +80,13 @@ def test_a_trigger_from_its_declaration_to_its_end_without_an_owner(here: str) -
     assert "no trigger 'nightly'; there are index, look" in run("trigger", "show", "nightly").output
 
 
+def test_who_changes_a_trigger_by_its_name_is_told_what_it_was_for(here: str) -> None:
+    first, same, other = (run("trigger", "add", "shop", "--on-event", event) for event in ("up", "up", "down"))
+    assert (first.stderr, same.stderr) == ("", "")
+    assert "changed shop, which was for event up; to have both, give one a --name" in other.stderr
+    assert other.exit_code == 0
+
+
 def test_events_reach_a_live_scheduler(owner: Owner, here: str) -> None:
     told("trigger", "add", "shout", "--on-event", "e", "--args", '{"text": "${ event.data.text }"}')
     event = read("emit", "e", "--data", '{"text": "hi"}')

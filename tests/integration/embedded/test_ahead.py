@@ -149,7 +149,7 @@ async def test_a_batch_that_waits_for_room_is_told_of_a_failed_commit(
             monkeypatch.setattr(ledger, "reopen", broken)
         air.fail()
         air.free()
-        with pytest.raises((errors.Unacknowledged, errors.NotRunning)):
+        with pytest.raises((errors.Interrupted, errors.NotRunning)):
             await asyncio.wait_for(waiting, 10)
 
 

@@ -2,7 +2,7 @@
 
 import asyncio
 import threading
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 
 import pytest
 
@@ -61,6 +61,35 @@ async def test_a_failed_commit_is_told_and_the_next_call_works(scheduler: Schedu
         totals = await scheduler._parts.service.totals()  # noqa: SLF001  # what the ledger itself counts
     assert faults.hit == 1
     assert sum(totals.ended.values()) == 1
+
+
+@pytest.mark.parametrize("applied", [False, True])
+@pytest.mark.parametrize("row", [0, 1, 6000])
+async def test_a_batch_whose_ledger_goes_away_while_its_rows_are_read_is_to_be_submitted_again(
+    scheduler: Scheduler, applied: bool, row: int
+) -> None:
+    scheduler.add_handler("one", lambda n: n)
+    async with scheduler:
+        faults = Faults(scheduler)
+
+        def fail() -> None:
+            faults.break_next(lambda batch: bool(batch.batches), applied=applied)
+
+        async def rows() -> AsyncIterator[dict[str, int]]:
+            for n in range(1, 9001):
+                if n == row:
+                    fail()
+                yield {"n": n}
+
+        if not row:
+            # Before the batch is begun.
+            fail()
+        with pytest.raises(errors.Interrupted, match="nothing of it was accepted, submit it again"):
+            await scheduler.submit_many("one", rows())
+        batch = await scheduler.submit_many("one", [{"n": n} for n in range(5)])
+        assert (await batch.wait(timeout_s=20)).ended == {"succeeded": 5}
+        totals = await scheduler._parts.service.totals()  # noqa: SLF001  # what the ledger itself counts
+    assert sum(totals.ended.values()) == 5
 
 
 @pytest.mark.parametrize("applied", [False, True])

@@ -293,3 +293,12 @@ def test_words_that_say_no_limit_are_refused_and_change_nothing(ledger: Path, wo
     assert (done.exit_code, done.stdout) == (2, "")
     assert told in " ".join(done.stderr.split())
     assert limit(ledger, "list").stdout == "no limits\n"
+
+
+@pytest.mark.parametrize("lane", ["thread", "process"])
+async def test_the_halves_of_a_failing_micro_batch_are_requests_like_any_other(url: str, lane: str) -> None:
+    async with Scheduler(url) as scheduler:
+        scheduler.add_handler("rows", handlers.rows, lane=lane, batch_size=4, max_attempts=1, rates={"requests": "9/h"})
+        batch = await scheduler.submit_many("rows", [{"i": 1}, {"i": 2}, {"i": 3}, {"i": None}], backoff_max_s=0)
+        assert (await batch.wait(timeout_s=LIMIT_S)).ended == {"succeeded": 3, "failed": 1}
+        assert [view.used for view in await scheduler.limit()] == [{"requests": 1 + 1 + 2 + 2}]

@@ -129,6 +129,24 @@ async def test_a_class_as_result_is_a_clear_failure(scheduler: Scheduler, lane: 
     assert caught.value.kind == "ResultNotJson"
 
 
+@pytest.mark.parametrize("batch_size", [None, 8])
+async def test_a_plain_function_around_a_coroutine_fails_once_and_says_what_to_write(
+    scheduler: Scheduler, batch_size: int | None
+) -> None:
+    async def inner(rows: object = None) -> object:
+        return rows
+
+    @scheduler.handler("odd", batch_size=batch_size)
+    def outer(rows: object = None) -> object:
+        return inner(rows)
+
+    async with scheduler:
+        task = await scheduler.submit("odd", {})
+        with pytest.raises(errors.TaskFailed, match="returned a coroutine; write `async def` for the outermost"):
+            await task.result(timeout_s=10)
+        assert [line.to_state for line in await task.history()] == ["ready", "running", "failed"]
+
+
 async def test_a_ledger_has_one_owner_by_whatever_name_it_is_reached(tmp_path: Path) -> None:
     (tmp_path / "link.db").symlink_to(tmp_path / "real.db")
     async with Scheduler(f"sqlite:///{tmp_path}/real.db"):

@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -10,8 +11,10 @@ import pytest
 from tests.integration.embedded.conftest import Gate
 from tests.integration.embedded.test_faults import Faults
 from wsaios import Context, Limit, Rate, Scheduler, errors
+from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ledger import Commit, Committed
 from wsaios.kernel.states import State
+from wsaios.scheduler.loop import Loop
 
 
 class Away:
@@ -283,3 +286,39 @@ async def test_a_change_of_a_limit_that_failed_forgets_nothing_of_what_was_taken
             await scheduler.limit(Limit("handler:one", rates={"requests": Rate(5, 0.001)}))
         assert await scheduler.limit() == [known]
     assert faults.hit == 1
+
+
+def test_a_scheduler_that_was_interrupted_in_the_middle_of_a_step_says_so(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def echo(value: int) -> int:
+        return value
+
+    def made() -> Scheduler:
+        scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db")
+        scheduler.add_handler("echo", echo)
+        return scheduler
+
+    def interrupted(self: Loop) -> None:
+        monkeypatch.undo()
+        take(self)
+        raise KeyboardInterrupt
+
+    async def result() -> object:
+        async with made() as scheduler:
+            return await scheduler.result(task.id, timeout_s=30)
+
+    take, cells, first = Loop._take, asyncio.new_event_loop(), made()  # noqa: SLF001  # where a step is decided
+    cells.run_until_complete(first.start())
+    task = cells.run_until_complete(first.submit("echo", {"value": 1}, delay_s=0.1))
+    waiting = cells.create_task(task.result())
+    monkeypatch.setattr(Loop, "_take", interrupted)
+    with pytest.raises(KeyboardInterrupt):
+        cells.run_until_complete(first.submit("echo", {"value": 2}))
+    with pytest.raises(NotRunning):
+        cells.run_until_complete(waiting)
+    with pytest.raises(RuntimeError, match="interrupted in the middle of a step"):
+        cells.run_until_complete(first.start())
+    cells.run_until_complete(first.stop())
+    assert cells.run_until_complete(result()) == 1
+    cells.close()

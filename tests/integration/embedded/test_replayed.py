@@ -109,6 +109,27 @@ async def test_a_recorded_run_replays_to_the_identical_order(tmp_path: Path, pol
     assert json.loads(told.stdout)["policies"][0]["classes"][0]["count"] == len(order)
 
 
+async def test_micro_batches_replay_to_the_identical_calls(tmp_path: Path) -> None:
+    url = f"sqlite:///{tmp_path / 'run.db'}"
+    scheduler = Scheduler(url, settings=Settings(lanes=(LaneSpec("default", 2),), policy="priority"))
+    calls = 0
+
+    async def together(rows: list[dict[str, float]]) -> list[None]:
+        nonlocal calls
+        calls += 1
+        await asyncio.sleep(max(row["ms"] for row in rows) / 1000)
+        return [None] * len(rows)
+
+    scheduler.add_handler("work", together, batch_size=4)
+    await scheduler.start()
+    rng = Random(6)
+    await run(scheduler, [("work", 2 + rng.random() * 8, {"priority": rng.randrange(-40, 40)}) for _ in range(120)])
+    order, trace = dispatched(url), recorded(url)
+    replayed = Replay(trace, Ordering(PROFILES["priority"]), Setting(2, batch_sizes={"work": 4})).run()
+    assert list(replayed.order) == order
+    assert len(replayed.turns) == 2 * calls < 2 * len(order)
+
+
 async def test_what_waited_for_its_time_or_for_other_tasks_had_its_place_meanwhile(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path / 'run.db'}"
     scheduler = Scheduler(url, settings=Settings(lanes=(LaneSpec("default", 1),), policy="fcfs"))
@@ -235,9 +256,10 @@ async def test_what_a_handler_says_of_a_key_is_told_to_a_replay(tmp_path: Path) 
     url = f"sqlite:///{tmp_path / 'run.db'}"
     async with Scheduler(url) as scheduler:
         scheduler.add_handler("slow", slow, concurrency_limit=4)
-        free = [await scheduler.submit("slow", {"n": n}, concurrency_key="free") for n in range(8)]
-        own = [await scheduler.submit("slow", {"n": n}, concurrency_key="own", concurrency_limit=2) for n in range(8)]
-        for task in (*free, *own):
+        free = [scheduler.submit("slow", {"n": n}, concurrency_key="free") for n in range(8)]
+        own = [scheduler.submit("slow", {"n": n}, concurrency_key="own", concurrency_limit=2) for n in range(8)]
+        # At once, so that they overlap however slow the disk is.
+        for task in await asyncio.gather(*free, *own):
             await task.result(timeout_s=30)
 
     def together(*options: str) -> dict[str, int]:

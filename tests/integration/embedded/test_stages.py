@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from tests.integration.embedded.conftest import Gate
-from wsaios import Context, LaneSpec, Scheduler, Settings, Stage, errors
+from wsaios import Context, LaneSpec, RetryAfter, Scheduler, Settings, Stage, errors
 
 
 def add(n: int) -> int:
@@ -97,6 +97,25 @@ async def test_what_finds_no_place_is_counted(
         if overflow == "drop_oldest":
             assert await scheduler.replay(batch.id) == 0
             assert await scheduler.replay(batch[lost].id) == "ready"
+
+
+async def test_rows_that_are_tried_again_later_are_dropped_for_newer_ones(scheduler: Scheduler) -> None:
+    async def away(n: int) -> None:
+        raise RetryAfter(3600, "the service is down")
+
+    scheduler.add_handler("fast", quickly)
+    scheduler.add_handler("away", away)
+    async with scheduler:
+        stage = Stage("away", buffer=5, overflow="drop_oldest")
+        batch = await scheduler.submit_many("fast", ({"n": n} for n in range(100)), then=[stage])
+        async with asyncio.timeout(20):
+            while (view := await batch.status()).done < 94:
+                await scheduler.flush()
+        assert view.then[0].rows <= 6
+        kept = [n for n in range(100) if (await batch[n].status()).state != "cancelled"]
+        # Which of the others are there depends on who ran when a newer one came.
+        assert len(kept) <= 6
+        assert kept[-1] == 99
 
 
 async def quickly(n: int) -> int:

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.integration.embedded.conftest import Gate
-from wsaios import Scheduler, Settings
-from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownTrigger
+from wsaios import AsyncClient, Scheduler, Settings
+from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownHandler, UnknownTrigger
 
 NOW = dt.datetime.now(dt.UTC)
 
@@ -75,6 +75,22 @@ async def test_a_trigger_that_is_declared_again_goes_on_and_one_in_the_past_does
             view = await scheduler.triggers.get("once")
             assert (view.fired, view.state) == (1, "done")
             assert ran == ([1] if turn else [0, 0])
+
+
+async def test_what_a_trigger_names_as_a_function_of_a_module_is_imported(
+    url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "night_shift.py").write_text("def tidy(what):\n    return f'{what} is tidy'\n", encoding="utf-8")
+    monkeypatch.chdir(tmp_path)
+    async with AsyncClient(url) as client:
+        # Nobody lives who could look for it.
+        await client.triggers.on_event("dusk", "night_shift:tidy", name="before")
+        async with Scheduler(url) as scheduler:
+            await scheduler.triggers.on_event("dusk", "night_shift:tidy", {"what": "the attic"}, name="live")
+            await scheduler.emit("dusk", {"what": "the hall"})
+            assert await results(scheduler, "before", "live") == ["the hall is tidy", "the attic is tidy"]
+            with pytest.raises(UnknownHandler, match="night_shift:tidyy"):
+                await client.triggers.on_event("dusk", "night_shift:tidyy")
 
 
 async def test_a_batch_is_started_from_an_event(scheduler: Scheduler) -> None:

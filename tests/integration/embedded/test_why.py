@@ -154,6 +154,32 @@ async def test_why_says_whether_a_deadline_will_be_met_and_whether_it_was(url: s
         assert str(await near.why()).endswith("UTC was missed")
 
 
+async def test_a_guess_knows_of_micro_batches(url: str) -> None:
+    scheduler, gate = narrow(url), Gate()
+    scheduler.add_handler("gate", gate)
+
+    @scheduler.handler("embed", batch_size=32, max_wait_s=3600)
+    async def embed(rows: list[object]) -> list[object]:
+        return rows
+
+    async with scheduler:
+        await (await scheduler.submit_many("embed", [{}] * 32)).wait(timeout_s=60)
+        fills = await (await scheduler.submit("embed", deadline=time.time() + 1800)).why()
+        assert (fills.starts_in_s or 0) > 3500
+        assert fills.in_time is False
+
+        holds = await scheduler.submit("gate", {"name": 1})
+        await gate.seen(1)
+        rows = await scheduler.submit_many("embed", [{}] * 320)
+        first, last = await rows[0].why(), await rows[319].why()
+        assert last.ahead == (first.ahead or 0) + 319
+        # Ten calls more at the most.
+        assert (last.starts_in_s or 0) < 12 * (first.starts_in_s or 0)
+        gate.open()
+        await holds.result(timeout_s=10)
+        await scheduler.cancel("all")
+
+
 async def test_a_lane_whose_functions_all_outlived_their_time_says_whose_they_are(url: str) -> None:
     over = threading.Event()
     scheduler = Scheduler(url, lanes={"thread": 1})

@@ -97,12 +97,13 @@ async def test_an_event_whose_answer_was_lost_with_the_session_happens_once(
     lost: list[str] = []
     heard = asyncio.Event()
 
-    async def silent(self: Mailroom, number: int, question: Any) -> None:
+    async def silent(self: Mailroom, number: int, body: bytes) -> None:
+        question = self._decoder.decode(body)
         if isinstance(question, EmitEvent) and not lost:
             await self._desk.ask(question)
             lost.append("answer")
         else:
-            await answer(self, number, question)
+            await answer(self, number, body)
 
     async def away(self: Ends, *, now: bool = False) -> Any:
         if lost == ["answer"]:

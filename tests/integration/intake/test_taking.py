@@ -200,22 +200,88 @@ async def test_dependencies_may_be_in_the_intake_still(absent: Owner, client: As
         await orphan.result(timeout_s=20)
 
 
+async def test_a_chain_of_tasks_is_taken_in_as_a_whole(absent: Owner, client: AsyncClient) -> None:
+    chains = []
+    for _ in range(20):
+        chain = [await client.submit("echo", {"value": 0})]
+        for i in range(1, 5):
+            chain.append(await client.submit("echo", {"value": i}, depends_on=chain[-1]))
+        chains.append(chain)
+    absent.start()
+    for chain in chains:
+        assert [await task.result(timeout_s=30) for task in chain] == [0, 1, 2, 3, 4]
+
+
 async def test_a_batch_is_cancelled_with_the_rows_that_are_in_the_intake(
-    postgres: PostgresServer, url: str, absent: Owner
+    postgres: PostgresServer, url: str, absent: Owner, client: AsyncClient
 ) -> None:
-    # What the owner is asked waits until it has taken in what came before.
-    async with AsyncClient(url, retry_s=60) as client:
-        batch = await client.submit_many("holds", ({"name": str(i)} for i in range(30_000)))
-        absent.start()
-        # The head and the first rows are in, the others are not.
-        await client.cancel(batch.id, reason="enough")
-        view = await batch.wait(timeout_s=60)
-        assert view.ended == {"cancelled": 30_000}
-        assert await ask(postgres, url, "SELECT 1 FROM fact WHERE component = 'called_off'") == []
-        assert await client.pause("lane:default") == 1
-        assert await client.replay(batch.id) == 30_000
-        assert (await client.batch_status(batch.id)).ended == {}
+    batch = await client.submit_many("holds", ({"name": str(i)} for i in range(30_000)))
+    absent.start()
+    # The head and the first rows are in, the others are not.
+    await client.cancel(batch.id, reason="enough")
+    view = await batch.wait(timeout_s=60)
+    assert view.ended == {"cancelled": 30_000}
+    assert await ask(postgres, url, "SELECT 1 FROM fact WHERE component = 'called_off'") == []
+    assert await client.pause("lane:default") == 1
+    assert await client.replay(batch.id) == 30_000
+    assert (await client.batch_status(batch.id)).ended == {}
     assert contradictions(url) == []
+
+
+async def test_who_cancels_everything_or_a_lane_means_what_waits_in_the_intake_and_nothing_later(
+    url: str, absent: Owner, client: AsyncClient
+) -> None:
+    batch = await client.submit_many("echo", ({"value": i} for i in range(20_000)), delay_s=3600)
+    absent.start()
+    assert await client.cancel("all", reason="enough") == 20_000
+    later = await client.submit("echo", {"value": 1})
+    assert await later.result(timeout_s=60) == 1
+    assert (await batch.wait(timeout_s=60)).ended == {"cancelled": 20_000}
+    assert (await batch[19_999].history())[-1].reason == "enough"
+    absent.stop()
+    others = await client.submit_many("echo", ({"value": i} for i in range(12_000)), delay_s=3600)
+    elsewhere = await client.submit("shout", {"text": "a"}, delay_s=3600)
+    absent.start()
+    assert await client.cancel("lane:default") == 12_000
+    assert (await others.wait(timeout_s=60)).ended == {"cancelled": 12_000}
+    assert (await elsewhere.status()).state == "pending"
+
+
+async def test_everything_is_cancelled_also_while_more_comes_than_is_taken_in(
+    owner: Owner, client: AsyncClient
+) -> None:
+    async def submit() -> None:
+        while True:
+            await asyncio.gather(*(client.submit("echo", {}, delay_s=3600) for _ in range(500)))
+
+    flood = [asyncio.create_task(submit()) for _ in range(3)]
+    batch = await client.submit_many("echo", [{}] * 10_000, delay_s=3600)
+    met = await client.cancel("all")
+    for each in flood:
+        each.cancel()
+    await asyncio.gather(*flood, return_exceptions=True)
+    assert isinstance(met, int)
+    assert met > len(batch)
+    assert (await batch.wait(timeout_s=60)).ended == {"cancelled": 10_000}
+
+
+async def test_a_task_of_its_own_does_not_wait_until_all_rows_of_a_batch_are_taken_in(
+    postgres: PostgresServer, url: str, owner: Owner, client: AsyncClient
+) -> None:
+    parent = await client.submit("echo", {"value": 1})
+    await parent.result(timeout_s=20)
+    owner.stop()
+    await client.submit_many("echo", ({"value": i} for i in range(20_000)), delay_s=3600)
+    single = await client.submit("echo", {"value": "now"}, delay_s=3600)
+    child = await client.submit("echo", {"value": "now"}, delay_s=3600, depends_on=parent)
+    owner.start()
+    while await left(postgres, url):  # noqa: ASYNC110  # seen from outside
+        await asyncio.sleep(0.05)
+    for task in (single, child):
+        accepted = f"SELECT xmin::text::bigint FROM live WHERE id = {task.number}"
+        ((later,),) = await ask(postgres, url, f"SELECT count(*) FROM live WHERE xmin::text::bigint > ({accepted})")
+        # At a time 5,000 are taken in.
+        assert later > 5_000
 
 
 @pytest.mark.parametrize("seed", range(2))

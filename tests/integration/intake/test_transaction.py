@@ -1,7 +1,8 @@
 """Submitting inside a transaction of one's own, with the drivers that people use."""
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from itertools import pairwise
 from typing import Any
 
@@ -15,6 +16,7 @@ from tests.integration.door.owners import Owner
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Client, submit_in
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerUnavailable, TaskFailed, UnknownTask
+from wsaios.ledger.postgres.address import channel_of
 
 Opened = tuple[Any, Callable[[str], Awaitable[object]]]
 
@@ -41,6 +43,12 @@ async def by_psycopg(url: str) -> AsyncIterator[Opened]:
 @asynccontextmanager
 async def by_psycopg_with_dicts(url: str) -> AsyncIterator[Opened]:
     async with await psycopg.AsyncConnection.connect(url, autocommit=True, row_factory=dict_row) as connection:
+        yield connection, connection.execute
+
+
+@asynccontextmanager
+async def by_psycopg_that_knows_no_encoding(url: str) -> AsyncIterator[Opened]:
+    async with await psycopg.AsyncConnection.connect(url, autocommit=True, client_encoding="SQL_ASCII") as connection:
         yield connection, connection.execute
 
 
@@ -100,6 +108,7 @@ WAYS = [
     by_psycopg,
     by_psycopg_with_dicts,
     by_psycopg_of_their_own,
+    by_psycopg_that_knows_no_encoding,
     by_blocking_psycopg,
     by_blocking_psycopg_of_their_own,
 ]
@@ -238,3 +247,53 @@ async def test_ids_are_given_once_whoever_asks(postgres: PostgresServer, schema:
     assert all(one[1] < other[0] for one, other in pairwise(rows))
     for connection in connections:
         await connection.close()
+
+
+async def test_a_submission_that_is_cancelled_at_any_moment_holds_up_nobody(
+    postgres: PostgresServer, schema: str, client: AsyncClient
+) -> None:
+    await client.submit("echo", {"value": 0})
+    watching, cancelled = await asyncpg.connect(postgres.url()), 0
+    held = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND classid = 1465073994"
+    for place in range(40):
+        connection = await asyncpg.connect(postgres.url())
+        endless = f"DO $$ BEGIN LOOP PERFORM {schema}.intake_ids(1); END LOOP; END $$"
+        asking = asyncio.create_task(connection.execute(endless))
+        # Long enough to be in the middle of it, at another place each time.
+        await asyncio.sleep(0.01 + place / 10_000)
+        await watching.execute("SELECT pg_cancel_backend($1)", connection.get_server_pid())
+        with suppress(asyncpg.QueryCanceledError):
+            await asyncio.wait_for(asking, 30)
+        cancelled += asking.done()
+        assert await watching.fetchval(held) == 0
+        await connection.close()
+    await watching.close()
+    assert cancelled == 40
+
+
+async def test_of_transactions_that_commit_together_few_notify(
+    postgres: PostgresServer, schema: str, owner: Owner
+) -> None:
+    heard, channel = asyncio.Queue[str](), channel_of(schema, "in")
+    async with by_asyncpg(postgres.url()) as (connection, execute):
+        await connection.add_listener(channel, lambda *told: heard.put_nowait(told[-1]))
+        begun = await connection.fetchval("SELECT clock_timestamp()")
+        await execute("BEGIN")
+        await submit_in(connection, "echo", {"value": 0}, schema=schema)
+        await execute("ROLLBACK")
+        await submit_in(connection, "echo", {"value": 0}, schema=schema)
+        assert await asyncio.wait_for(heard.get(), 20) == ""
+        for value in range(100):
+            await submit_in(connection, "echo", {"value": value}, schema=schema)
+        took = await connection.fetchval("SELECT clock_timestamp()") - begun
+    assert heard.qsize() <= 20 * took.total_seconds()
+
+
+@pytest.mark.parametrize("then", ["RESET ALL", "SET TRANSACTION READ ONLY"])
+async def test_what_a_transaction_sets_afterwards_does_not_fail_its_commit(
+    postgres: PostgresServer, schema: str, owner: Owner, client: AsyncClient, then: str
+) -> None:
+    async with by_asyncpg(postgres.url()) as (connection, execute), connection.transaction():
+        task = await submit_in(connection, "echo", {"value": 1}, schema=schema)
+        await execute(then)
+    assert await client.result(task, timeout_s=20) == 1

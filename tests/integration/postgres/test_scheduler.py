@@ -166,6 +166,12 @@ def test_doctor_looks_at_a_ledger_on_a_server(postgres: PostgresServer) -> None:
     assert [trouble.what for trouble in health.wrong] == ["1 task has not ended and no scheduler runs"]
 
 
+def test_doctor_finds_nothing_wrong_with_a_ledger_that_is_not_made_yet(postgres: PostgresServer) -> None:
+    health = examine(postgres.fresh())
+    assert health.wrong == []
+    assert health.ledger.endswith(" (not there yet)")
+
+
 async def test_doctor_names_work_that_a_live_scheduler_on_a_server_will_not_do(postgres: PostgresServer) -> None:
     url = postgres.fresh()
     async with _scheduler(url) as scheduler, AsyncClient(url) as client:

@@ -19,6 +19,7 @@ from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.postgres.session import Session, named
 from wsaios.ledger.sqlite.ledger import SqliteLedger
 from wsaios.ledger.statements import migrations
+from wsaios.sdk.health import examine
 
 KNOWN = len(migrations("postgres"))
 
@@ -103,6 +104,8 @@ async def test_programs_are_told_the_same_of_an_older_schema(
     for each, known in ((url, KNOWN), (str(file), len(migrations("sqlite")))):
         reason = f"it has schema {known - 1}, this version reads {known}; start a scheduler on it once"
         assert await asyncio.to_thread(_told, each, verb) == ("LedgerUnavailable", reason)
+        (wrong,) = (await asyncio.to_thread(examine, each)).wrong
+        assert f"{wrong.what}; {wrong.remedy}".endswith(reason)
 
 
 async def test_an_empty_schema_that_was_made_before_is_taken(postgres: PostgresServer) -> None:

@@ -202,3 +202,12 @@ def remark() -> None:
     """Log something with fields of one's own."""
     extra = {"request": 7, "odd": int, "more": {"a": (1, None)}}
     logging.getLogger("handlers").warning("remarked", extra=extra)
+
+
+def confide(then: str) -> None:
+    print(f"about to {then}")
+    logging.getLogger("confided").info("so far so good")
+    if then == "hang":
+        time.sleep(600)
+    elif then == "crash":
+        die("exit")

@@ -241,3 +241,18 @@ def test_settings_that_cannot_be_are_refused(tmp_path: Path, processes: Processe
 def test_only_a_lane_of_processes_has_settings_of_them(tmp_path: Path) -> None:
     with pytest.raises(errors.InvalidInput, match="use kind 'process'"):
         Scheduler(f"sqlite:///{tmp_path}/work.db", lanes={"thread": LaneSpec("thread", 2, "thread", Processes(nice=1))})
+
+
+@pytest.mark.parametrize("then, timeout_s", [("hang", 1), ("crash", LIMIT_S)])
+async def test_what_a_call_printed_and_logged_stays_with_its_task_however_it_ends(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, then: str, timeout_s: float
+) -> None:
+    caplog.set_level("INFO", "confided")
+    async with scheduler(tmp_path, "confide", slots=1, max_attempts=1) as served:
+        well = await served.submit("confide", {"then": "return"})
+        await well.result(timeout_s=LIMIT_S)
+        assert (await well.history())[-1].reason == "Output: about to return\nINFO confided: so far so good"
+        with pytest.raises(errors.TaskFailed) as failed:
+            await (await served.submit("confide", {"then": then}, timeout_s=timeout_s)).result(timeout_s=LIMIT_S)
+    assert failed.value.traceback == f"Output:\nabout to {then}\nINFO confided: so far so good\n"
+    assert "so far so good" in caplog.messages

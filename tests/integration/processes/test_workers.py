@@ -126,6 +126,30 @@ async def test_a_worker_that_is_at_work_does_not_end_however_long_others_are_idl
         assert lost(served) == []
 
 
+async def test_a_short_burst_starts_no_worker_where_calls_may_wait() -> None:
+    async with workers(slots=8, wait_s=3600, backlog=4) as served:
+        await served.value("pid")
+        ends = await served.ends(*[served.work("pid") for _ in range(4)])
+        assert [int(end.result) for end in ends] == lane(served).pids * 4
+
+
+@pytest.mark.parametrize("load", [{"wait_s": 0.5}, {"wait_s": 3600, "backlog": 2}, {"wait_s": 3600, "least": 2}])
+async def test_a_pool_grows_by_wait_or_by_queue_length(tmp_path: Path, load: dict[str, Any]) -> None:
+    async with workers(slots=3, count=2, **load) as served:
+        ends = await served.ends(*[served.work("meet", {"folder": str(tmp_path), "count": 2}) for _ in range(3)])
+        assert {end.verdict for end in ends} == {Verdict.SUCCEEDED}
+        assert len({end.result for end in ends}) == 2
+
+
+async def test_a_worker_that_is_hardly_used_ends_although_it_is_never_idle_for_long() -> None:
+    async with workers(slots=1, least=0, idle_s=0.5, utilisation=0.9) as served, asyncio.timeout(PATIENCE_S):
+        first = await served.value("pid")
+        while await served.value("pid") == first:  # noqa: ASYNC110  # this is the light load
+            await asyncio.sleep(LOOK_S)
+        await gone(first)
+        assert lost(served) == []
+
+
 async def test_short_calls_go_ahead_in_order_and_come_back_each_once() -> None:
     async with workers(slots=2_000, count=1) as served:
         ends = await served.ends(*[served.work("double", {"i": i}) for i in range(2_000)])
@@ -370,7 +394,8 @@ async def test_a_failure_carries_the_end_of_the_output() -> None:
         end = await served.end("talk", fail=True)
         assert end.failure is not None
         assert end.failure.traceback.startswith("Traceback")
-        assert end.failure.traceback.endswith("ValueError: it failed\nOutput:\nto stdout\nto stderr\n")
+        logged = "WARNING handlers: logged task_0000000000001"
+        assert end.failure.traceback.endswith(f"ValueError: it failed\nOutput:\nto stdout\nto stderr\n{logged}\n")
         end = await served.end("flood", lines=50_000)
         assert end.failure is not None
         assert end.failure.traceback.endswith("line 49999\n")

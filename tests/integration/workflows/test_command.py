@@ -209,7 +209,7 @@ def test_versions_are_published_compared_and_taken_back(shell: Shell) -> None:
     rows = shell.json("rollback", "squares", "v1")["versions"]
     assert [(row["number"], row["share"], row["note"]) for row in rows] == [(2, 0, ""), (1, 100, "the first")]
     shared = shell("route", "squares", "v1=90", "v2=10")
-    assert [line.split()[2] for line in shared.splitlines()[1:]] == ["10%", "90%"]
+    assert [line.split()[2:4] for line in shared.splitlines()[1:]] == [["active", "10%"], ["active", "90%"]]
     assert "is not of the form" in shell("route", "squares", "v1", status=2)
     assert "no workflow of this name" in shell("versions", "nobody", status=2)
 

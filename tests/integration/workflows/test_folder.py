@@ -35,6 +35,12 @@ class Said:
     error = warning
 
 
+def echoing(folder: Path) -> Scheduler:
+    scheduler = Scheduler(f"sqlite:///{folder}/work.db")
+    scheduler.add_handler("echo", lambda value: value)
+    return scheduler
+
+
 def write(folder: Path, value: int, name: str = "one", file: str = "one.json") -> None:
     flow = Workflow(name, output="${steps.only.result}")
     flow.step("only", handler="echo", args={"value": value})
@@ -132,7 +138,7 @@ async def test_a_folder_that_is_not_there_is_refused(site: Site, tmp_path: Path)
 
 async def test_what_cannot_be_published_now_is_published_when_it_can(tmp_path: Path) -> None:
     write(tmp_path, 1)
-    scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db")
+    scheduler = echoing(tmp_path)
     folder = Folder(tmp_path, scheduler)
     (found,) = await folder.look()
     assert (found.number, bool(found.flaw)) == (0, True)
@@ -193,7 +199,7 @@ async def test_a_folder_in_the_place_of_the_one_that_was_watched_is_watched(
     if release != folder:
         folder.symlink_to(release.name)
     write(folder, 1)
-    async with Scheduler(f"sqlite:///{tmp_path}/work.db") as scheduler:
+    async with echoing(tmp_path) as scheduler:
         scheduler._folders._log = said  # noqa: SLF001  # it says on standard error what others could only guess
         assert await scheduler.watch_workflows(folder) == [WatchedFile("one.json", "one", 1, fresh=True)]
         replace(folder)
@@ -213,7 +219,7 @@ async def test_a_folder_that_cannot_be_read_for_a_while_keeps_what_is_published_
 ) -> None:
     folder, away = tmp_path / "flows", tmp_path / "away"
     folder.mkdir()
-    async with Scheduler(f"sqlite:///{tmp_path}/work.db") as scheduler:
+    async with echoing(tmp_path) as scheduler:
         for value in (1, 2):
             write(folder, value)
             await Folder(folder, scheduler).look()
@@ -245,7 +251,7 @@ async def test_a_folder_that_can_neither_be_read_nor_watched_for_a_while_is_watc
     folder = tmp_path / "flows"
     folder.mkdir()
     write(folder, 1)
-    scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db")
+    scheduler = echoing(tmp_path)
     # What watches is imported when it is used first, for which files are opened.
     async with aclosing(Folder(folder, scheduler).follow()) as first:
         assert [each.number for each in await anext(first)] == [0]

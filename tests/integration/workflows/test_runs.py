@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from tests.integration.workflows.conftest import Site, runs_of, states, until
-from wsaios import AsyncClient, LaneSpec, Limit, Rate, Workflow
+from wsaios import AsyncClient, LaneSpec, Limit, Rate, Scheduler, Workflow
 from wsaios.kernel.errors import (
     IdempotencyConflict,
     InvalidDefinition,
@@ -139,13 +139,19 @@ async def test_a_failure_that_may_be_is_null_to_what_comes_after(site: Site) -> 
 async def test_what_cannot_begin_fails_and_names_step_field_and_expression(
     site: Site, step: dict[str, Any], told: str
 ) -> None:
-    scheduler = await site.open()
     flow = Workflow("wrong")
     flow.step("one", handler="echo", args={"value": 1})
     flow.step("two", depends_on="one", **step)
-    run = await scheduler.run_workflow(flow)
+    # When the run begins, its handlers take anything; the next scheduler has others.
+    async with Scheduler(site.url) as before:
+        for name in ("echo", "plain"):
+            before.add_handler(name, lambda **_: None)
+        await before.pause("all")
+        run = await before.run_workflow(flow)
+    scheduler = await site.open()
+    await scheduler.resume("all")
     with pytest.raises(RunFailed) as caught:
-        await run.result(SOON)
+        await scheduler.run_result(run.id, timeout_s=SOON)
     assert "step 'two'" in str(caught.value)
     assert told in str(caught.value)
 
@@ -353,13 +359,16 @@ async def test_an_event_that_came_is_not_waited_for_again(site: Site) -> None:
 
 
 async def test_an_event_that_came_for_a_step_that_could_not_begin_is_not_waited_for_again(site: Site) -> None:
-    first = await site.open()
-    first.add_handler("tell", lambda who: who)
+    before = await site.open()
+    before.add_handler("tell", lambda by: by)
     flow = Workflow("told")
     flow.step("told", handler="tell", args={"by": "${event.data}"}, wait_for={"event": "go"})
-    run = await first.run_workflow(flow)
-    await run.signal("go", "Ann")
-    assert (await run.wait(SOON)).state == "failed"
+    run = await before.run_workflow(flow)
+    await before.stop()
+    first = await site.open()
+    first.add_handler("tell", lambda who: who)
+    await first.signal("go", "Ann", run=run.id)
+    assert (await first.run_end(run.id, timeout_s=SOON)).state == "failed"
     await first.stop()
     second = await site.open()
     second.add_handler("tell", lambda by: by)

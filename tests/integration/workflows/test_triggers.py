@@ -133,8 +133,10 @@ async def test_what_could_not_be_imported_is_tried_again_with_the_next_run(
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", list(sys.path))
     work = f"late_work_of_{site.url.partition(':')[0]}"
+    await (await site.open()).stop()
+    async with AsyncClient(site.url) as client:
+        await client.publish(greeting(handler=f"{work}:greet"))
     scheduler = await site.open()
-    await scheduler.publish(greeting(handler=f"{work}:greet"))
     await scheduler.triggers.on_event("came", workflow="greeting", input={"who": "${ event.data }"}, name="t")
     await scheduler.emit("came", "Ann")
     first = await last(scheduler, "t")

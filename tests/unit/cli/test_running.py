@@ -19,6 +19,7 @@ DONE = Summary(
     ran=1200,
     seconds=2.0,
     out="/x/r.jsonl",
+    first_out="/x/r.jsonl",
     errors=None,
     ledger="sqlite:///wsaios.db",
 )

@@ -12,7 +12,12 @@ from typer.testing import CliRunner, Result
 from wsaios.cli.root import app
 from wsaios.planning.workflow.schema import SCHEMA
 
-RIGHT = "name: n\ninput: {x: {default: 1}}\nsteps:\n- {id: a, handler: fetch}\n- {id: b, model: m, depends_on: [a]}\n"
+RIGHT = """name: n
+input: {x: {default: 1}}
+steps:
+- {id: a, handler: fetch}
+- {id: b, model: all-MiniLM-L6-v2, depends_on: [a]}
+"""
 WRONG = "name: n\nsteps:\n- {id: a, handler: fetch, when: 1 +}\n- {id: b, handler: fetch, depends_on: [c]}\n"
 
 
@@ -116,3 +121,17 @@ def test_a_package_that_is_missing_is_told_with_what_to_install(right: str) -> N
         )
         assert done.returncode == 2, done.stderr
         assert "is not installed; run: pip install '/path/to/the/clone[workflows]'" in done.stderr
+
+
+@pytest.mark.parametrize("seed", ["{}", "{{? {}: 1}}"])
+def test_a_long_text_counts_as_often_as_aliases_repeat_it(tmp_path: Path, seed: str) -> None:
+    levels = [f"  a{level}: &a{level} [{f'*a{level - 1}, ' * 10}]" for level in range(1, 6)]
+    text = "\n".join([f"{RIGHT}output:", f"  a0: &a0 {seed.format('x' * 1000)}", *levels])
+    (tmp_path / "bomb.yaml").write_text(text, encoding="utf-8")
+    assert "with its aliases it has more than" in run("check", str(tmp_path / "bomb.yaml")).stderr
+
+
+def test_a_file_may_be_named_like_the_id_of_a_run(right: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(Path(right).parent)
+    Path(right).rename("run_all.yaml")
+    assert run("graph", "run_all.yaml").exit_code == 0

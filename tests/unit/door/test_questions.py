@@ -20,8 +20,10 @@ from wsaios.door.questions import (
     SubmitOne,
     answer_type,
     repeats,
+    written,
 )
 from wsaios.door.versions import understood
+from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.events import Scope
 from wsaios.kernel.task import Batch
 from wsaios.kernel.version import __version__
@@ -78,3 +80,10 @@ def test_one_series_of_versions_understands_itself() -> None:
     assert not understood(PROTOCOL, f"{major}.{int(minor) + 1}.0")
     assert not understood(PROTOCOL + 1, __version__)
     assert not understood(PROTOCOL, "")
+
+
+@pytest.mark.parametrize("wrapped", [False, True])
+def test_what_a_scheduler_could_not_read_is_refused_by_name_before_it_is_sent(wrapped: bool) -> None:
+    ask: Any = ActOn("cancel", Scope("all"), 404)  # type: ignore[arg-type]  # what is refused
+    with pytest.raises(InvalidInput, match="reason: Expected `str`, got `int`"):
+        written(Call(1, ask) if wrapped else ask)

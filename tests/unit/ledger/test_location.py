@@ -70,3 +70,10 @@ def test_a_ledger_on_a_server_has_a_name_without_a_password_and_no_file() -> Non
     assert (place.name, place.path, place.remote) == ("postgresql://me@localhost/x", None, True)
     with pytest.raises(ValueError, match="no lock file"):
         _ = place.lock
+
+
+@pytest.mark.parametrize("text", ["mysql://me:secret@db/work", "port=1 password=secret", "postgresql:/me:secret@db"])
+def test_what_names_another_kind_of_database_is_refused_without_its_password(text: str) -> None:
+    with pytest.raises(InvalidInput, match="use a path") as caught:
+        locate(text)
+    assert "secret" not in str(caught.value)

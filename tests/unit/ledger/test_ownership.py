@@ -13,6 +13,7 @@ import msgspec
 import pytest
 
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
+from wsaios.ledger import ownership
 from wsaios.ledger.location import locate
 from wsaios.ledger.ownership import Holder, Kind, OwnerLock, myself, process_started
 from wsaios.ledger.sqlite import SqliteLedger
@@ -96,9 +97,35 @@ def test_a_client_is_waited_for(tmp_path: Path) -> None:
     ledger.close()
 
 
+def test_a_client_that_writes_for_half_a_minute_keeps_no_scheduler_from_starting(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock_s = 0.0
+
+    class Clock:
+        """Each look at the lock takes ten seconds."""
+
+        monotonic = staticmethod(lambda: clock_s)
+
+        @staticmethod
+        def sleep(_: float) -> None:
+            nonlocal clock_s
+            clock_s += 10
+            if clock_s == 30:
+                process.kill()
+                process.wait()
+
+    with _holding(tmp_path / "work.db", "ledger.open_as_client") as process:
+        monkeypatch.setattr(ownership, "time", Clock)
+        ledger = SqliteLedger(tmp_path / "work.db")
+        ledger.open(1, "owner")
+        ledger.close()
+    assert clock_s >= 30
+
+
 def test_a_client_that_holds_on_is_named(tmp_path: Path) -> None:
     with _holding(tmp_path / "work.db", "ledger.open_as_client") as process:
-        with pytest.raises(LedgerOwned, match="the holder"):
+        with pytest.raises(LedgerOwned, match=r"the holder.*; it writes to it for long"):
             SqliteLedger(tmp_path / "work.db", lock_wait_s=0.05).open(1, "me")
         process.kill()
 
@@ -144,7 +171,7 @@ def test_a_lock_that_is_undone_leaves_no_file_and_whoever_waits_for_it_takes_the
     assert opened.wait(60)
     first.undo()
     waiting.join(60)
-    with pytest.raises(LedgerOwned, match="second"):
+    with pytest.raises(LedgerOwned, match=r"second.*; that is this very process: stop that scheduler"):
         _lock(path)
     second.undo()
     assert not path.exists()

@@ -15,6 +15,8 @@ from wsaios.ledger.postgres.address import address_of, dump_command, is_postgres
         ("postgresql://me:secret@db.example:5433/work", "postgresql://me@db.example:5433/work", "wsaios"),
         ("postgres://db/work?schema=jobs", "postgresql://db/work?schema=jobs", "jobs"),
         ("postgresql:///work", "postgresql:///work", "wsaios"),
+        ("postgresql+psycopg://me:secret@db/work", "postgresql://me@db/work", "wsaios"),
+        ("postgresql://me:secret@a:5432,b:5433/work", "postgresql://me@a:5432,b:5433/work", "wsaios"),
         ("postgresql://me:s%40c@[::1]:5432/work?sslmode=require", "postgresql://me@[::1]:5432/work", "wsaios"),
     ],
 )
@@ -91,6 +93,7 @@ def test_the_rest_of_a_password_is_not_shown(secret: str) -> None:
         "postgresql://me:secret@db/work?schema=pg_temp",
         "postgresql://me:secret@db/work#part",
         "mysql://me:secret@db/work",
+        "postgresql://me:12/secret@db/work",
     ],
 )
 def test_what_is_no_place_is_refused_without_its_password(url: str) -> None:

@@ -259,7 +259,7 @@ def test_what_waits_for_its_end_says_so() -> None:
     resume(rig)
     (waits,) = rig.submit(NewTask("chat", b"{}"))
     task = rig.core.book.tasks[waits]
-    kept = parked(rig.core, TaskView(rig.core.book.shards[task.shard], task), task)
+    kept = parked(rig.core, TaskView(rig.core.book.shards[task.shard], task), task, rig.now_us)
     assert kept is not None
     assert kept[0] == "alone"
     assert encode(number) in kept[1]
@@ -314,6 +314,6 @@ def test_one_that_died_alone_says_how_long_its_process_must_live_first() -> None
     for _ in range(SUSPECT_DEATHS + 1):
         rig.restart()
     task = rig.core.book.tasks[number]
-    kept = parked(rig.core, TaskView(rig.core.book.shards[task.shard], task), task)
+    kept = parked(rig.core, TaskView(rig.core.book.shards[task.shard], task), task, rig.now_us)
     assert kept is not None
     assert "must live for 30 s without it first" in kept[1]

@@ -2,12 +2,14 @@
 
 from random import Random
 
+from tests.unit.scheduler.rig import Rig
 from wsaios.components.executor.executor import TaskExecutor
 from wsaios.kernel.engine import Ended, Verdict
 from wsaios.kernel.events import Effects, Hold, Reported, Submit
 from wsaios.kernel.ledger import Committed
 from wsaios.kernel.policy import Ordering
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Failure, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.core import Core
 from wsaios.simulation.ledger import SimLedger
 
@@ -118,3 +120,15 @@ def test_what_a_client_sends_for_the_first_time_is_not_looked_up_and_what_it_sen
     third = core.step([], NOW_US, told)
     assert [(reply.token, reply.value) for reply in third.replies] == [("b", first.replies[0].value)]
     assert len(ledger.tables.live) == 1
+
+
+def test_an_interrupt_of_the_program_is_held_against_no_task_unless_it_comes_again_and_again() -> None:
+    rig = Rig()
+    (number,) = rig.submit(NewTask("echo", b"{}", options=Options(max_attempts=1)))
+    for _ in range(4):
+        assert rig.ledger.tables.live[number].state == State.RUNNING
+        fence = rig.works.pop().attempts[0].fence
+        rig.step(
+            Reported(None, [Ended(number, fence, Verdict.FAILED, failure=Failure("KeyboardInterrupt", "interrupted"))])
+        )
+    assert rig.ledger.tables.outcomes[number].state == State.FAILED

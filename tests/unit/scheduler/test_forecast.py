@@ -9,9 +9,10 @@ from tests.unit.scheduler.rig import Rig
 from wsaios.components.executor import shelf
 from wsaios.kernel.engine import Ended, Report, Verdict
 from wsaios.kernel.events import Reorder, Reported, SetLimits
-from wsaios.kernel.limit import Limit
+from wsaios.kernel.limit import Limit, Rate
 from wsaios.kernel.policy import FairShare, Ordering
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
+from wsaios.kernel.views import Why
 from wsaios.scheduler.inspect import Inspector
 from wsaios.simulation.clock import SimClock
 
@@ -46,14 +47,16 @@ class Hall:
                     ended.append(Ended(attempt.task, attempt.fence, Verdict.SUCCEEDED, b"1"))
             self.rig.step(Reported(None, ended))
 
-    async def said(self, number: int) -> int:
-        """How many `why` says will start before it."""
-
+    async def why(self, number: int) -> Why:
         async def read(ask: Callable[..., Any], *arguments: Any) -> Any:
             return ask(*arguments)
 
         reads, clock = self.rig.ledger.reads(), SimClock(self.rig.now_us)
-        why = await Inspector(reads, read, lambda: self.rig.core, clock).why(number)
+        return await Inspector(reads, read, lambda: self.rig.core, clock).why(number)
+
+    async def said(self, number: int) -> int:
+        """How many `why` says will start before it."""
+        why = await self.why(number)
         assert why.ahead is not None
         return why.ahead
 
@@ -142,3 +145,21 @@ async def test_what_is_not_in_memory_counts_as_well(monkeypatch: pytest.MonkeyPa
     last = hall.come("much")
     hall.come("many", 90)
     assert await hall.said(last) == pytest.approx(hall.was(last), abs=2)
+
+
+@pytest.mark.parametrize("others", [0, 60])
+@pytest.mark.parametrize(
+    "key, bounds", [("door", {}), ("", {"running": {"tasks": 1}}), ("", {"rates": {"requests": Rate(1, 0.95)}})]
+)
+async def test_the_start_behind_a_limit_or_key_is_foreseen(key: str, bounds: dict[str, Any], others: int) -> None:
+    hall = Hall(None, Limit("handler:brief", **bounds))
+    hall.rig.step(Reorder(None, Ordering()))
+    hall.rig.submit(*[NewTask("brief", b"{}", tenant="early", concurrency_key=key)] * 33)
+    hall.go_on(2)
+    hall.rig.submit(*[NewTask("long", b"{}", priority=-9)] * others)
+    asked_us = hall.rig.now_us
+    (last,) = hall.rig.submit(NewTask("brief", b"{}", concurrency_key=key, deadline_us=asked_us + 9 * SECOND_US))
+    why = await hall.why(last)
+    hall.was(last)
+    assert (why.ahead, why.in_time) == (30, False)
+    assert why.starts_in_s == pytest.approx((hall.rig.now_us - asked_us) / SECOND_US, rel=0.1)

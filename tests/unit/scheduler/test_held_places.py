@@ -1,5 +1,6 @@
 """What of a limit is left to a better task that waits for something else as well, and who has it until then."""
 
+from collections import Counter
 from collections.abc import Callable
 from random import Random
 
@@ -9,7 +10,7 @@ from tests.unit.scheduler.rig import NOW_US, Rig
 from wsaios.kernel.engine import Ended, Verdict
 from wsaios.kernel.events import Reorder, Reported, SetLimits, Submit
 from wsaios.kernel.limit import Limit, Rate
-from wsaios.kernel.policy import FairShare, Ordering
+from wsaios.kernel.policy import FairShare, Fcfs, Ordering
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options
 
 SPECS = (
@@ -202,3 +203,28 @@ def test_where_tenants_take_turns_nobody_holds_something_for_another_in_a_ring()
     end(first)
     end(third)
     assert [attempt.task for work in rig.works for attempt in work.attempts if attempt.task in waits]
+
+
+@pytest.mark.parametrize("size, key", [(1, ""), (2, ""), (1, "door")])
+def test_who_comes_new_has_no_credit_for_the_time_before(size: int, key: str) -> None:
+    rig = Rig([LaneSpec("default", 1), HandlerSpec("work", "default", size, 0)])
+    rig.step(Reorder(None, Ordering(Fcfs(), FairShare())))
+
+    def submit(tenant: str, calls: int) -> None:
+        options = Options(concurrency_limit=10)
+        rig.submit(*[NewTask("work", b"{}", tenant=tenant, concurrency_key=key, options=options)] * (calls * size))
+
+    def served() -> str:
+        (work,) = rig.works
+        seat = rig.core.executor.slots.seat((work.attempts[0].task, work.attempts[0].fence))
+        assert seat is not None
+        rig.now_us += 1_000_000
+        rig.end()
+        return seat.shard.tenant
+
+    submit("old", 100)
+    for _ in range(50):
+        served()
+    submit("new", 50)
+    turns = Counter(served() for _ in range(40))
+    assert abs(turns["old"] - turns["new"]) <= 2

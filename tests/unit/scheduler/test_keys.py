@@ -1,11 +1,15 @@
 """Tasks under one concurrency key that let different numbers run beside them."""
 
+from collections import Counter
+
 import pytest
 
 from tests.unit.scheduler.rig import Rig
+from wsaios.components.executor.gate import Gate
 from wsaios.kernel.engine import Ended, Verdict
 from wsaios.kernel.events import Act, Only, OpenBatch, Reported, Scope, SealBatch, StageRows
-from wsaios.kernel.task import Batch, HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.limit import amounts
+from wsaios.kernel.task import Batch, Effective, HandlerSpec, LaneSpec, NewTask, Options
 
 
 def beside(limit: int, priority: int = 0) -> NewTask:
@@ -62,3 +66,22 @@ def test_what_a_process_ended_for_keeps_its_place_under_a_key() -> None:
     rig.submit(NewTask("mail", b"{}", priority=-100, concurrency_key="door"))
     rig.step(Reported(None, [Ended(*long, Verdict.CANCELLED)]))
     assert [work.handler for work in rig.works] == ["long", "echo"]
+
+
+def test_who_waits_for_a_key_is_not_held_against_all_others_that_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+    looks, never = Counter[int](), Gate.never
+
+    def counted(self: Gate, options: Effective) -> str | None:
+        looks[many] += 1
+        return never(self, options)
+
+    for many in (50, 200):
+        rig = Rig([LaneSpec("default", 100, resources={"gpu": 4.0}), HandlerSpec("embed", "default")])
+        for number in range(many):
+            options = Options(resources=amounts({"gpu": 1 + number % 3}))
+            rig.submit(NewTask("embed", b"{}", tenant=f"{number}", concurrency_key="model", options=options))
+        with monkeypatch.context() as patched:
+            patched.setattr(Gate, "never", counted)
+            rig.end()
+    # In proportion it is four times as many, and sixteen times with each beside all others.
+    assert looks[200] < 6 * looks[50]

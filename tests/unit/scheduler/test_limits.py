@@ -100,8 +100,9 @@ def test_all_limits_of_a_task_hold_together() -> None:
         Limit("handler:echo", {"tasks": 3}), Limit("tenant:a", {"tasks": 2}), Limit("lane:default", {"tasks": 4})
     )
     made.submit(*(task(name, tenant) for tenant in ("a", "b") for name in ("echo", "rows") for _ in range(5)))
-    assert sum(len(work.attempts) for work in made.works) == 4
-    assert running(made)["a"] <= 2
+    assert [(work.handler, work.attempts[0].tenant) for work in made.works] == [
+        ("echo", "a"), ("echo", "a"), ("echo", "b"), ("rows", "b"),
+    ]  # fmt: skip
 
 
 def test_the_best_that_waits_for_a_limit_is_next_whatever_its_lane() -> None:
@@ -110,12 +111,6 @@ def test_the_best_that_waits_for_a_limit_is_next_whatever_its_lane() -> None:
     low, high = made.submit(task("echo", "acme"), task("far", "acme", priority=90))
     assert end(made).attempts[0].task not in {low, high}
     assert [work.attempts[0].task for work in made.works] == [high]
-
-
-def test_a_micro_batch_is_cut_to_what_the_limit_lets() -> None:
-    made = rig(Limit("handler:rows", {"tasks": 5}))
-    made.submit(*[task("rows")] * 20)
-    assert [len(work.attempts) for work in made.works] == [5]
 
 
 def test_more_may_run_at_once_when_a_limit_is_raised_or_removed_and_none_is_stopped_when_it_is_lowered() -> None:

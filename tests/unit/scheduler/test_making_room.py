@@ -5,9 +5,9 @@ import pytest
 from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.engine import Aside, AttemptRef, Ended, Resumed, Verdict, Yielded
 from wsaios.kernel.events import Act, HandlerKnown, LaneKnown, Reorder, Reported, Scope, SetLimits, Verb
-from wsaios.kernel.limit import Limit
+from wsaios.kernel.limit import Limit, Rate, amounts
 from wsaios.kernel.policy import Deadline, FairShare, Mlfq, Ordering
-from wsaios.kernel.task import Failure, HandlerSpec, LaneKind, LaneSpec, NewTask
+from wsaios.kernel.task import Failure, HandlerSpec, LaneKind, LaneSpec, NewTask, Options
 
 ECHO = HandlerSpec("echo", "default")
 HANDLERS = HandlerSpec("long", "default", preemptible=True), ECHO
@@ -341,3 +341,31 @@ def test_where_tenants_share_a_call_goes_on_in_the_turn_of_the_task_that_waits_f
     rig.now_us += 10_000_000
     rig.step(ended(running(rig)[-1]))
     assert rig.resumes == [Resumed(long, None)]
+
+
+def on_gpus(handler: str, gpus: int, priority: int) -> NewTask:
+    return NewTask(handler, b"{}", priority=priority, options=Options(resources=amounts({"gpu": gpus})))
+
+
+@pytest.mark.parametrize("slots", [3, 9])
+def test_as_many_processes_end_as_hold_what_a_better_task_needs(slots: int) -> None:
+    rig = hall(slots, "process")
+    rig.step(SetLimits(None, [Limit("lane:default", {"gpu": 3})]))
+    for _ in range(4):
+        rig.now_us += 1
+        rig.submit(on_gpus("long", 1, -60))
+    rig.submit(on_gpus("echo", 2, 80))
+    latest = running(rig)[1:]
+    for ref in latest:
+        rig.step(Reported(None, [Ended(*ref, Verdict.CANCELLED)]))
+    assert rig.cancels == latest
+    assert [work.handler for work in rig.works] == ["long"] * 3 + ["echo"]
+
+
+@pytest.mark.parametrize("vain", ["coroutine", "too few", "rate", "class"])
+def test_nothing_ends_for_a_resource_where_that_would_not_let_a_higher_class_start(vain: str) -> None:
+    rig = hall(9, "async" if vain == "coroutine" else "process")
+    rig.step(SetLimits(None, [Limit("lane:default", {"gpu": 2}, {"requests": Rate(2 if vain == "rate" else 9)})]))
+    rig.submit(on_gpus("long", 1, -60), on_gpus("echo", 1, -60))
+    rig.submit(on_gpus("echo", 2 if vain == "too few" else 1, -55 if vain == "class" else 80))
+    assert (asked(rig), len(rig.works)) == (0, 2)

@@ -5,8 +5,12 @@ import pytest
 from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.engine import AtHand, Ended, Verdict, Yielded
 from wsaios.kernel.events import Reported
-from wsaios.kernel.task import GRADES, HandlerSpec, LaneSpec, NewTask
-from wsaios.scheduler.outlook import starts_in_s
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ledger import TaskView
+from wsaios.kernel.limit import amounts
+from wsaios.kernel.stage import Stage
+from wsaios.kernel.task import GRADES, HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.scheduler.outlook import in_time, parked, starts_in_s
 
 BULK, DEFAULT, INTERACTIVE = range(len(GRADES))
 SECOND_US = 1_000_000
@@ -86,3 +90,33 @@ def test_calls_at_hand_beyond_the_slots_do_not_make_those_behind_them_late() -> 
     rig.now_us += 5 * SECOND_US
     # The one at work has been there for five times as long as others; nine are at hand, and nine stand before it.
     assert guess(rig, 9) == pytest.approx(19 / ((1 / 5 + 9) / 10))
+
+
+def test_a_deadline_is_for_all_handlers_that_a_task_goes_through() -> None:
+    rig = Rig([LaneSpec("default", 2), HandlerSpec("clean", "default"), HandlerSpec("judge", "default")])
+    for handler in ("clean", "judge"):
+        rig.submit(NewTask(handler, b"{}"))
+        rig.now_us += SECOND_US
+        rig.end()
+    soon_us = rig.now_us + 3 * SECOND_US // 2
+    said = []
+    for then in ((), (Stage("judge"),)):
+        (number,) = rig.submit(NewTask("clean", b"{}", deadline_us=soon_us, then=then))
+        task = rig.core.book.tasks[number]
+        view = TaskView(rig.core.book.shards[task.shard], task)
+        said.append(in_time(rig.core, view, task, 0.0, rig.now_us))
+    assert said == [True, False]
+
+
+def test_what_another_one_asks_for_is_said_to_be_its_own() -> None:
+    rig = Rig([LaneSpec("default", 9, resources={"gpu": 1.0}), HandlerSpec("embed", "default")])
+    told = []
+    for gpu in (1.0, 0.25, 0.25, 1.0):
+        options = Options(resources=amounts({"gpu": gpu}))
+        rig.submit(NewTask("embed", b"{}", options=options))
+    for task in rig.core.book.tasks.values():
+        view = TaskView(rig.core.book.shards[task.shard], task)
+        told.append((parked(rig.core, view, task, rig.now_us) or ("", ""))[1])
+    first = f"{encode(list(rig.core.book.tasks)[1])} goes before it, and waits: "
+    lack = "limit 'lane:default' has 0 of 1 gpu left, and it asks for 0.25"
+    assert [said.partition(";")[0] for said in told[1:]] == [lack, lack, f"{first}{lack}"]

@@ -5,7 +5,8 @@ from collections import Counter
 import pytest
 
 from tests.unit.scheduler.rig import SPECS, Rig
-from wsaios.kernel.events import Act, OpenBatch, Scope, SealBatch, StageRows, Verb
+from wsaios.kernel.engine import Ended, Verdict
+from wsaios.kernel.events import Act, LaneKnown, OpenBatch, Reported, Scope, SealBatch, StageRows, Submit, Verb
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, LaneSpec, NewTask
 
@@ -78,8 +79,10 @@ def test_a_replay_holds_against_a_cancel_that_a_crash_cut_short() -> None:
     assert live(rig, batch) == ROWS
 
 
-@pytest.mark.parametrize("first, then, left", [("cancel", "replay", ROWS), ("replay", "cancel", 0)])
-def test_who_waits_for_a_verb_is_told_what_it_met_when_the_opposite_is_said(first: Verb, then: Verb, left: int) -> None:
+@pytest.mark.parametrize("first, then, left, met", [("cancel", "replay", ROWS, 2048), ("replay", "cancel", 0, 2000)])
+def test_who_waits_for_a_verb_is_told_what_it_met_when_the_opposite_is_said(
+    first: Verb, then: Verb, left: int, met: int
+) -> None:
     rig, (batch,) = batches()
     if first == "replay":
         say(rig, "cancel", batch)
@@ -87,7 +90,7 @@ def test_who_waits_for_a_verb_is_told_what_it_met_when_the_opposite_is_said(firs
     rig.land(rig.launch(Act("asked", then, batch)))
     while rig.told:
         rig.land(rig.launch())
-    assert (rig.replies["begun"], rig.replies["asked"]) == (2000, 2000)
+    assert (rig.replies["begun"], rig.replies["asked"]) == (met, met)
     assert live(rig, batch) == left
 
 
@@ -123,3 +126,38 @@ def test_one_row_that_was_cancelled_or_replayed_since_stays_so() -> None:
     assert say(rig, "cancel", Scope("task", first + 1)) == State.CANCELLED
     rig.restart()
     assert live(rig, batch) == ROWS - 1
+
+
+def test_nothing_starts_any_more_that_a_cancel_under_way_will_meet() -> None:
+    rig = Rig((*SPECS, LaneSpec("default", 8)))
+    number = rig.ask(lambda token: OpenBatch(token, Batch(0, 0, "echo", "default", 0)))
+    rig.step(StageRows(None, number, NewTask("echo", b""), [b"{}"] * ROWS), SealBatch(None, number))
+    began = [work.attempts[0] for work in rig.works]
+    assert len(began) == 8
+    rig.works.clear()
+    free = Reported(None, [Ended(attempt.task, attempt.fence, Verdict.SUCCEEDED) for attempt in began])
+    rig.land(rig.launch(Act("asked", "cancel", Scope("batch", number)), free))
+    while rig.told:
+        rig.land(rig.launch())
+    assert (rig.works, rig.replies["asked"]) == ([], ROWS - 8)
+
+
+def test_what_comes_after_a_cancel_of_everything_starts_beside_it() -> None:
+    rig, _ = batches()
+    begin(rig, "cancel", ALL)
+    rig.land(rig.launch(LaneKnown(LaneSpec("default", 8)), Submit("late", [NewTask("echo", b"{}")])))
+    assert live(rig, Scope("batch", 0)) == 1
+    while rig.told:
+        rig.land(rig.launch())
+    assert [work.attempts[0].task for work in rig.works] == rig.replies["late"]
+
+
+def test_a_cancel_holds_up_nothing_in_other_lanes() -> None:
+    rig = Rig((*SPECS, LaneSpec("default", 8), LaneSpec("other", 8)))
+    for tenant in ("one", "two", "three"):
+        rig.submit(*[NewTask("echo", b"{}", tenant=tenant)] * 1000)
+    rig.works.clear()
+    rig.now_us += 1
+    other = Submit("late", [NewTask("echo", b"{}", lane="other")])
+    rig.land(rig.launch(Act("asked", "cancel", Scope("lane", name="default")), other))
+    assert [work.lane for work in rig.works] == ["other"]

@@ -80,3 +80,13 @@ def test_rows_that_a_client_left_run_when_their_batch_was_cancelled_and_replayed
     rig.works.clear()
     rig.step(TakeIn(None, 3, [second], rig.now_us, number))
     assert [each.attempts[0].task for each in rig.works] == [second.id]
+
+
+def test_what_came_for_a_task_that_is_not_there_does_not_run_when_everything_is_replayed() -> None:
+    rig = Rig()
+    orphan = NewTask("echo", b"{}", id=SLOTS << SEQUENCE_BITS, depends_on=(1,))
+    rig.ledger.tables.intake[1] = None
+    rig.step(TakeIn(None, 1, [orphan], rig.now_us))
+    assert rig.ledger.tables.outcomes[orphan.id].state == State.FAILED
+    assert rig.ask(lambda token: Act(token, "replay", Scope("all"))) == 0
+    assert rig.works == []

@@ -1,11 +1,14 @@
 """A place under a limit that is free is used by whoever can start, whatever keeps those who would go first."""
 
+from unittest.mock import patch
+
 import pytest
 
 from tests.unit.scheduler.rig import Rig
+from wsaios.components.executor.window import ShardWindow
 from wsaios.kernel.engine import Ended, Verdict
-from wsaios.kernel.events import HandlerKnown, Reorder, Reported, SetLimits
-from wsaios.kernel.limit import MILLION, Limit
+from wsaios.kernel.events import Act, HandlerKnown, Reorder, Reported, Scope, SetLimits
+from wsaios.kernel.limit import MILLION, Limit, Rate
 from wsaios.kernel.policy import FairShare, Fcfs, Ordering
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options
 
@@ -146,3 +149,30 @@ def test_a_handler_that_moved_to_another_lane_holds_nothing_in_the_old_one() -> 
     rig.now_us += S
     rig.step(runs)
     assert [work.handler for work in rig.works] == ["long", "stays"]
+
+
+def test_who_is_cancelled_while_it_waits_for_a_second_limit_no_longer_waits_for_the_first() -> None:
+    rig = Rig()
+    limits = [Limit("handler:echo", {"tasks": 1}), Limit("tenant:default", rates={"requests": Rate(1, 3600)})]
+    rig.step(SetLimits(None, limits))
+    _, waits = rig.submit(*[NewTask("echo", b"{}")] * 2)
+    rig.end()
+    rig.step(Act(None, "cancel", Scope("task", waits)))
+    assert [view.waiting for view in rig.core.executor.slots.gates.views(rig.now_us)] == [0, 0]
+
+
+@pytest.mark.parametrize("ordering", [Ordering(), Ordering(fair=FairShare())])
+@pytest.mark.parametrize("unit", ["tasks", "gpu"])
+def test_an_end_looks_at_as_few_queues_however_many_wait(ordering: Ordering, unit: str) -> None:
+    looks = []
+    for many in (20, 200):
+        rig = Rig()
+        rig.step(Reorder(None, ordering), SetLimits(None, [Limit("handler:echo", {unit: 2})]))
+        asks = {f"{each:03}": Options(resources=(("gpu", MILLION - each),)) for each in range(many)}
+        ids = rig.submit(*(NewTask("echo", b"{}", tenant=tenant, options=each) for tenant, each in asks.items()))
+        rig.end()
+        with patch.object(ShardWindow, "head", autospec=True, side_effect=ShardWindow.head) as head:
+            rig.end()
+        looks.append(head.call_count)
+        assert [work.attempts[0].task for work in rig.works] == ids[4:6]
+    assert looks[0] == looks[1]

@@ -48,6 +48,14 @@ async def nothing() -> None:
     return
 
 
+def test_nothing_is_imported_with_the_first_call(monkeypatch: pytest.MonkeyPatch) -> None:
+    # A process that is forked by another thread during an import waits for its end for ever.
+    loop = LoopThread()
+    monkeypatch.setattr("wsaios.sdk.blocking.loop_factory", None)
+    assert loop.run(thread_of_the_loop()) != threading.get_ident()
+    loop.stop(nothing)
+
+
 def test_every_call_runs_on_one_loop_in_a_thread_of_its_own() -> None:
     home = LoopThread()
     idents = {home.run(thread_of_the_loop()) for _ in range(3)}

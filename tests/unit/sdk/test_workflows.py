@@ -65,10 +65,12 @@ def checked(text: str, form: Format) -> Plan:
 
 def test_defaults_and_the_order_of_keys_make_no_other_version_and_content_does() -> None:
     plain = {"name": "n", "steps": [{"id": "a", "handler": "f"}]}
-    full = {"steps": [{"on_failure": "fail", "priority": 0, "handler": "f", "args": {}, "id": "a"}], "name": "n"}
+    full = {"steps": [{"on_failure": "fail", "costs": {}, "handler": "f", "args": {}, "id": "a"}], "name": "n"}
     other = {"name": "n", "steps": [{"id": "a", "handler": "f", "on_failure": "continue"}]}
     versions = [checked(json.dumps(each), "json").version for each in (plain, full, other)]
     assert versions[0] == versions[1] != versions[2]
+    instead_of_the_handlers = {"name": "n", "steps": [{"id": "a", "handler": "f", "priority": 0}]}
+    assert checked(json.dumps(instead_of_the_handlers), "json").version not in versions
 
 
 def test_a_file_can_be_gone_on_from(tmp_path: Path) -> None:

@@ -135,7 +135,7 @@ def test_nobody_is_asked_to_make_room_in_turns_for_ever(name: str, fair: bool, m
 def test_the_same_seed_gives_the_same_bytes_and_everything_ends_in_its_own_time(name: str) -> None:
     trace = random_trace(11)
     runs = [replay(trace, PROFILES[name], fair=True, preempt=True) for _ in range(2)]
-    pages = [page(trace, 3, [result(name, trace, run, 3)], [run]) for run in runs]
+    pages = [page(trace, 3, [result(name, trace, run, Setting(3))], [run]) for run in runs]
     assert pages[0] == pages[1]
     assert runs[0].order.tobytes() == runs[1].order.tobytes()
     assert sorted(runs[0].order) == list(range(len(trace.jobs)))
@@ -243,13 +243,25 @@ def test_figures_of_a_trace_that_can_be_worked_out() -> None:
     first = Job(START_US, 2_000_000, "a", tenant="x", deadline_us=START_US + 2_000_000)
     second = Job(START_US, 1_000_000, "b", tenant="y", deadline_us=START_US + 2_000_000)
     trace = Trace("two", "table", [first, second])
-    found = result("fcfs", trace, replay(trace, Fcfs(), 1), 1, slo_ms=2000)
+    found = result("fcfs", trace, replay(trace, Fcfs(), 1), Setting(1), slo_ms=2000)
     everything, a, b = found.classes
     assert (everything.grade, a.grade, b.grade) == ("all", "a", "b")
     assert (b.wait_s.mean, b.completion_s.mean, b.slowdown.mean) == (2.0, 3.0, 3.0)
     assert (everything.deadlines, everything.deadlines_met, everything.within_slo) == (2, 1, 1)
     assert (found.makespan_s, found.bound_s, found.utilisation) == (3.0, 3.0, 1.0)
     assert found.fairness == pytest.approx(16 / (2 * (1 + 9)))
+
+
+def test_a_micro_batch_takes_as_long_as_its_longest_row_and_waits_so_long_for_more() -> None:
+    jobs = [Job(START_US, 1000), Job(START_US, 3000), Job(START_US, 2000), Job(START_US + 20_000, 1000)]
+    trace, setting = Trace("rows", "table", jobs), Setting(1, batch_sizes={"call": 2}, max_wait_us=5000)
+    run = Replay(trace, Ordering(Fcfs()), setting).run()
+    assert list(run.order) == [0, 1, 2, 3]
+    assert [at_us - START_US for at_us in run.start_us] == [0, 0, 5000, 25_000]
+    assert [at_us - START_US for at_us in run.end_us] == [3000, 3000, 7000, 26_000]
+    assert waits(trace, run).wait == [0, 0, 5000, 5000]
+    found = result("fcfs", trace, run, setting)
+    assert (found.makespan_s, found.bound_s, found.utilisation) == (0.026, 0.021, 6 / 26)
 
 
 def test_percentiles_are_of_the_nearest_rank() -> None:

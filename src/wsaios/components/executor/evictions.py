@@ -1,13 +1,17 @@
 """Calls that must give their slots to better work of a higher class."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from itertools import islice
 from typing import Final, NamedTuple
 
 from wsaios.components.executor.heads import Head
+from wsaios.components.executor.queues import Queues
+from wsaios.components.executor.seat import Seat
 from wsaios.components.executor.shelf import Shelf
 from wsaios.components.executor.yields import Yields
 from wsaios.kernel.executor import Claim, Ref, Turn, Window
 from wsaios.kernel.executor import Evictions as PortEvictions
+from wsaios.kernel.task import Effective, Task
 
 _SLACK: Final = 64
 PATIENCE_US: Final = 100_000
@@ -30,7 +34,9 @@ class _Seated(NamedTuple):
 class Evictions:
     """Who may have to make room, and who must."""
 
-    def __init__(self, shelf: Shelf, yields: Yields) -> None:
+    def __init__(self, shelf: Shelf, yields: Yields, queues: Queues, options: Callable[[Task, str], Effective]) -> None:
+        self._queues = queues
+        self._options = options
         self._shelf = shelf
         self._yields = yields
         self.preemptible: dict[str, dict[Ref, None]] = {}
@@ -103,6 +109,43 @@ class Evictions:
         if not sure and self._soonest_us and any(each.below(claim) for each in self._found):
             self._again_us = min(self._again_us or self._soonest_us, self._soonest_us)
         return [each.ref for each in chosen], not claim.goes_on and len(chosen) >= wanted
+
+    def displaced(self, now_us: int) -> tuple[Window, list[tuple[str, Ref]]] | None:
+        """A window that waits for a limit, and the processes of lower classes, with their lanes, that end for it.
+
+        Only the best that waits for a limit is served, and only where it can start as soon as they have ended.
+        """
+        shelf, queues = self._shelf, self._queues
+        refs = (ref for lane, each in self.preemptible.items() if shelf.kinds[lane] != "async" for ref in each)
+        seats = [seat for ref in refs if (seat := shelf.slots.seat(ref)) is not None]
+        for gate in dict.fromkeys(gate for seat in seats for gate in queues.gates.of(seat.shard, seat.lane)):
+            firsts = [each for line in queues.waiting.lines(gate) for each in islice(filter(queues.heeds, line), 1)]
+            window = min(firsts, key=lambda each: each.place() or each.bound, default=None)
+            if window is not None and (victims := self._in_the_way(window, seats, now_us)):
+                return window, [(seat.lane, seat.refs[0]) for seat in victims]
+        return None
+
+    def _in_the_way(self, window: Window, seats: list[Seat], now_us: int) -> list[Seat]:
+        """Those that must end for the first of a window, beside those that do; the highest and oldest are spared."""
+        head, shard, slots = window.head(), window.shard, self._shelf.slots
+        if head is None:
+            return []
+        options, key = self._options(head, shard.handler), shard.concurrency_key
+        turns = [(seat, seat.turn) for seat in seats if seat.turn is not None]
+        ending = [seat for seat, turn in turns if turn.asked_us is not None]
+        below = [seat for seat, turn in turns if turn.grade < shard.grade and turn.key > head.key]
+
+        def enough(victims: list[Seat]) -> bool:
+            over = {*ending, *victims}
+            room = slots.room(window.lane, shard.grade) + sum(seat.lane == window.lane for seat in over)
+            return room > 0 and self._queues.fits(shard, window.lane, options, now_us, after=over)
+
+        if not below or (key and slots.key_room(key, options.concurrency_limit) <= 0) or not enough(below):
+            return []
+        for spared in sorted(below, key=lambda seat: (-seat.shard.grade, seat.since_us)):
+            others = [seat for seat in below if seat is not spared]
+            below = others if enough(others) else below
+        return below
 
     def _look(self, lane: str, now_us: int) -> bool:
         """Who of a lane may be asked, and how many are on their way; whether there are any."""

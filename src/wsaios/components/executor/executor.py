@@ -1,6 +1,6 @@
 """Which task starts next: windows of shards, heads of lanes, timers and slots, put together."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from wsaios.components.executor.backfill import first_end_us
@@ -8,12 +8,13 @@ from wsaios.components.executor.evictions import Evictions
 from wsaios.components.executor.forecast import Forecast
 from wsaios.components.executor.lent import Lent
 from wsaios.components.executor.line import Line
-from wsaios.components.executor.queues import LIMIT, Queues
+from wsaios.components.executor.queues import Queues
 from wsaios.components.executor.shares import Shares
 from wsaios.components.executor.shelf import Shelf
 from wsaios.components.executor.timers import TimerWindow
+from wsaios.components.executor.waiting import LIMIT
 from wsaios.components.executor.yields import Yields
-from wsaios.kernel.executor import Executor, Window
+from wsaios.kernel.executor import Executor
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import Facts, Fcfs, Multifactor, Ordering, Plain, Priority
 from wsaios.kernel.retry import SUSPECT_DEATHS
@@ -21,6 +22,8 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Effective, Flag, HandlerSpec, LaneSpec, Options, Shard, Task, effective
 
 _OPTIONS_KEPT: Final = 4096
+_READY: Final = int(State.READY)
+_RUNNING: Final = int(State.RUNNING)
 _TIMED: Final = frozenset({State.PENDING, State.RETRYING})
 _UNSTARTED: Final = frozenset({State.PENDING, State.READY, State.PAUSED})
 
@@ -34,7 +37,7 @@ class TaskExecutor(Shelf):
         self._choose(ordering)
         self.lent = Lent()
         self.yields = Yields(self, lambda: self.ordering)
-        self.evictions = Evictions(self, self.yields)
+        self.evictions = Evictions(self, self.yields, self.queues, self.options)
         self.forecast = Forecast(self)
         self.due = TimerWindow(due_of, complete=True)
         self.expiring = TimerWindow(expiry_of, complete=True)
@@ -115,12 +118,11 @@ class TaskExecutor(Shelf):
     def _choose(self, ordering: Ordering) -> None:
         self.ordering, self._plain = ordering, plain(ordering)
         self.meter.shares = ordering.fair is not None
-        self.queues.had = None if ordering.fair is None else self._had
+        self.queues.waiting.share(None if ordering.fair is None else self._had)
         self.meter.uses = isinstance(ordering.policy, Multifactor) and ordering.policy.share > 0
 
-    def _had(self, window: Window) -> float:
-        shares = self.lanes[window.lane].shares
-        return 0.0 if shares is None else shares.counter(window.shard.tenant)
+    def _had(self, lane: str) -> Callable[[str], float]:
+        return (self.lanes[lane].shares or Shares({})).counter
 
     def _line(self, name: str) -> Line:
         fair = self.ordering.fair
@@ -156,7 +158,7 @@ class TaskExecutor(Shelf):
 
     def offer(self, task: Task, shard: Shard, was: int | None = None) -> None:
         """Take in a task that became ready, or that is and stood in another place until now."""
-        if self.suspect(task):
+        if task.body.deaths and self.suspect(task):
             return
         window = self.windows.get(shard.id)
         if window is None:
@@ -184,9 +186,9 @@ class TaskExecutor(Shelf):
     def covers(self, task: Task) -> bool:
         """Whether a task belongs into memory."""
         state = task.state
-        if state == State.RUNNING or task.id in self.suspects:
+        if state == _RUNNING or task.id in self.suspects:
             return True
-        if state == State.READY:
+        if state == _READY:
             window = self.windows.get(task.shard)
             if window is not None and window.covers(task):
                 return True

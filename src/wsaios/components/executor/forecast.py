@@ -1,15 +1,17 @@
-"""What of other tenants starts before a task, where tenants take turns."""
+"""What of other tenants starts before a task, where tenants take turns; and when its limits let it start."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from heapq import merge
 from itertools import chain, repeat, takewhile
 
+from wsaios.components.executor.gate import cost_of
+from wsaios.components.executor.seat import Seat
 from wsaios.components.executor.shares import Place
 from wsaios.components.executor.shelf import Shelf
 from wsaios.kernel.executor import Window
 from wsaios.kernel.ledger import LAST, Rows
-from wsaios.kernel.limit import MANY
-from wsaios.kernel.task import Shard
+from wsaios.kernel.limit import MANY, REQUESTS
+from wsaios.kernel.task import Effective, Shard
 
 
 class Forecast:
@@ -54,6 +56,38 @@ class Forecast:
             if more:
                 asked.append(Rows([window.shard.id for window in theirs], LAST, more))
         return count, [rows for rows in asked if rows.shards]
+
+    def under(self, name: str, options: Effective, handler: str, ahead: tuple[int, int], now_us: int) -> float | None:
+        """In how many µs a limit lets a task start behind so many (tasks, calls) like it; None: nobody knows."""
+        gate, (tasks, calls) = self._shelf.slots.gates.gates.get(name), ahead
+        if gate is None or gate.never(options) is not None:
+            return None
+        fit = [gate.capacities[unit] // amount for unit, amount in options.resources if unit in gate.capacities]
+        waits = [0.0 if gate.learner is None else max(0.0, gate.learner.closed_us - now_us)]
+        for unit, rate in gate.rates.items():
+            amount = cost_of(options, unit) * (1 + (calls if unit == REQUESTS else tasks))
+            waits.append(rate.through_us(max(1, amount), now_us) - now_us)
+        places = min([gate.most, *fit])
+        lacks = set(gate.lacks(options, now_us)).difference(gate.rates)
+        ends = calls + 1 - (0 if lacks else max(1, places - gate.running))
+        ends_us = self._ends_us(gate.seats, handler, ends, places, now_us)
+        return None if ends_us is None else max(ends_us, *waits)
+
+    def keyed(self, key: str, options: Effective, handler: str, ahead: tuple[int, int], now_us: int) -> float | None:
+        """The same of a concurrency key."""
+        slots, places = self._shelf.slots, options.concurrency_limit
+        seats = [seat for ref in slots if (seat := slots.seat(ref)) is not None and seat.key == key]
+        return self._ends_us(seats, handler, ahead[0] + 1 - slots.key_room(key, places), places, now_us)
+
+    def _ends_us(self, seats: Collection[Seat], handler: str, ends: int, places: int, now_us: int) -> float | None:
+        """How long so many ends take on so many places, where calls last like these, or like those of the handler."""
+        if ends <= 0:
+            return 0.0
+        run_us = self._shelf.meter.run_us
+        took = [(run_us(seat.shard.handler), now_us - seat.since_us) for seat in seats] or [(run_us(handler), 0)]
+        if not all(usual_us for usual_us, _ in took):
+            return None
+        return ends / (places * _mean([1 / max(each) for each in took]))
 
     def _turns(self, windows: Sequence[Window], rests: int, left_us: float) -> tuple[int, int]:
         """How many calls a tenant begins in this time: those known, and up to how many that the ledger has to count."""

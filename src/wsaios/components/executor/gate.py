@@ -32,7 +32,7 @@ class Wait:
 
 
 class Gate:
-    """The one place where a limit is counted. Amounts are whole millionths, `running` counts tasks.
+    """The one place where a limit is counted. Amounts are whole millionths, `running` counts calls.
 
     `queue` are the shards that wait for it, and those that did and have not started since: these are `loose`. `varied`:
     not every task needs the same of it. `returns`: a call gives something back when it ends.
@@ -78,7 +78,7 @@ class Gate:
 
     @property
     def most(self) -> int:
-        """How many tasks may run."""
+        """How many calls may run."""
         return self._tasks if self.learner is None else min(self._tasks, self.learner.allowed)
 
     def capacity(self, unit: str) -> int | None:
@@ -89,16 +89,16 @@ class Gate:
         """How many tasks with these options may start now; `single`: each in a call of its own, else all in one."""
         if self.learner is not None and self.learner.closed_us > now_us:
             return 0
-        rows = self.most - self.running
+        calls, rows = self.most - self.running, MANY
         for unit, amount in options.resources:
             capacity = self.capacities.get(unit)
             if capacity is not None:
-                calls = (capacity - self.used.get(unit, 0)) // amount
-                rows = min(rows, calls if single or calls <= 0 else MANY)
+                calls = min(calls, (capacity - self.used.get(unit, 0)) // amount)
         for unit, rate in self.rates.items():
             cost, room = cost_of(options, unit), rate.room(now_us)
-            rows = min(rows, room // cost if cost else MANY if room > 0 else 0)
-        return rows
+            fit = room // cost if cost else MANY if room > 0 else 0
+            calls, rows = min(calls, fit), rows if unit == REQUESTS else min(rows, fit)
+        return calls if single or calls <= 0 else rows
 
     def lacks(self, options: Effective, now_us: int) -> list[str]:
         """The units of which too little is left for one such task."""
@@ -138,29 +138,27 @@ class Gate:
     def pay(self, seat: Seat, now_us: int) -> None:
         """A call starts: that is taken of the rates."""
         for unit, rate in self.rates.items():
-            cost = cost_of(seat.options, unit) * seat.left
+            cost = cost_of(seat.options, unit)
             if cost:
                 seat.paid = seat.paid or {}
                 seat.paid[self.name, unit] = rate.take(cost, now_us), cost
 
     def rise(self, seat: Seat) -> None:
         """An attempt of a call left; with the last one all that the call held is free."""
-        if seat not in self.seats:
+        if seat.left or seat not in self.seats:
             return
-        self.running -= 0 if seat.away & AWAITS and not self.keyed else 1
-        if seat.left:
-            return
+        self.running -= _counted(self, seat)
         del self.seats[seat]
         for unit, amount in seat.options.resources:
             if unit in self.capacities:
                 self.used[unit] -= amount
 
     def settle(self, seat: Seat, now_us: int | None) -> bool:
-        """A call is over: what was taken of the rates for it is put right; True: it used more than was taken.
+        """A call is over: what was taken of the rates for it is put right; True: the ledger must hear of it now.
 
         `now_us` None: it never began.
         """
-        more = False
+        more = now_us is None
         for unit, rate in self.rates.items():
             cell, amount = (seat.paid or {}).get((self.name, unit), (0, 0))
             spent = 0 if now_us is None else (seat.spent or {}).get(unit)
@@ -176,12 +174,12 @@ class Gate:
     def stand(self, seat: Seat, *, aside: bool) -> None:
         """A call awaits other tasks, or does no longer: it counts as little as its slot does, but keeps its key."""
         if seat in self.seats and not self.keyed:
-            self.running += -seat.left if aside else seat.left
+            self.running += -1 if aside else 1
 
 
 def _counted(gate: Gate, seat: Seat) -> int:
-    """How many tasks a call counts for."""
-    return 0 if seat.away & AWAITS and not gate.keyed else seat.left
+    """1 for a call that counts as running."""
+    return 0 if seat.away & AWAITS and not gate.keyed else 1
 
 
 def cost_of(options: Effective, unit: str) -> int:

@@ -103,7 +103,7 @@ class Gates:
     def told(self, ref: Ref, wait_us: int | None, now_us: int) -> None:
         """The call of an attempt ended well (None), or was refused and asked to wait so long."""
         seat = self._seats.get(ref)
-        if seat is None:
+        if seat is None or (wait_us is None and ref != seat.refs[0]):
             return
         for gate in self.of(seat.shard, seat.lane):
             if gate.learner is None:
@@ -155,9 +155,8 @@ class Gates:
         own, chosen = self._own.get(name), self._set.get(name)
         if chosen is not None:
             return chosen.over(own)
-        if own is not None:
-            return own
-        return self._set.get(f"{name.partition(':')[0]}:{EACH}")
+        every = self._set.get(f"{name.partition(':')[0]}:{EACH}")
+        return every if own is None else own.over(every)
 
     def _per_us(self, name: str, unit: str) -> int | None:
         limit = self._limit(name)

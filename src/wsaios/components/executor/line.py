@@ -48,7 +48,6 @@ class Group:
         """How far the window just found is the best one; `us` is how long one of its tasks is expected to take."""
         if self._turns is None or self._shares is None:
             return Span(self.all.after_best(), None)
-        self._shares.reach(self._chosen)
         other = self._turns.second()
         return Span(self._heads[self._chosen].after_best(), None if other is None else self.due(other, us))
 

@@ -75,6 +75,7 @@ class Meter:
         if line is None or line.shares is None:
             return 0.0
         expected = self.expected_us(shard.handler)
+        line.shares.reach(shard.tenant)
         line.charge(shard.tenant, expected)
         return expected
 

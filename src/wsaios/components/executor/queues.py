@@ -12,11 +12,11 @@ from wsaios.components.executor.gate import HOLD_US, Gate, Wait, cost_of, fits_a
 from wsaios.components.executor.gates import Gates
 from wsaios.components.executor.reasons import behind, too_much, words
 from wsaios.components.executor.shares import passes
+from wsaios.components.executor.waiting import LIMIT, Place, Waiting
 from wsaios.kernel.executor import Seat, Window
-from wsaios.kernel.limit import MANY, NEVER, TASKS, Held
+from wsaios.kernel.limit import MANY, NEVER, REQUESTS, TASKS, Held
 from wsaios.kernel.task import Effective, HandlerSpec, Shard, Task
 
-LIMIT: Final = "limit"
 _UNKNOWN_US: Final = 60_000_000
 """So long a call is taken to last while none of its handler has ended."""
 _SOON_US: Final = 10_000
@@ -25,8 +25,6 @@ _EACH_US: Final = 1000
 """For each queue more than a few that waits for a limit, looking again in vain is put off by so much."""
 _LOOKS: Final = 20
 _LOOKS_BEHIND: Final = 3
-Place = tuple[tuple[int, int], int]
-"""(key, id) of the first task of a shard, and the shard."""
 
 
 class Queues:
@@ -46,18 +44,15 @@ class Queues:
         options: Callable[[Task, str], Effective],
         slot_us: Callable[[str, int, int], int],
     ) -> None:
-        """`options` finds those that apply to a task, `slot_us` when a slot of a lane may be free.
-
-        `had` is what the tenant of a window has had of its lane; None: tenants do not share.
-        """
+        """`options` finds those that apply to a task, `slot_us` when a slot of a lane may be free."""
         self.gates = gates
         self.moved = False
         self.heeds: Callable[[Window], bool] = lambda _: True
-        self.had: Callable[[Window], float] | None = None
+        self.waiting = Waiting(gates, windows, options)
         self._windows = windows
         self._options = options
         self._slot_us = slot_us
-        self._at: dict[int, Gate] = {}
+        self._at: Mapping[int, Gate] = self.waiting.at
         self._times: list[tuple[int, str]] = []
         self._timed: dict[str, int] = {}
         self._woke: set[int] = set()
@@ -83,7 +78,7 @@ class Queues:
                     return NEVER
             rows = gate.rows(options, now_us, single=spec.batch_size == 1)
             if rows > 0 and gate.queue:
-                rows = self._beside(gate, window, head, rows, now_us)
+                rows = self._beside(gate, window, head, rows, now_us, single=spec.batch_size == 1)
             if rows <= 0:
                 self._wait(gate, window, options, now_us)
                 return 0
@@ -107,7 +102,7 @@ class Queues:
     def started(self, window: Window) -> None:
         """Some of a window started, or it may be under other limits now: it waits no longer, and others may be next."""
         number = window.shard.id
-        self._at.pop(number, None)
+        self.waiting.remove(number)
         for gate in self.gates.of(window.shard, window.lane):
             if gate.forget(number) and gate.queue:
                 self.gates.stirred[gate.name] = None
@@ -119,7 +114,11 @@ class Queues:
         for gate in self.gates.of(window.shard, window.lane):
             wait = gate.queue.setdefault(number, Wait(now_us))
             wait.since_us = min(wait.since_us, now_us - HOLD_US)
-            gate.loose[number] = None
+            if self._at.get(number) is gate:
+                # Nothing is over before it starts.
+                wait.promised_us = now_us
+            else:
+                gate.loose[number] = None
 
     def left(self, number: int) -> None:
         """Another task may be the first of this shard, or what was free for it waits for something else.
@@ -128,6 +127,7 @@ class Queues:
         """
         gate = self._at.get(number)
         if gate is not None:
+            self.waiting.changed(number)
             self.gates.stirred[gate.name] = None
             return
         self._pass_on(number, _LOOKS)
@@ -160,7 +160,7 @@ class Queues:
             else:
                 found += self._woken(gate, now_us)
         for _, number in found:
-            self._at.pop(number).loose[number] = None
+            self.waiting.remove(number)
         self._woke = {number for _, number in found}
         return [self._windows[number] for _, number in sorted(found)]
 
@@ -191,7 +191,8 @@ class Queues:
 
     def let_go(self) -> list[Window]:
         """Other limits hold: nobody waits for the old ones."""
-        self._at.clear()
+        for number in list(self._at):
+            self.waiting.remove(number)
         self._times.clear()
         self._timed.clear()
         for gate in self.gates.gates.values():
@@ -217,15 +218,14 @@ class Queues:
         return gate if any(unit == TASKS or gate.capacity(unit) is not None for unit in lacks) else None
 
     def why(self, window: Window, now_us: int) -> Held | None:
-        """For which limit a window waits; None: it does not."""
+        """For which limit the first of a window waits; None: it does not."""
         gate, head = self._at.get(window.shard.id), window.head()
         if gate is None or head is None or window.parked != LIMIT:
             return None
         options = self._options(head, window.shard.handler)
         refs = self.gates.holders(gate)
-        before = [number for number in gate.queue if number != window.shard.id]
         detail = words(gate, options, now_us) or behind(gate, self._lack_of_better(gate, window, head, now_us))
-        return Held(gate.name, detail, tuple(dict.fromkeys(task for task, _ in refs)), tuple(before))
+        return Held(gate.name, detail, tuple(dict.fromkeys(task for task, _ in refs)))
 
     def _lack_of_better(self, gate: Gate, window: Window, head: Task, now_us: int) -> str:
         """What the best of those waits for that go first under a limit."""
@@ -248,8 +248,7 @@ class Queues:
         wait = gate.queue.get(number)
         if wait is None:
             wait = gate.queue[number] = Wait(now_us)
-        self._at[number] = gate
-        gate.loose.pop(number, None)
+        self.waiting.add(gate, number)
         lacks = gate.lacks(options, now_us)
         self._pass_on(number, _LOOKS if lacks else _LOOKS_BEHIND)
         if lacks and wait.passed:
@@ -278,7 +277,7 @@ class Queues:
             # Nobody can start; what leaves stirs it again.
             self.gates.stirred.pop(gate.name, None)
             return []
-        waiting = self._in_turn(sorted(self._waiting(gate)))
+        waiting = self._in_turn(sorted(self._firsts(gate, now_us)))
         sorts = self._sorts(number for _, number in waiting)
         left = set(sorts)
         counts: Counter[object] = Counter()
@@ -291,8 +290,7 @@ class Queues:
             if head is not None:
                 options = self._options(head, window.shard.handler)
                 needs = (options.resources, options.costs) if gate.varied else None
-                # One that asks for more than there is must be looked at too: it is put aside, or it hides its shard.
-                rows = gate.rows(options, now_us) if gate.never(options) in {None, TASKS} else 1
+                rows = _room(gate, options, now_us)
                 if rows <= 0:
                     self._look_again(gate, gate.when_us(options, now_us))
             room |= rows > 0
@@ -320,13 +318,15 @@ class Queues:
 
     def _in_turn(self, waiting: list[Place]) -> list[Place]:
         """As a lane would choose among them: `Line.best`, again and again."""
-        if self.had is None:
+        of_lane = self.waiting.had
+        if of_lane is None:
             return waiting
         classes: dict[tuple[str, int], list[tuple[float, str, Place]]] = {}
         for place in waiting:
             window = self._windows[place[1]]
             shard = window.shard
-            classes.setdefault((window.lane, -shard.grade), []).append((self.had(window), shard.tenant, place))
+            had = of_lane(window.lane)(shard.tenant)
+            classes.setdefault((window.lane, -shard.grade), []).append((had, shard.tenant, place))
         for each in classes.values():
             each.sort(reverse=True)
         found: list[Place] = []
@@ -345,42 +345,51 @@ class Queues:
     def _goes_first(self, other: Window, best: Task, window: Window, head: Task) -> bool:
         """Whether another window starts its first before this one, as their lane chooses."""
         theirs, mine = (best.key, best.id), (head.key, head.id)
-        if self.had is None or other.lane != window.lane:
+        if self.waiting.had is None or other.lane != window.lane:
             return theirs < mine
-        had, own = self.had(other), self.had(window)
+        had, own = map(self.waiting.had(window.lane), (other.shard.tenant, window.shard.tenant))
         if other.shard.grade == window.shard.grade:
             return (had, other.shard.tenant, theirs) < (own, window.shard.tenant, mine)
         if other.shard.grade < window.shard.grade:
             return passes(theirs, had, mine, own)
         return not passes(mine, own, theirs, had)
 
-    def _waiting(self, gate: Gate) -> Iterator[Place]:
-        """The windows that are parked for a limit, with their places."""
-        for number in list(gate.queue):
-            window = self._windows.get(number)
-            here = window is not None and window.parked == LIMIT and self._at.get(number) is gate
-            place = window.place() if window is not None else None
-            if window is not None and place is not None:
-                if here:
-                    yield place, number
-                continue
-            gate.forget(number)
-            if self._at.get(number) is gate:
-                del self._at[number]
-            if window is not None and here:
-                # It has nothing now; what comes into it must be looked at.
-                window.parked = ""
+    def _firsts(self, gate: Gate, now_us: int) -> Iterator[Place]:
+        """Of each sort that is parked for a limit as many as there is room for, or the one that holds it up."""
+        self.waiting.tidy(gate)
+        for line in self.waiting.lines(gate):
+            for count, window in enumerate(line, 1):
+                head = window.head()
+                yield (window.bound if head is None else (head.key, head.id)), window.shard.id
+                options = None if head is None else self._options(head, window.shard.handler)
+                rows = _room(gate, options, now_us)
+                # What needs less may pass one that people hold back.
+                passed = rows <= 0 and gate.varied and not self.heeds(window)
+                if count >= rows << self._looks and not passed:
+                    break
 
-    def _beside(self, gate: Gate, window: Window, head: Task, rows: int, now_us: int) -> int:
-        """How many of `rows` may start beside what better ones that wait for this limit need of it."""
-        mine, took_us = self._options(head, window.shard.handler), self.gates.run_us(window.shard.handler)
+    def _better(self, gate: Gate, window: Window, head: Task) -> Iterator[tuple[Window, Task]]:
+        """Those in the queue of a limit that go before this window, each with its first task."""
         # Where all need the same nobody lacks what this one finds.
-        for number in gate.queue if gate.varied else gate.loose:
-            wait = gate.queue[number]
+        for line in self.waiting.lines(gate) if gate.varied else ():
+            for parked in line:
+                best = parked.head()
+                if best is not None and self._goes_first(parked, best, window, head):
+                    yield parked, best
+                elif self.waiting.had is None or parked.lane == window.lane:
+                    break
+        for number in gate.loose:
             other = self._windows.get(number)
             best = None if other is None or other is window else other.head()
-            if other is None or best is None or not self._goes_first(other, best, window, head):
-                continue
+            if other is not None and best is not None and self._goes_first(other, best, window, head):
+                yield other, best
+
+    def _beside(self, gate: Gate, window: Window, head: Task, rows: int, now_us: int, *, single: bool) -> int:
+        """How many of `rows` may start beside what better ones that wait for this limit need of it."""
+        mine, took_us = self._options(head, window.shard.handler), self.gates.run_us(window.shard.handler)
+        for other, best in self._better(gate, window, head):
+            number = other.shard.id
+            wait = gate.queue[number]
             theirs = self._options(best, other.shard.handler)
             lacks = gate.lacks(theirs, now_us) if other.parked == LIMIT and self._at.get(number) is gate else None
             waits = lacks or (lacks is None and other.parked in {"", LIMIT})
@@ -392,11 +401,11 @@ class Queues:
             soon = took_us and wait.promised_us is not None and now_us + took_us <= wait.promised_us
             if lacks and not _passes(gate, mine, theirs, lacks, None if soon else self.gates.run_us):
                 return 0
-            if lacks and mine.resources:
+            if lacks and mine.resources and single:
                 rows = min(rows, 1)
-            if held and _left(gate, mine, theirs, lacks or (), now_us) < rows:
+            if held and _left(gate, mine, theirs, lacks or (), now_us, single=single) < rows:
                 back = self._back_in_time(gate, other, theirs, took_us or _UNKNOWN_US, now_us)
-                rows = min(rows, _left(gate, mine, theirs, {*(lacks or ()), *back}, now_us))
+                rows = min(rows, _left(gate, mine, theirs, {*(lacks or ()), *back}, now_us, single=single))
             if rows <= 0:
                 return 0
         return rows
@@ -439,16 +448,25 @@ def _passes(gate: Gate, mine: Effective, theirs: Effective, lacks: Iterable[str]
     return True
 
 
-def _left(gate: Gate, mine: Effective, theirs: Effective, lacks: Iterable[str], now_us: int) -> int:
+def _room(gate: Gate, options: Effective | None, now_us: int) -> int:
+    """How many such tasks to wake.
+
+    One that is not loaded (None) or asks for more than there is must be looked at too, or it hides its shard.
+    """
+    return gate.rows(options, now_us) if options is not None and gate.never(options) in {None, TASKS} else 1
+
+
+def _left(gate: Gate, mine: Effective, theirs: Effective, lacks: Iterable[str], now_us: int, *, single: bool) -> int:
     """How many tasks may start, if a better one is left what it needs of all that it does not lack."""
-    rows = MANY if TASKS in lacks else gate.most - gate.running - 1
+    calls, rows = MANY if TASKS in lacks else gate.most - gate.running - 1, MANY
     asked = dict(theirs.resources)
     for unit, amount in mine.resources:
         most = gate.capacity(unit)
         if most is not None and unit not in lacks:
-            rows = min(rows, (most - gate.used.get(unit, 0) - asked.get(unit, 0)) // amount)
+            calls = min(calls, (most - gate.used.get(unit, 0) - asked.get(unit, 0)) // amount)
     for unit, rate in gate.rates.items():
         cost = cost_of(mine, unit)
         if cost and unit not in lacks:
-            rows = min(rows, (rate.room(now_us) - cost_of(theirs, unit)) // cost)
-    return rows
+            fit = (rate.room(now_us) - cost_of(theirs, unit)) // cost
+            calls, rows = min(calls, fit), rows if unit == REQUESTS else min(rows, fit)
+    return calls if single or calls <= 0 else rows

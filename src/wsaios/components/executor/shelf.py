@@ -10,7 +10,7 @@ from wsaios.components.executor.resting import Resting
 from wsaios.components.executor.slots import Slots
 from wsaios.components.executor.window import ShardWindow
 from wsaios.kernel.executor import Span, Window
-from wsaios.kernel.task import HandlerSpec, LaneKind, Shard, keyed
+from wsaios.kernel.task import HandlerSpec, LaneKind, Shard, keyed, lane_of
 
 ROOM: Final = 4096
 ROWS_IN_MEMORY: Final = 65_536
@@ -65,10 +65,10 @@ class Shelf:
     def lanes_awake(self) -> list[str]:
         """The lanes with a window that may have something to start, the one that came first in front."""
         # Many lanes may be there, and few in use: what a step costs must not depend on those that are not.
-        self._awake = {lane for lane in self._awake if self.lanes[lane]}
+        self._awake = awake = set(filter(self.lanes.__getitem__, self._awake))
         if self.resting:
-            self._awake.update(self.resting.lanes())
-        return sorted(self._awake, key=self._numbers.__getitem__)
+            awake.update(self.resting.lanes())
+        return sorted(awake, key=self._numbers.__getitem__) if len(awake) > 1 else list(awake)
 
     def choose(self, lane: str) -> Window | None:
         """The window whose head the policy starts next in a lane; None: there is none."""
@@ -103,7 +103,7 @@ class Shelf:
         """Find the lane and the concurrency key of windows; park those whose handler or lane is not there."""
         for window in windows:
             spec = self.handlers.get(window.shard.handler)
-            lane = window.shard.lane or (spec.lane if spec else "")
+            lane = lane_of(window.shard, self.handlers)
             if window.parked == "seal":
                 continue
             if spec is None:

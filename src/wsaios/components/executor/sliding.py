@@ -25,7 +25,7 @@ class Sliding:
 
     def room(self, now_us: int) -> int:
         """How much may be taken now; below 0 when more was used than had been asked for."""
-        self._leave(now_us)
+        self.leave(now_us)
         return self.limit - self.total
 
     def take(self, amount: int, now_us: int) -> int:
@@ -60,6 +60,11 @@ class Sliding:
                 return cell + self.per_us
         return None
 
+    def through_us(self, amount: int, now_us: int) -> int:
+        """When all of `amount` has been taken, piece by piece as soon as there is room."""
+        windows, last = divmod(amount - 1, self.limit)
+        return (self.when_us(last + 1, now_us) or now_us) + windows * (self.per_us + self.per_us // CELLS)
+
     def leaves_us(self, now_us: int) -> int:
         """When what is taken now has left, at the latest."""
         return now_us + 1 + self.per_us + -(-self.per_us // CELLS)
@@ -72,7 +77,8 @@ class Sliding:
         """What is in the window, to be kept."""
         return [(cell, amount) for cell, amount in self._cells.items() if amount]
 
-    def _leave(self, now_us: int) -> None:
+    def leave(self, now_us: int) -> None:
+        """Forget what is no longer in the window."""
         cells = self._cells
         while cells:
             cell = next(iter(cells))

@@ -62,6 +62,10 @@ class TimerWindow:
         if bound is not None:
             self.bound = bound
 
+    def of_shard(self, number: int) -> Iterator[Task]:
+        """Those of a shard that are in memory, in no order."""
+        return (task for task in self._tasks.values() if task.shard == number and self._time_of(task) is not None)
+
     def reset(self) -> list[Task]:
         """Read everything anew: the ledger got rows that were never in memory.
 

@@ -5,7 +5,7 @@ from heapq import heappop, heappush
 from typing import Any, Final
 
 from wsaios.components.executor.gate import Gate
-from wsaios.components.executor.sliding import Used
+from wsaios.components.executor.sliding import Sliding, Used
 
 USED: Final = "limit_used"
 """Facts by limit and unit: how long the time is, µs, and the cells."""
@@ -84,14 +84,21 @@ class Usage:
         self.stored[key] = per_us, cells
         heappush(self._ends, (_empty_us(per_us, cells), key))
 
-    def _window(self, key: str) -> Window | None:
+    def _rate(self, key: str) -> Sliding | None:
         name, _, unit = key.rpartition(" ")
         gate = self._gates.get(name)
-        rate = gate.rates.get(unit) if gate is not None else None
+        return None if gate is None else gate.rates.get(unit)
+
+    def _window(self, key: str) -> Window | None:
+        rate = self._rate(key)
         return self.stored.get(key) if rate is None else (rate.per_us, rate.used())
 
     def _empty(self, key: str, now_us: int) -> bool:
         """Whether nothing of a rate is in its time any more; else it is looked at again when that is over."""
+        rate = self._rate(key)
+        if rate is not None:
+            # Nobody else may ever ask: then it would keep its limit in memory.
+            rate.leave(now_us)
         window = self._window(key)
         if window is None or (empty_us := _empty_us(*window)) <= now_us:
             return True

@@ -1,7 +1,7 @@
 """The part of a shard that is in memory: its best tasks, in order."""
 
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import Final
 
@@ -53,7 +53,7 @@ class ShardWindow:
             place = bisect_left(self._rows, (was, task.id), lo=self._at)
             if place < len(self._rows) and self._rows[place][1] == task.id:
                 del self._rows[place]
-        if not self.covers(task):
+        if not (self.complete or self.covers(task)):
             if self.asked:
                 self.miss(task)
             return False
@@ -115,11 +115,13 @@ class ShardWindow:
             return task.key, task.id
         return None if self.complete else self.bound
 
-    def take(self, most: int, now_us: int, *, lasting: bool = False) -> list[Task]:
+    def take(
+        self, most: int, now_us: int, *, lasting: bool = False, admits: Callable[[Task], bool] | None = None
+    ) -> list[Task]:
         """Remove up to `most` tasks with equal options from the front; [] when none is in memory.
 
         After the first it ends before a task whose `expires_us` has come; `lasting`: before one that may expire, or was
-        in flight at a death of its owner.
+        in flight at a death of its owner. Where there is `admits`, that is asked in place of comparing options.
         """
         first = self.head()
         if first is None:
@@ -133,11 +135,11 @@ class ShardWindow:
             while len(taken) < most and at < end:
                 task = rows[at][2]
                 if task.state == _READY:
-                    if task.body.options != options or (task.body.cap and task.body.cap < cap):
+                    if (lasting and task.body.deaths) or (task.body.cap and task.body.cap < cap):
                         break
                     if task.expires_us is not None and (lasting or task.expires_us <= now_us):
                         break
-                    if lasting and task.body.deaths:
+                    if not (task.body.options == options if admits is None else admits(task)):
                         break
                     taken.append(task)
                 at += 1

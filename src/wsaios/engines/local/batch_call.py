@@ -1,14 +1,15 @@
 """A call of a batched handler, halved until the row that fails is found."""
 
+import inspect
 from collections.abc import Sequence
 from typing import Any, Final
 
 from wsaios.engines.local.answers import GiveUp, RetryAfter
 from wsaios.engines.local.arguments import arguments_of
-from wsaios.engines.local.outcomes import failed, raised, returned, stopped
+from wsaios.engines.local.outcomes import failed, raised, returned, stopped, unawaited
 from wsaios.engines.local.run import Run
 from wsaios.engines.refusal import refused_s
-from wsaios.kernel.engine import Attempt, Ended
+from wsaios.kernel.engine import Attempt, Ended, Verdict
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.json_text import JsonWriter
 
@@ -20,8 +21,8 @@ Part = Sequence[Attempt]
 class BatchCall:
     """Says which rows to call next and takes what came of it; knows nothing of threads and loops.
 
-    A call that raises is repeated in halves, in row order, down to single rows; never when a service refused it, or
-    when rows may run at most once.
+    A call that raises is repeated in halves, in row order, down to single rows; never when a service refused it, when
+    rows may run at most once, or when it is metered.
     """
 
     def __init__(self, run: Run, writer: JsonWriter) -> None:
@@ -48,7 +49,9 @@ class BatchCall:
     def returned(self, part: Part, results: object) -> None:
         """The call of `part` returned."""
         name, rows = self._run.handler.name, len(part)
-        if not isinstance(results, list):
+        if inspect.iscoroutine(results):
+            self._ended += unawaited(part, results)
+        elif not isinstance(results, list):
             kind = type(results).__name__
             message = f"{name} was given {rows} rows and returned {kind} instead of a list of {rows} results"
             self._ended += failed(part, MISMATCH, message)
@@ -64,9 +67,12 @@ class BatchCall:
         answered = isinstance(error, (RetryAfter, GiveUp)) or refused_s(error) is not None
         if len(part) == 1 or self._run.work.at_most_once or answered:
             self._ended += raised(part, error)
-            return
-        middle = len(part) // 2
-        self._parts += [part[middle:], part[:middle]]
+        elif self._run.work.metered:
+            together = Verdict.FAILED_TOGETHER
+            self._ended += [Ended(end.task, end.fence, together, failure=end.failure) for end in raised(part, error)]
+        else:
+            middle = len(part) // 2
+            self._parts += [part[middle:], part[:middle]]
 
     def over(self) -> list[Ended]:
         """The ends of all rows; those that were not done are stopped."""

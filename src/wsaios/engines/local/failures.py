@@ -21,7 +21,7 @@ def failure_of(error: BaseException) -> Failure:
     message, answer = message_of(error), answer_in(error)
     if answer:
         message = shortened(f"{message}\nThe answer was: {answer}", MAX_MESSAGE_CHARS)
-    return Failure(type(error).__name__, message, _traceback(error))
+    return Failure(_kind(error), message, _traceback(error))
 
 
 def message_of(error: BaseException) -> str:
@@ -35,11 +35,16 @@ def shortened(text: str, chars: int) -> str:
     return text if len(text) <= chars else text[: chars - 1] + "…"
 
 
+def _kind(error: BaseException) -> str:
+    """The name of its class, without the code that a metaclass may have in its place."""
+    return str(type.__dict__["__name__"].__get__(type(error)))
+
+
 def _message(error: BaseException) -> str:
     try:
         return str(error)
     except BaseException as trouble:  # noqa: BLE001  # __str__ is code of the user, SystemExit included
-        return f"(its __str__ raised {type(trouble).__name__})"
+        return f"(its __str__ raised {_kind(trouble)})"
 
 
 def _traceback(error: BaseException) -> str:

@@ -1,7 +1,8 @@
 """From what a handler answered to the end of its attempt."""
 
-from collections.abc import Iterable
-from typing import Final
+import inspect
+from collections.abc import Coroutine, Iterable
+from typing import Any, Final
 
 from wsaios.engines.local.answers import GiveUp, RetryAfter
 from wsaios.engines.local.failures import failure_of, message_of
@@ -21,8 +22,17 @@ def returned(attempt: Attempt, value: object, writer: JsonWriter) -> Ended:
         return raised((attempt,), value)[0]
     data = writer.write(value)
     if isinstance(data, Failure):
+        if inspect.iscoroutine(value):
+            return unawaited((attempt,), value)[0]
         return Ended(attempt.task, attempt.fence, Verdict.FAILED, failure=data)
     return Ended(attempt.task, attempt.fence, _SUCCEEDED, data)
+
+
+def unawaited(attempts: Iterable[Attempt], value: Coroutine[Any, Any, Any]) -> list[Ended]:
+    """The ends of attempts whose plain function returned a coroutine, whose body never ran."""
+    value.close()
+    advice = "write `async def` for the outermost function, too, as that of a decorator, and await the other in it"
+    return failed(attempts, "ResultNotJson", f"it returned a coroutine; {advice}", for_good=True)
 
 
 def raised(attempts: Iterable[Attempt], error: BaseException) -> list[Ended]:

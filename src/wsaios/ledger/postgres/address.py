@@ -31,8 +31,8 @@ class Address(NamedTuple):
 
 
 def is_postgres(path_or_url: str) -> bool:
-    """Whether the text names a ledger on PostgreSQL."""
-    return path_or_url.partition("://")[0] in SCHEMES and "://" in path_or_url
+    """Whether the text names a ledger on PostgreSQL, be it with a driver as SQLAlchemy writes it."""
+    return path_or_url.partition("://")[0].partition("+")[0] in SCHEMES and "://" in path_or_url
 
 
 def address_of(url: str) -> Address:
@@ -44,16 +44,18 @@ def address_of(url: str) -> Address:
     """
     try:
         parts = urlsplit(url)
-        port = parts.port
+        hosts = ",".join(map(_host, parts.netloc.rpartition("@")[2].split(",")))
     except ValueError:
         raise InvalidInput("ledger", f"the URL cannot be read; {_FORM}") from None
     if not is_postgres(url) or parts.fragment:
         raise InvalidInput("ledger", f"the URL is none of PostgreSQL; {_FORM}")
+    if "@" in parts.path:
+        raise InvalidInput("ledger", f"the URL cannot be read; / in a password is %2F; {_FORM}")
     asked = dict(parse_qsl(parts.query, keep_blank_values=True))
     schema = checked_schema(asked.pop("schema", SCHEMA))
     options = options_of(asked)
-    dsn = urlunsplit(parts._replace(query=urlencode(options.passed)))
-    return Address(_name(parts, port, schema), dsn, schema, options.connect_s)
+    dsn = urlunsplit(parts._replace(scheme=parts.scheme.partition("+")[0], query=urlencode(options.passed)))
+    return Address(_name(parts, hosts, schema), dsn, schema, options.connect_s)
 
 
 def checked_schema(schema: str) -> str:
@@ -89,10 +91,15 @@ def dump_command(url: str, file: str) -> str:
     return shlex.join(words)
 
 
-def _name(parts: SplitResult, port: int | None, schema: str) -> str:
-    user = f"{unquote(parts.username)}@" if parts.username else ""
+def _host(text: str) -> str:
+    """One host with its port; ValueError where it is none."""
+    parts = urlsplit(f"//{text}")
     host = parts.hostname or ""
     where = f"[{host}]" if ":" in host else host
-    place = f"{where}:{port}" if port else where
+    return f"{where}:{parts.port}" if parts.port else where
+
+
+def _name(parts: SplitResult, hosts: str, schema: str) -> str:
+    user = f"{unquote(parts.username)}@" if parts.username else ""
     query = "" if schema == SCHEMA else f"?schema={schema}"
-    return f"postgresql://{user}{place}{parts.path}{query}"
+    return f"postgresql://{user}{hosts}{parts.path}{query}"

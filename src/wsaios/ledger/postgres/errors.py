@@ -60,6 +60,7 @@ _MEANINGS: Final[tuple[Meaning, ...]] = (
         LedgerBroken,
         "a rule of the ledger was violated, nothing was written",
     ),
+    (asyncpg.QueryCanceledError, LedgerUnavailable, "somebody had the server cancel a statement; try again"),
     (
         (asyncpg.PostgresConnectionError, asyncpg.OperatorInterventionError, InterfaceError, InternalClientError),
         LedgerUnavailable,

@@ -5,12 +5,13 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.ids import IdRange
+from wsaios.kernel.errors import LedgerUnavailable
+from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.intake import LEFT, Kind, Leaving, Left, LeftBatch, LeftRows
 from wsaios.kernel.ledger import Payload, TaskView
 from wsaios.kernel.stage import put_stages
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, BatchState, Body, Shard, Task, grade_of
+from wsaios.kernel.task import Batch, BatchState, Body, NewTask, Shard, Task, grade_of
 from wsaios.ledger.postgres.session import Session
 
 _CALLS: Final = msgspec.msgpack.Decoder(list[Left])
@@ -34,6 +35,16 @@ def calls_of(leaving: Leaving) -> list[tuple[int, Left]]:
     return list(zip(ids, calls, strict=True))
 
 
+def tasks_like(leaving: Leaving) -> list[NewTask]:
+    """The tasks of a row, or what the rows of its batch are like; none where it cannot be read."""
+    with suppress(msgspec.MsgspecError):
+        if leaving.kind == Kind.TASKS:
+            return [left.task for _, left in calls_of(leaving)]
+        if leaving.kind == Kind.BATCH:
+            return [_HEAD.decode(leaving.body).like.task]
+    return []
+
+
 def batch_of(leaving: Leaving) -> Batch:
     """The batch of a head."""
     head = _HEAD.decode(leaving.body)
@@ -55,10 +66,19 @@ def batch_of(leaving: Leaving) -> Batch:
 
 
 async def view_of(session: Session, number: int) -> TaskView | None:
-    """A task that is in the intake, or None."""
+    """A task that is in the intake, or None.
+
+    Raises:
+        LedgerUnavailable: this version cannot read it.
+    """
     for leaving in leavings_of(await session.rows("intake_of", id=number)):
-        if leaving.kind != Kind.BATCH:
+        if leaving.kind == Kind.BATCH:
+            continue
+        try:
             return next((_view(leaving, *call) for call in calls_of(leaving) if call[0] == number), None)
+        except msgspec.MsgspecError as error:
+            reason = f"{encode(number)} was left by another version of wsaios, and waits for a scheduler of that"
+            raise LedgerUnavailable(session.ledger, reason) from error
     return None
 
 
@@ -78,11 +98,12 @@ async def views_after(session: Session, after: int, limit: int) -> list[TaskView
 
 
 async def batch_in(session: Session, number: int) -> Batch | None:
-    """A batch whose head is in the intake, or None."""
-    found = leavings_of(await session.rows("intake_of", id=number))
-    return next(
-        (batch_of(leaving) for leaving in found if leaving.kind == Kind.BATCH and leaving.first == number), None
-    )
+    """A batch whose head is in the intake and can be read, or None."""
+    for leaving in leavings_of(await session.rows("intake_of", id=number)):
+        if leaving.kind == Kind.BATCH and leaving.first == number:
+            with suppress(msgspec.MsgspecError):
+                return batch_of(leaving)
+    return None
 
 
 async def batches_in(session: Session, limit: int) -> list[Batch]:

@@ -32,6 +32,8 @@ from wsaios.ledger.prepared import Prepared, prepare
 
 T = TypeVar("T")
 
+_FETCHED: Final = 256
+"""Arguments of so many tasks are read at once; all may be gigabytes, and nobody else renews the lease meanwhile."""
 _SAFE: Final = 0.8
 _SOON: Final = 0.3
 
@@ -195,10 +197,13 @@ class PostgresLedger:
         answers = [await owned.answers.answer(question) for question in batch.questions]
         shards = await owned.answers.shards(batch.questions, answers) if answers else []
         done = Committed(answers=answers, shards=shards, purged_rows=purged)
-        if batch.fetch:
-            done.payloads = await owned.answers.payloads("payloads_of", batch.fetch)
+        for first in range(0, len(batch.fetch), _FETCHED):
+            some = batch.fetch[first : first + _FETCHED]
+            if first and time.monotonic() - self._renewed_s >= self.lease_s * _SOON:
+                await self._renew(owned.session)
+            done.payloads |= await owned.answers.payloads("payloads_of", some)
             if owned.writer.checkpoints:
-                done.saved = await owned.answers.payloads("checkpoints_of", batch.fetch)
+                done.saved |= await owned.answers.payloads("checkpoints_of", some)
         return done
 
     async def _renew(self, session: Session) -> None:

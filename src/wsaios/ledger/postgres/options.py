@@ -99,6 +99,8 @@ def _seconds(value: str) -> float:
 
 
 def _unknown(key: str, value: str) -> InvalidInput:
+    if key == "ssl":
+        return InvalidInput("ledger", "the URL has the option ssl; write sslmode in its place, as in sslmode=require")
     # It may be the rest of a password with a question mark in it.
     named = f"the option {key}" if _PLAIN.fullmatch(key) and "@" not in value else "an option"
     return InvalidInput(

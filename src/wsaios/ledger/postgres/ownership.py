@@ -8,7 +8,7 @@ session. What makes either safe is neither, but the epoch that every commit chec
 import asyncio
 import time
 from collections.abc import Collection
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import asyncpg
 
@@ -53,11 +53,21 @@ async def claim_of(session: Session) -> Claim:
     holder = Holder(kind, who, host, pid, boot_id, started, since_us)
     gone, late = holder.gone(), left_us is not None and left_us < 0
     locked = await session.value("lock_holder") if gone or late else None
-    if late and not gone and locked is not None and await session.value("session_busy", pid=locked):
+    if late and not gone and locked is not None and await _as_login(session, "session_busy", locked):
         # It waits for a lock or a slow disk of the server: it is not silent, and another one would wait there too.
         left_us = 0
     # A container may have the name of this machine and processes of its own.
     return Claim(named, holder, left_us, gone and locked is None)
+
+
+async def _as_login(session: Session, name: str, pid: int) -> Any:
+    """What a statement about another session says to the login itself, whatever role that was given."""
+    await session.change("role_login", {})
+    try:
+        return await session.value(name, pid=pid)
+    finally:
+        if not session.closed():
+            await session.change("role_usual", {})
 
 
 class Gate:
@@ -135,7 +145,8 @@ class Gate:
                 raise LedgerOwned(self._ledger, "a process that does not say its name")
         elif claim.left_us < 0:
             pid = await self._holding()
-            if pid is not None:
+            # A session that is at work may be that of a successor, who is about to write its name.
+            if pid is not None and (waited_s >= wait_s or not await _as_login(self._session, "session_busy", pid)):
                 await self._break(pid)
         elif (claim.holder.kind == "owner" and not claim.holder.gone()) or waited_s >= wait_s:
             raise LedgerOwned(self._ledger, claim.holder.described())
@@ -146,11 +157,11 @@ class Gate:
 
     async def _break(self, pid: int) -> None:
         try:
-            await self._session.value("lock_break", pid=pid)
+            await _as_login(self._session, "lock_break", pid)
         except asyncpg.InsufficientPrivilegeError as error:
             reason = (
                 f"the lease of its owner is over, but its session (process {pid} of the server) belongs to another "
-                "user; end it with pg_terminate_backend, or connect as that user"
+                "user; end it with pg_terminate_backend, connect as that user, or GRANT pg_signal_backend to this one"
             )
             raise LedgerUnavailable(self._ledger, reason) from error
 

@@ -1,11 +1,20 @@
 """The schema of a ledger: made, brought up to date, or refused."""
 
+import asyncio
+import time
+from typing import Final
+
+import asyncpg
+
 from wsaios.kernel.errors import LedgerBroken, LedgerTooNew, LedgerUnavailable
 from wsaios.kernel.failpoints import Failpoint, nothing
 from wsaios.ledger.postgres.commit import undo
 from wsaios.ledger.postgres.session import Session
 from wsaios.ledger.statements import migrations
 from wsaios.ledger.transfer import unfinished
+
+_PATIENCE_S: Final = 20.0
+_PAUSE_S: Final = 0.5
 
 
 async def tables_in(session: Session, ledger: str, schema: str) -> tuple[bool, bool]:
@@ -45,20 +54,37 @@ async def upgrade(session: Session, ledger: str, schema: str, failpoint: Failpoi
 
     Raises:
         LedgerBroken, LedgerTooNew: as `found`.
+        LedgerUnavailable: somebody uses the tables for long.
     """
-    steps = migrations("postgres")
-    for version in range(await found(session, ledger, schema) + 1, len(steps) + 1):
-        await session.change("commit_begin", {})
-        try:
-            if version == 1 and not await session.value("schema_there", schema=schema):
-                await session.change("schema_make", {})
-            await session.script(steps[version - 1])
-            await session.change("schema_advanced", {"version": version})
-            failpoint("open.migrating")
-            await session.change("commit_end", {})
-        except BaseException:
-            await undo(session)
-            raise
+    until_s = time.monotonic() + _PATIENCE_S
+    for version in range(await found(session, ledger, schema) + 1, len(migrations("postgres")) + 1):
+        while True:
+            try:
+                await _advance(session, schema, version, failpoint)
+                break
+            except asyncpg.LockNotAvailableError as error:
+                if time.monotonic() > until_s:
+                    reason = (
+                        "its tables must be changed for this version, and a long transaction uses them; end that one"
+                    )
+                    raise LedgerUnavailable(ledger, reason) from error
+            await asyncio.sleep(_PAUSE_S)
+
+
+async def _advance(session: Session, schema: str, version: int, failpoint: Failpoint) -> None:
+    """Apply one migration, or nothing of it."""
+    await session.change("commit_begin", {})
+    try:
+        await session.change("schema_patience", {})
+        if version == 1 and not await session.value("schema_there", schema=schema):
+            await session.change("schema_make", {})
+        await session.script(migrations("postgres")[version - 1])
+        await session.change("schema_advanced", {"version": version})
+        failpoint("open.migrating")
+        await session.change("commit_end", {})
+    except BaseException:
+        await undo(session)
+        raise
 
 
 async def require(session: Session, ledger: str, schema: str) -> None:

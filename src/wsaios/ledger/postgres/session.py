@@ -28,6 +28,8 @@ _BY_INDEX: Final = {
     "enable_hashjoin": "off",
     "enable_mergejoin": "off",
 }
+# What the role or the database says of these is meant for people and other programs; the driver has its own limits.
+_OWN: Final = {"statement_timeout": "0", "default_transaction_read_only": "off"}
 _SETTINGS: Final[Mapping[Purpose, Mapping[str, str]]] = {
     "owner": {**_BY_INDEX, "synchronous_commit": "on", "default_transaction_isolation": "read committed"},
     "reader": {**_BY_INDEX, "default_transaction_read_only": "on"},
@@ -84,6 +86,7 @@ class Session:
             "search_path": f'"{address.schema}"',
             "application_name": f"wsaios {purpose}",
             "jit": "off",
+            **{name: value for name, value in _OWN.items() if name not in address.dsn},
             **_SETTINGS[purpose],
         }
         connection = await asyncpg.connect(

@@ -119,8 +119,9 @@ class PostgresSide:
         session = await Session.open(self._address, self._sql, "owner")
         try:
             await Gate(self.name, self._address.schema, session).enter(_WAIT_S)
-            if make and not await found(session, self.name, self._address.schema):
-                await upgrade(session, self.name, self._address.schema)
+            made = await found(session, self.name, self._address.schema)
+            if make and not (made and await session.value("copy_epoch")):
+                await upgrade(session, self.name, self._address.schema, self._failpoint)
             await require(session, self.name, self._address.schema)
             ((word, *_),) = await session.rows("copy_owner")
         except BaseException:

@@ -1,8 +1,8 @@
 """Questions that the ledger answers, each with one row."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import singledispatchmethod
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import apsw
 import msgspec
@@ -45,6 +45,18 @@ _KEYS: Final = msgspec.json.Decoder(list[IdempotencyRow])
 _RUNS: Final = msgspec.json.Decoder(list[Run])
 _STEPS: Final = msgspec.json.Decoder(list[StepRow])
 _PLACES: Final = msgspec.json.Decoder(list[tuple[int, int, int]])
+T = TypeVar("T")
+
+
+def in_parts(read: Callable[[Sequence[int]], T], ids: Sequence[int]) -> list[T]:
+    """What is read of these ids: at once, or in halves by id where SQLite cannot join so many bytes."""
+    try:
+        return [read(ids)]
+    except apsw.TooBigError:
+        if len(ids) == 1:
+            raise
+    ordered, half = sorted(ids), len(ids) // 2
+    return in_parts(read, ordered[:half]) + in_parts(read, ordered[half:])
 
 
 class Answers:
@@ -61,11 +73,12 @@ class Answers:
 
     def payloads(self, name: str, ids: Sequence[int]) -> dict[int, Payload]:
         """Bytes by task; `name` is the statement that finds them."""
-        places, data = self._cursor.execute(self._sql[name], {"ids": as_json(ids)}).get
-        found, place = {}, 0
-        for task, codec, size in _PLACES.decode(places):
-            found[task] = Payload(task, codec, data[place : place + size])
-            place += size
+        found, sql = {}, self._sql[name]
+        for places, data in in_parts(lambda some: self._cursor.execute(sql, {"ids": as_json(some)}).get, ids):
+            place = 0
+            for task, codec, size in _PLACES.decode(places):
+                found[task] = Payload(task, codec, data[place : place + size])
+                place += size
         return found
 
     def shards(self, questions: Sequence[Question], answers: Sequence[Answer]) -> list[Shard]:

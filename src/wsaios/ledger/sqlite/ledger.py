@@ -71,10 +71,12 @@ class SqliteLedger:
         path_or_url: str | os.PathLike[str],
         *,
         failpoint: Failpoint = nothing,
-        lock_wait_s: float = 5.0,
+        lock_wait_s: float = 60.0,
         synchronous: Synchronous = "FULL",
     ) -> None:
-        """`lock_wait_s` is how long `open` waits for a client's short commit; only FULL survives a power cut.
+        """`lock_wait_s` is how long `open` waits for a client that writes, be it a large batch.
+
+        Only FULL survives a power cut.
 
         Raises:
             InvalidInput: `path_or_url` names no place for a ledger.

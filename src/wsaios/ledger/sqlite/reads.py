@@ -2,7 +2,7 @@
 
 import threading
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -14,7 +14,7 @@ from wsaios.kernel.ledger import Answer, EndedAfter, Ends, LiveAfter, PausedKeys
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, Outcome, Shard, Task
 from wsaios.ledger.prepared import as_json
-from wsaios.ledger.sqlite.answers import Answers
+from wsaios.ledger.sqlite.answers import Answers, in_parts
 from wsaios.ledger.sqlite.connection import translated
 
 _BATCHES: Final = msgspec.json.Decoder(list[Batch])
@@ -96,22 +96,25 @@ class SqliteReads:
     def outcomes(self, first: int, last: int, limit: int) -> list[tuple[Outcome, bytes]]:
         """As `Reads.outcomes`."""
         parameters = {"first": first, "last": last, "limit": limit}
-        with self._moment() as connection:
+        with self._moment() as connection, suppress(apsw.TooBigError):
             texts, data = connection.execute(self._sql["outcomes_between"], parameters).get
-        return _with_results(_OUTCOMES.decode(texts), data)
+            return _with_results(_OUTCOMES.decode(texts), data)
+        ended, _ = self.ends([number for number, _ in self.ended_ids(first, last, limit)])
+        return [(outcome, result) for outcome, result, _ in ended]
 
     def ends(self, ids: Sequence[int]) -> Ends:
         """As `Reads.ends`."""
         with self._moment() as connection:
-            wanted = {"ids": as_json(list(ids))}
-            texts, data, handlers = connection.execute(self._sql["ends_of"], wanted).get
-            ended = _with_results(_OUTCOMES.decode(texts), data)
-            if len(ended) < len(ids):
-                unknown = _NUMBERS.decode(connection.execute(self._sql["unknown_ids"], wanted).get)
-            else:
-                unknown = []
-        named = zip(ended, _TEXTS.decode(handlers), strict=True)
-        return [(outcome, result, handler) for (outcome, result), handler in named], unknown
+
+            def read(some: Sequence[int]) -> list[tuple[Outcome, bytes, str]]:
+                texts, data, handlers = connection.execute(self._sql["ends_of"], {"ids": as_json(list(some))}).get
+                named = zip(_with_results(_OUTCOMES.decode(texts), data), _TEXTS.decode(handlers), strict=True)
+                return [(outcome, result, handler) for (outcome, result), handler in named]
+
+            ended = [each for part in in_parts(read, ids) for each in part]
+            if len(ended) == len(ids):
+                return ended, []
+            return ended, _NUMBERS.decode(connection.execute(self._sql["unknown_ids"], {"ids": as_json(list(ids))}).get)
 
     def ended_ids(self, first: int, last: int, limit: int) -> list[tuple[int, int]]:
         """As `Reads.ended_ids`."""

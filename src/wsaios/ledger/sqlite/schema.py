@@ -13,15 +13,31 @@ APPLICATION_ID: Final = 0x57534149
 """What marks a SQLite file as a ledger: "WSAI" in its header."""
 
 
+def version_of(connection: apsw.Connection, ledger: str) -> int:
+    """Which migrations the schema has: the number of the last one, 0 for none.
+
+    Raises:
+        LedgerBroken: it belongs to another program.
+        LedgerTooNew: a newer version wrote it.
+    """
+    empty, known = connection.pragma("schema_version") == 0, len(migrations("sqlite"))
+    marked = connection.pragma("application_id")
+    if marked != APPLICATION_ID and not (empty and marked == 0):
+        raise LedgerBroken(ledger, "it is a SQLite database of another program; name another file")
+    found = int(connection.pragma("user_version") or 0)
+    if found > known:
+        raise LedgerTooNew(ledger, found, known)
+    return found
+
+
 def upgrade(connection: apsw.Connection, ledger: str, failpoint: Failpoint = nothing) -> None:
     """Apply the migrations that are missing, each in one transaction. The caller holds the lock of the ledger.
 
     Raises:
-        LedgerBroken: the database belongs to another program.
-        LedgerTooNew: a newer version wrote it.
+        LedgerBroken, LedgerTooNew: as `version_of`.
     """
     steps = migrations("sqlite")
-    found = _inspect(connection, ledger, len(steps))
+    found = version_of(connection, ledger)
     for version in range(found + 1, len(steps) + 1):
         with connection:
             connection.execute(steps[version - 1])
@@ -34,11 +50,11 @@ def require(connection: apsw.Connection, ledger: str) -> None:
     """Make sure that the schema is the one this version reads.
 
     Raises:
-        LedgerBroken, LedgerTooNew: as `upgrade`.
+        LedgerBroken, LedgerTooNew: as `version_of`.
         LedgerUnavailable: it is older, and only an owner may change it.
     """
     known = len(migrations("sqlite"))
-    found = _inspect(connection, ledger, known)
+    found = version_of(connection, ledger)
     if found < known:
         raise LedgerUnavailable.older(ledger, found, known)
 
@@ -52,14 +68,3 @@ def refuse_half(connection: apsw.Connection, ledger: str) -> None:
     sql = statements("sqlite", "opening")
     if connection.execute(sql["copying_there"]).get:
         raise unfinished(ledger, connection.execute(sql["copying_source"]).get)
-
-
-def _inspect(connection: apsw.Connection, ledger: str, known: int) -> int:
-    empty = connection.pragma("schema_version") == 0
-    marked = connection.pragma("application_id")
-    if marked != APPLICATION_ID and not (empty and marked == 0):
-        raise LedgerBroken(ledger, "it is a SQLite database of another program; name another file")
-    found = int(connection.pragma("user_version") or 0)
-    if found > known:
-        raise LedgerTooNew(ledger, found, known)
-    return found

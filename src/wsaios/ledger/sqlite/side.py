@@ -16,7 +16,7 @@ from wsaios.ledger.location import Location
 from wsaios.ledger.ownership import OwnerLock, myself
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ledger.sqlite.connection import connect, translated, write_ahead
-from wsaios.ledger.sqlite.schema import require, upgrade
+from wsaios.ledger.sqlite.schema import require, upgrade, version_of
 from wsaios.ledger.statements import statements
 from wsaios.ledger.transfer import LOWEST, PAGE_BYTES, PAGE_ROWS, Heights, Mark, Row, Table, size_of
 
@@ -49,8 +49,8 @@ class SqliteSide:
         try:
             with translated(self.name):
                 connection = self._opened = connect(self._path)
-                if make and connection.pragma("schema_version") == 0:
-                    upgrade(connection, self.name)
+                if make and not (version_of(connection, self.name) and connection.execute(self._sql["copy_epoch"]).get):
+                    upgrade(connection, self.name, self._failpoint)
                 require(connection, self.name)
                 write_ahead(connection)
                 return str(self._owner()[0])

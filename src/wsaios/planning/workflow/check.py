@@ -9,6 +9,7 @@ import msgspec
 from wsaios.kernel.errors import InputError, InvalidDefinition
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.flaw import Flaw
+from wsaios.planning.workflow.callees import Find, check_callees
 from wsaios.planning.workflow.definition import Definition, canonical, version_of
 from wsaios.planning.workflow.finding import Finding, Findings, Path, Span
 from wsaios.planning.workflow.json_text import locate_json, read_json
@@ -43,10 +44,12 @@ def check_text(
     form: Format,
     language: Expressions,
     handlers: Collection[str] | None = None,
+    find: Find | None = None,
 ) -> Plan:
     """The plan that a text in UTF-8 says; `source` is its name in errors.
 
-    `handlers` are those that there are, beside any MODULE:FUNCTION; None: whatever is named will be there.
+    `handlers` are those that there are, beside any MODULE:FUNCTION; None: whatever is named will be there. With
+    `find` each is looked for, and held against the arguments of its steps.
 
     Raises:
         InvalidDefinition: all that is wrong with it, each with its line and column.
@@ -55,21 +58,30 @@ def check_text(
     findings = Findings()
     text = _decoded(data, findings)
     with undisturbed(len(data)):
-        plan = None if findings else _checked(text, form, findings, language, handlers)
+        plan = None if findings else _checked(text, form, findings, language, handlers, find)
         if plan is None or findings:
             raise InvalidDefinition(source, _flaws(text, source, form, findings))
     return plan
 
 
 def _checked(
-    text: str, form: Format, findings: Findings, language: Expressions, handlers: Collection[str] | None
+    text: str,
+    form: Format,
+    findings: Findings,
+    language: Expressions,
+    handlers: Collection[str] | None,
+    find: Find | None,
 ) -> Plan | None:
     value = (read_json if form == "json" else read_yaml)(text, findings)
-    return None if value is None and findings else check_value(value, findings, language, handlers)
+    return None if value is None and findings else check_value(value, findings, language, handlers, find)
 
 
 def check_value(
-    value: Any, findings: Findings, language: Expressions, handlers: Collection[str] | None = None
+    value: Any,
+    findings: Findings,
+    language: Expressions,
+    handlers: Collection[str] | None = None,
+    find: Find | None = None,
 ) -> Plan | None:
     """The plan that a value of JSON says; None where `findings` got a reason."""
     if not check_shape(value, findings):
@@ -82,6 +94,8 @@ def check_value(
             findings.append(Finding((), "type", str(error)))
         return None
     index, parents, children, order = check_rules(definition, findings, language, handlers)
+    if find is not None:
+        check_callees(definition, find, findings)
     if findings:
         return None
     content = canonical(definition)

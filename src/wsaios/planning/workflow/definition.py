@@ -55,7 +55,8 @@ class Step(_Part, CallOptions, frozen=True, gc=False, kw_only=True):
     wait_for: WaitFor | None = None
     on_failure: OnFailure = "fail"
     lane: str = ""
-    priority: int = 0
+    priority: int | None = None
+    deadline_s: float | None = None
     concurrency_key: str = ""
     resources: dict[str, float] = {}
     costs: dict[str, float] = {}

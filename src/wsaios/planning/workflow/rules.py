@@ -1,10 +1,11 @@
 """What a definition of the right shape must still obey: its names, its dependencies, its expressions."""
 
 from collections.abc import Collection, Container
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
-from wsaios.kernel.errors import InvalidExpression, InvalidInput
-from wsaios.kernel.expression import Expressions, Reference
+from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput
+from wsaios.kernel.expression import Expression, Expressions, Reference
 from wsaios.kernel.task import MODEL
 from wsaios.planning.calls import stages_of
 from wsaios.planning.workflow.definition import Definition, Http, Step, handler_of
@@ -22,7 +23,9 @@ _NAMES: Final = ("handler", "model", "lane", "concurrency_key")
 _UNSURE: Final = frozenset({"unknown-dependency", "duplicate-id", "duplicate-key", "unknown-field", "missing-field"})
 _WAYS: Final = frozenset({"id", "depends_on"})
 _FIELD: Final = 2
-_BARE: Final = frozenset({"when", "foreach", "filter"})
+_BARE: Final = {"when": "boolean", "foreach": "array", "filter": "boolean"}
+"""Fields that are expressions themselves, and the types of their values."""
+_TYPES: Final = {bool: "boolean", list: "array", dict: "object", str: "string", int: "integer", float: "number"}
 _WHERE: Final = {
     "item": "'item' is there only in a step with foreach",
     "index": "'index' is there only in a step with foreach",
@@ -220,6 +223,19 @@ class _Reading:
             return
         for reference in expression.references:
             self._reference(path, hole, reference, names, number, known)
+        if path[-1] in _BARE and path[0] == "steps" and path[_FIELD] not in {"args", "http"}:
+            self._check_type(path, expression)
+
+    def _check_type(self, path: Path, expression: Expression) -> None:
+        """The type is known of a declared input, and of what reads and calls nothing."""
+        field, source = str(path[-1]), expression.source.strip()
+        found = self._definition.input.get(source.removeprefix("input."), {}).get("type")
+        if not expression.references and "(" not in source:
+            with suppress(ExpressionFailed):
+                found = _TYPES.get(type(expression.evaluate({})), "null")
+        if found is not None and _BARE[field] not in found:
+            message = f"{field} needs a value of type {_BARE[field]}, and {_short(source)} is of type {found}"
+            self._findings.append(Finding(path, "type", message, field))
 
     def _wrong(self, path: Path, hole: Hole, error: InvalidExpression) -> None:
         hint = "; write it without ${ }" if hole.source.startswith("${") and path[-1] in _BARE else ""

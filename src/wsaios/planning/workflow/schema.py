@@ -7,6 +7,7 @@ from wsaios.planning.calls import MOST_STAGES
 
 IDENTIFIER: Final = "^[A-Za-z_][A-Za-z0-9_]{0,99}$"
 STEP_ID: Final = "^[A-Za-z_][A-Za-z0-9_-]{0,99}$"
+NAME: Final = "^[A-Za-z0-9_][A-Za-z0-9_.-]{0,99}$"
 _LONGEST_S: Final = 100_000_000_000
 _MOST: Final = 1_000_000
 
@@ -100,7 +101,8 @@ _STEP: Final = _object(
         "wait_for": {"$ref": "#/$defs/wait_for"},
         "on_failure": {"enum": ["fail", "continue"], "description": "What a failure means for the run (fail)."},
         "lane": _text("Where it runs."),
-        "priority": _number("integer", -(1 << 31), 1 << 31, "Larger first (0)."),
+        "priority": _number("integer", -(1 << 31), 1 << 31, "Larger first (that of its handler)."),
+        "deadline_s": _number("number", 0, _LONGEST_S, "It should have ended so long after its run began."),
         "concurrency_key": _text("Steps of the same key wait for each other."),
         "resources": _amounts("tasks", "What each of its tasks holds of limits while it runs, such as gpu: 0.5."),
         "costs": _amounts("requests", "What each of its tasks takes of rates, such as tokens: 500."),
@@ -141,7 +143,7 @@ SCHEMA: Final[dict[str, Any]] = {
     **_object(
         ["name", "steps"],
         {
-            "name": {"type": "string", "pattern": "^[A-Za-z0-9_][A-Za-z0-9_.-]{0,99}$", "description": "Its name."},
+            "name": {"type": "string", "pattern": NAME, "description": "Its name."},
             "description": {"type": "string", "description": "What it is for."},
             "input": {
                 "type": "object",

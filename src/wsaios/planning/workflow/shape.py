@@ -9,7 +9,7 @@ from wsaios.kernel.views import amount
 from wsaios.planning.json_fault import name_of
 from wsaios.planning.workflow.definition import WORK
 from wsaios.planning.workflow.finding import MAX_FINDINGS, Finding, Findings, Path
-from wsaios.planning.workflow.schema import SCHEMA
+from wsaios.planning.workflow.schema import NAME, SCHEMA, STEP_ID
 
 _TYPES: Final = {
     "string": "a text",
@@ -23,6 +23,10 @@ _TYPES: Final = {
 _BOUNDS: Final = {
     "minimum": "must be at least {}",
     "maximum": "must be at most {}",
+}
+_PATTERNS: Final = {
+    NAME: "must begin with a letter, digit or _ and have up to 100 letters, digits, -, _ and . only",
+    STEP_ID: "must begin with a letter or _ and have up to 100 letters, digits, - and _ only",
 }
 _UNITS: Final = "units are called by letters, digits and _, such as gpu or tokens; {} are counted by themselves"
 _CALLED: Final = {
@@ -152,7 +156,7 @@ def _said(kind: str, error: Any, value: Any) -> str:
         )
         return f"must be one of {options}, not {_short(value)}"
     if kind == "pattern":
-        return f"must begin with a letter or _ and have letters, digits, - and _ only, not {_short(value)}"
+        return f"{_PATTERNS[error.kind.pattern]}, not {_short(value)}"
     return "names an element twice" if kind == "uniqueItems" else str(error.message)
 
 

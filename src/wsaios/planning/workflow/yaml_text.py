@@ -15,6 +15,8 @@ from wsaios.planning.workflow.finding import Finding, Findings, Path, Span
 MAX_BYTES: Final = 16 << 20
 MAX_VALUES: Final = 2_000_000
 MAX_DEPTH: Final = 100
+_CHARS: Final = 32
+"""So many characters count as one more value."""
 _INTEGER: Final = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
 _FLOAT: Final = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
 _NO_NUMBER: Final = re.compile(r"[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN)")
@@ -109,7 +111,7 @@ class _Reader:
         if frame is not None and frame.is_mapping and frame.key is None:
             self._key(frame, value, event)
             return
-        self._put(value, event.anchor, 1)
+        self._put(value, event.anchor, 1 + len(text) // _CHARS)
 
     def begin_mapping(self, event: Any) -> None:
         self._begin(event, {})
@@ -161,13 +163,14 @@ class _Reader:
             message = f"the key {value!r} is there already"
             self._findings.append(Finding((), "duplicate-key", message, value, offset=place))
         if event.anchor:
-            self._anchors[event.anchor] = (value, 1)
+            self._anchors[event.anchor] = (value, 1 + len(value) // _CHARS)
+        self._count += len(value) // _CHARS
         frame.key = value
 
     def _put(self, value: Any, anchor: str | None, size: int, event: Any = None) -> None:
         self._count += size
         if self._count > MAX_VALUES:
-            message = f"with its aliases it has more than {MAX_VALUES:,} values"
+            message = f"with its aliases it has more than {MAX_VALUES:,} values, {_CHARS} characters counting as one"
             raise _Refused(Finding((), "limit", message, offset=event.start_mark.index if event else 0))
         if anchor:
             self._anchors[anchor] = (value, size)

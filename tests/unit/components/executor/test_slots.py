@@ -1,10 +1,13 @@
 """Slots against a plain count: every attempt leaves once; a slot is free once all its attempts left or stand aside."""
 
+import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
+from wsaios.components.executor import gates
 from wsaios.components.executor.meter import Meter
 from wsaios.components.executor.slots import Slots
+from wsaios.kernel.limit import Limit, Rate
 from wsaios.kernel.task import CALLBACK_HANDLER, Effective, Options, Shard, effective
 
 LANES = ("default", "thread")
@@ -163,3 +166,17 @@ def test_a_tenant_has_not_had_the_time_that_its_receivers_let_pass() -> None:
     for number, ran_us in enumerate([1_000, 15_000_000, 1_000]):
         one.leave((number, 1), ran_us, ran_us)
     assert round(meter.share("a", 1_000), 3) == 0.5
+
+
+@pytest.mark.parametrize("limit", [Limit("key:*", {"tasks": 3}), Limit("key:*", rates={"requests": Rate(3, 1.0)})])
+def test_limits_of_keys_that_are_met_once_do_not_stay(limit: Limit, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(gates, "_KEPT", 64)
+    here, now_us = slots(), 1_700_000_000_000_000
+    here.limit("default", 1, {})
+    here.gates.set([limit])
+    for number in range(1000):
+        here.take("default", Shard(number, "", "t", "echo", 0, f"customer {number}"), [(number, 1)], options(1), now_us)
+        here.gates.usage.kept(now_us)
+        now_us += 100_000
+        here.leave((number, 1), now_us)
+    assert len(here.gates.gates) <= 64 + 20

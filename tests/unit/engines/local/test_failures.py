@@ -39,6 +39,24 @@ class Mute(Exception):
         raise SystemExit
 
 
+class Registered(type):
+    @property
+    def __name__(cls) -> str:  # type: ignore[override]  # as registries do
+        raise AttributeError(name="label")
+
+
+class Nameless(Exception, metaclass=Registered):
+    pass
+
+
+def test_an_exception_whose_class_hides_its_name_is_a_failure_like_others() -> None:
+    def fails() -> None:
+        raise Nameless("x")
+
+    failure = told(fails)
+    assert (failure.kind, failure.message) == ("Nameless", "x")
+
+
 def test_kind_message_and_traceback_are_kept() -> None:
     failure = told(lambda: int("x"))
     assert failure.kind == "ValueError"

@@ -30,6 +30,7 @@ STEP = '{"id": "a", "handler": "m:f"'
         (HEAD + "- {id: a, handler: f, timeout_s: ⟦soon}", "type", "timeout_s", "", "must be a number, not a text"),
         (HEAD + "- {id: a, handler: f, on_failure: ⟦stop}", "type", "on_failure", "", "one of fail, continue"),
         (HEAD + "- {id: ⟦9a, handler: f}", "type", "id", "", "must begin with a letter"),
+        ("name: ⟦3d render\nsteps: [{id: a, handler: f}]", "type", "name", "", "begin with a letter, digit or _"),
         (HEAD + "- {id: a, handler: f, ⟦max_parallel: 2}", "type", "max_parallel", "", "goes with foreach"),
         (HEAD + "- {id: a, wait_for: {event: e}, ⟦foreach: '[1]'}", "type", "foreach", "", "nothing to do for each"),
         (HEAD + "- {id: a, wait_for: {event: e}, ⟦then: [b]}", "type", "then", "", "no result to go on with"),

@@ -26,6 +26,14 @@ def ended(alarm: Alarm) -> list[tuple[str, str | None]]:
     return [(RunState(run.state).word, run.output) for _, run in sorted(alarm.ledger.tables.runs.items())]
 
 
+def reopen(alarm: Alarm, after_us: int = 0) -> None:
+    """The owner dies; another one comes so much later, and has made no step yet."""
+    alarm.ledger.crash()
+    alarm.ledger = type(alarm.ledger)(alarm.ledger.tables)
+    alarm.now_us += after_us
+    alarm.core = alarm._core()  # noqa: SLF001  # its first step is for the tests
+
+
 def left(alarm: Alarm) -> list[str]:
     return [key for component, key in alarm.ledger.tables.facts if component == "event"]
 
@@ -105,12 +113,21 @@ def test_what_is_emitted_while_runs_are_being_loaded_reaches_all_of_them(monkeyp
     for _ in range(5):
         alarm.start(waits())
     monkeypatch.setattr(runs, "_LOADED", 2)
-    alarm.ledger.crash()
-    alarm.ledger = type(alarm.ledger)(alarm.ledger.tables)
-    alarm.core = alarm._core()  # noqa: SLF001  # the first step of it has the event
+    reopen(alarm)
     alarm.step(Emit("early", "go", 1), Emit("token", "go", 2))
     assert ended(alarm) == [("succeeded", "1")] * 5
     assert isinstance(alarm.replies["early"], int)
+
+
+def test_what_comes_too_late_is_not_taken_by_steps_whose_time_was_over_while_no_scheduler_ran() -> None:
+    alarm, flow = Alarm(), Workflow("waits")
+    flow.step("told", wait_for={"event": "go", "timeout_s": 2})
+    asked, *_ = [alarm.start(flow) for _ in range(3)]
+    reopen(alarm, 2_000_001)
+    alarm.step(Signal("one", "go", "1", asked), Signal("all", "go"), Emit("token", "go", 1))
+    assert "the time to wait for event 'go' is over" in str(alarm.replies["one"])
+    assert alarm.replies["all"] == 0
+    assert [state for state, _ in ended(alarm)] == ["failed"] * 3
 
 
 def test_nobody_is_told_that_an_event_is_durable_before_it_reached_who_waits(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -118,9 +135,7 @@ def test_nobody_is_told_that_an_event_is_durable_before_it_reached_who_waits(mon
     for _ in range(5):
         alarm.start(waits())
     monkeypatch.setattr(runs, "_LOADED", 2)
-    alarm.ledger.crash()
-    alarm.ledger = type(alarm.ledger)(alarm.ledger.tables)
-    alarm.core = alarm._core()  # noqa: SLF001  # as above
+    reopen(alarm)
     effects = alarm.core.step([Emit("token", "go", 1)], alarm.now_us)
     assert effects.replies == []
     assert alarm.core.unanswered() == ["token"]

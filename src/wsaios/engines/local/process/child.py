@@ -26,6 +26,7 @@ from wsaios.engines.local.outcomes import failed, raised, returned, stopped
 from wsaios.engines.local.process.functions import Functions
 from wsaios.engines.local.process.offspring import Offspring, die_with
 from wsaios.engines.local.process.streams import Forward, Kept
+from wsaios.engines.local.process.tail import Tail
 from wsaios.engines.local.process.voice import GAP_S, CallContext, Voice
 from wsaios.engines.local.process.wire import (
     TURN,
@@ -80,7 +81,7 @@ class Child:
 
     def __init__(self, boot: Boot) -> None:
         self._boot = boot
-        self._jobs, self._turns, self._orders, answers = boot.pipes
+        self._jobs, self._turns, self._orders, answers, tail = boot.pipes
         self._frames = Frames()
         self._read: deque[Job] = deque()
         self._idle = select.poll()
@@ -91,7 +92,8 @@ class Child:
         self._wake = wake
         self._voice = Voice(answers, woken)
         self._unforked = Unforked()
-        self._kept = Kept()
+        self._tail = Tail(tail)
+        self._kept = Kept(self._tail)
         self._writer = JsonWriter(boot.max_result_bytes)
         self._functions = Functions()
         self._handlers: dict[int, Introduction | Handler] = {}
@@ -108,9 +110,9 @@ class Child:
 
     def serve(self) -> None:
         """Until the pipe of jobs is closed, or this worker has done enough."""
-        root = logging.getLogger()
-        root.addHandler(Forward(self._voice.send))
-        root.setLevel(self._boot.log_level)
+        logging.getLogger().addHandler(Forward(self._voice.send, self._tail))
+        for name, level in self._boot.log_levels.items():
+            logging.getLogger(name).setLevel(level)
         threading.Thread(target=self._listen, name="wsaios-orders", daemon=True).start()
         self._voice.send(Up())
         while (job := self._next()) is not None:
@@ -169,12 +171,12 @@ class Child:
         self._run = None
         self._done += 1
         tired = self._tired()
-        over = Over(job.seq, spent_us, tired, [_end(end, output) for end in ended])
+        over = Over(job.seq, spent_us, tired, [_end(end) for end in ended], output)
         try:
             self._voice.send(over)
         except Exception as error:  # noqa: BLE001  # whatever it is that no frame can carry, the call must have an end
             message = f"what the call answered could not be sent on: {type(error).__name__}: {error}"
-            over.ends = [_end(end, output) for end in failed(run.attempts, "AnswerNotSent", message)]
+            over.ends = [_end(end) for end in failed(run.attempts, "AnswerNotSent", message)]
             self._voice.send(over)
         return tired
 
@@ -206,7 +208,7 @@ class Child:
         """A run that counts as begun, its import included; None when the parent let go."""
         rows: list[Attempt] = [*job.rows]
         known = self._handlers[job.handler]
-        work = Work(known.name, "", rows, job.timeout_s, job.at_most_once)
+        work = Work(known.name, "", rows, job.timeout_s, job.at_most_once, metered=job.metered)
         keys = [(row.task, row.fence) for row in rows]
         run = Run(work, rows, keys, known if isinstance(known, Handler) else _NOBODY, _UNMADE)
         with self._lock:
@@ -345,12 +347,8 @@ def _unloaded(place: Place, error: BaseException) -> Failure:
     return Failure(found.kind, f"a worker process could not import {place.what}: {found.message}", found.traceback)
 
 
-def _end(end: Ended, output: str) -> End:
-    failure = end.failure
-    if failure is not None and output:
-        trace = f"{failure.traceback.rstrip()}\nOutput:\n{output}".lstrip()
-        failure = Failure(failure.kind, failure.message, trace)
-    return End(end.task, end.fence, end.verdict, end.result, failure, end.retry_after_s)
+def _end(end: Ended) -> End:
+    return End(end.task, end.fence, end.verdict, end.result, end.failure, end.retry_after_s)
 
 
 _UNMADE: Final = Unmade()

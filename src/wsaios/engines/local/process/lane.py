@@ -12,6 +12,7 @@ from wsaios.engines.local.outcomes import failed, stopped
 from wsaios.engines.local.pace import AHEAD_US, AT_HAND_US, MOST_AHEAD, Pace
 from wsaios.engines.local.process.attendant import Attendant
 from wsaios.engines.local.process.place import place_of
+from wsaios.engines.local.process.scaling import Shortage
 from wsaios.engines.local.process.wire import Answer, Begun, End, Event, Imported, Logged, Over, Place, Said, Up
 from wsaios.engines.local.process.worker import Worker
 from wsaios.engines.local.register import Register
@@ -29,7 +30,7 @@ _START_S: Final = 60.0
 class ProcessLane:
     """Workers that are started as works come, up to the number of the lane, and answer each work before the next.
 
-    One is started when all are at work, and one that has had nothing to do for `idle_s` ends, down to `least`.
+    How many there are follows the load, as `Processes` says.
 
     A worker that dies takes one work with it: the one at work. Works behind it had not begun and go to another worker.
     What has used up its time, or was cancelled, is told so, and its worker is killed after `grace_s`.
@@ -47,6 +48,7 @@ class ProcessLane:
         self._dying: list[Worker] = []
         self._places: dict[str, Place] = {}
         self._pace = Pace(spec, self._most)
+        self._shortage = Shortage(spec.processes)
         self._attendant: Attendant | None = None
         self._buried = register.mailbox(self._lay_to_rest)
         self._occupied = 0
@@ -56,6 +58,7 @@ class ProcessLane:
         self._late: asyncio.TimerHandle | None = None
         self._wait: asyncio.TimerHandle | None = None
         self._idle: asyncio.TimerHandle | None = None
+        self._growth: asyncio.TimerHandle | None = None
         self._closed = False
         self._trouble = ""
         self.stuck = 0
@@ -156,7 +159,7 @@ class ProcessLane:
     async def stop(self, wait_s: float) -> None:
         """Tell what runs, let the workers go, wait `wait_s` at most for them, and kill those that stay."""
         self._closed = True
-        for timer in (self._stall, self._late, self._wait, self._idle):
+        for timer in (self._stall, self._late, self._wait, self._idle, self._growth):
             if timer is not None:
                 timer.cancel()
         self._queue.clear()
@@ -239,6 +242,11 @@ class ProcessLane:
             given.add(worker)
             if self._late is None and run.handler.name not in worker.loaded:
                 self._late = self._register.loop.call_later(self._spec.processes.import_s, self._end_late)
+        if not queue:
+            self._shortage.over(time.monotonic())
+        self._send(given)
+
+    def _send(self, given: set[Worker]) -> None:
         for worker in given:
             worker.send()
         if self._stall is None and any(len(worker.held) > 1 for worker in given):
@@ -279,11 +287,22 @@ class ProcessLane:
                 best = worker
         if idle is not None:
             return idle
-        if len(self._workers) + len(self._dying) < self._most and (started := self._start()):
+        if len(self._workers) + len(self._dying) < self._most and self._grows() and (started := self._start()):
             return started
         if not self._workers and not self._dying:
             self._fail_all()
         return best
+
+    def _grows(self) -> bool:
+        """Whether the load asks for one more worker; if not, it is looked at again when it will."""
+        left_s = self._shortage.grows_in_s(len(self._workers), len(self._queue), time.monotonic())
+        if left_s and self._growth is None:
+            self._growth = self._register.loop.call_later(max(_WAKE_S, left_s), self._grow)
+        return not left_s
+
+    def _grow(self) -> None:
+        self._growth = None
+        self._soon()
 
     def _look(self) -> None:
         """Take back what waits behind a call that takes longer than its like did."""
@@ -368,15 +387,14 @@ class ProcessLane:
             self._idle = self._register.loop.call_later(max(_WAKE_S, after_s), self._shrink)
 
     def _shrink(self) -> None:
-        """End workers that had nothing to do for as long as that may be, the longest idle first."""
-        self._idle, now_s, idle_s = None, time.monotonic(), self._spec.processes.idle_s
-        idle = sorted(
-            (worker for worker in self._workers if worker.open and not worker.held), key=lambda each: each.since_s
-        )
+        """End workers that had too little to do for as long as that may be, the least needed first."""
+        self._idle, now_s = None, time.monotonic()
+        idle = [worker for worker in self._workers if worker.open and not worker.held]
+        idle.sort(key=lambda each: each.need.until_s)
         # One that still imports is no help to what comes next.
         ready = sum(worker.importing is None for worker in self._workers)
         for worker in idle[: max(0, ready - self._spec.processes.least)]:
-            left_s = worker.since_s + idle_s - now_s
+            left_s = worker.need.until_s - now_s
             if left_s > _WAKE_S:
                 self._see_idle(left_s)
                 return
@@ -396,9 +414,8 @@ class ProcessLane:
             self._register.report([changed])
             if changed.rows < before:
                 self._compare_soon(name)
-        self._finish(
-            run, stopped(run, run.attempts) if run.overdue else [_ended(end, over.spent_us) for end in over.ends]
-        )
+        ended = stopped(run, run.attempts) if run.overdue else [_ended(end, over.spent_us) for end in over.ends]
+        self._finish(run, ended, over.output)
         if worker.late_us > AT_HAND_US:
             self._return(worker.back())
             self._compare_soon(name)
@@ -439,15 +456,15 @@ class ProcessLane:
         if begun:
             run = runs.pop(0)
             if run.closed or run.cancelled:
-                self._finish(run, stopped(run, run.attempts))
+                self._finish(run, stopped(run, run.attempts), worker.last_words)
             elif worker.late and place is not None:
-                self._finish(run, failed(run.attempts, "ImportTooLong", worker.late))
+                self._finish(run, failed(run.attempts, "ImportTooLong", worker.late), worker.last_words)
             else:
                 self._occupied -= 1
                 when = "" if worker.answered else " before it had ended a call"
                 if place is not None:
                     when = f" before it had imported {place.what}"
-                self._register.lose(run, worker.body.told() + when)
+                self._register.lose(run, worker.body.told() + when, worker.last_words)
         self._return(runs)
 
     def _fail_all(self) -> None:
@@ -465,7 +482,12 @@ class ProcessLane:
             place = self._places[name] = place_of(name, run.handler.function)
         return place
 
-    def _finish(self, run: Run, ended: list[Ended]) -> None:
+    def _finish(self, run: Run, ended: list[Ended], output: str = "") -> None:
+        if output:
+            # Of a micro-batch that went well it is kept once.
+            ended[0].output = output
+            for end in ended:
+                end.failure = end.failure and end.failure.with_output(output)
         if not run.closed:
             self._occupied -= 1
             self._register.finish(run, ended)

@@ -10,11 +10,10 @@ from contextlib import suppress
 from typing import Any, Final
 
 from wsaios.engines.local.failures import shortened
+from wsaios.engines.local.process.tail import Tail
 from wsaios.engines.local.process.wire import Event, Logged, crosses
 from wsaios.kernel.text import storable
 
-KEPT_CHARS: Final = 2_000
-_KEPT_BYTES: Final = 4 * KEPT_CHARS
 _MAX_TEXT: Final = 8_000
 _FIELDS: Final = {"message", "asctime", *logging.LogRecord("", 0, "", 0, "", (), None).__dict__}
 """What every record of `logging` has."""
@@ -28,11 +27,11 @@ class Pipe(io.RawIOBase):
     When a handler has closed the descriptor, another one that leads to the same place serves.
     """
 
-    def __init__(self, descriptor: int, spare: int, kept: "Kept") -> None:
+    def __init__(self, descriptor: int, spare: int, tail: Tail) -> None:
         super().__init__()
         self._descriptor = descriptor
         self._spare = spare
-        self._kept = kept
+        self._tail = tail
 
     def writable(self) -> bool:
         """It is."""
@@ -45,7 +44,7 @@ class Pipe(io.RawIOBase):
     def write(self, data: Any) -> int:
         """All of it."""
         view = memoryview(data).cast("B")
-        self._kept.data = (self._kept.data + bytes(view[-_KEPT_BYTES:]))[-_KEPT_BYTES:]
+        self._tail.add(view)
         size = len(view)
         while view:
             view = view[self._written(view) :]
@@ -63,14 +62,14 @@ class Pipe(io.RawIOBase):
 class Kept:
     """The end of what the handler at work has printed, both streams together."""
 
-    def __init__(self) -> None:
-        self.data = b""
+    def __init__(self, tail: Tail) -> None:
+        self._tail = tail
         self._spares = [os.dup(number) for number in (1, 2)]
         self._streams = sys.stdout, sys.stderr = self._stream(0), self._stream(1)
 
     def begin(self) -> None:
         """Another handler is at work."""
-        self.data = b""
+        self._tail.take()
 
     def end(self) -> str:
         """What the last one has printed, at most 2,000 characters from its end."""
@@ -79,14 +78,11 @@ class Kept:
                 stream.flush()
         except (OSError, ValueError):
             self._renew()
-        if not self.data:
-            return ""
-        text = self.data.decode("utf-8", "replace")
-        return text if len(text) <= KEPT_CHARS else "…" + text[1 - KEPT_CHARS :]
+        return self._tail.take()
 
     def _stream(self, which: int) -> io.TextIOWrapper:
         return io.TextIOWrapper(
-            Pipe(which + 1, self._spares[which], self),  # type: ignore[arg-type]  # raw and unbuffered
+            Pipe(which + 1, self._spares[which], self._tail),  # type: ignore[arg-type]  # raw and unbuffered
             "utf-8",
             "backslashreplace",
             line_buffering=True,
@@ -103,8 +99,9 @@ class Kept:
 class Forward(logging.Handler):
     """Hands records of `logging` on, so that the settings of the scheduler's process apply to them."""
 
-    def __init__(self, send: Send) -> None:
+    def __init__(self, send: Send, tail: Tail) -> None:
         super().__init__()
+        self._tail = tail
         self._send = send
 
     def emit(self, record: logging.LogRecord) -> None:
@@ -116,6 +113,8 @@ class Forward(logging.Handler):
             message = shortened(record.getMessage(), _MAX_TEXT)
             name, path = storable(record.name), storable(record.pathname)
             extra = {storable(key): _plain(value) for key, value in record.__dict__.items() if key not in _FIELDS}
+            line = f"{record.levelname} {name}: {message}\n" + (f"{trace}\n" if trace else "")
+            self._tail.add(line.encode(errors="replace"))
             self._send(Logged(name, record.levelno, message, path, record.lineno, trace, extra))
         except Exception:  # noqa: BLE001  # whatever a record of the user's holds, logging it must not end his handler
             # Nor must a stream that is closed.

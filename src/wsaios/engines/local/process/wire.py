@@ -35,11 +35,14 @@ class Place(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Boot(msgspec.Struct, array_like=True):
-    """How a worker is set up: `pipes` for jobs, turns, orders and answers; the rest as in `Processes`."""
+    """How a worker is set up: `pipes` for jobs, turns, orders and answers, and the file of its `Tail`.
+
+    `log_levels` are by the names of loggers; the rest as in `Processes`.
+    """
 
     pipes: list[int]
     parent: int
-    log_level: int
+    log_levels: dict[str, int]
     max_result_bytes: int
     nice: int = 0
     cpus: list[int] = []
@@ -72,6 +75,7 @@ class Job(msgspec.Struct, array_like=True, gc=False):
     timeout_s: float | None = None
     at_most_once: bool = False
     introduces: Introduction | None = None
+    metered: bool = False
 
 
 class Order(msgspec.Struct, array_like=True):
@@ -92,12 +96,16 @@ class End(msgspec.Struct, array_like=True, gc=False):
 
 
 class Over(msgspec.Struct, array_like=True, tag=0, gc=False):
-    """A job ended after `spent_us`; `tired`: nothing more is begun, another worker has to take the rest."""
+    """A job ended after `spent_us`; `tired`: nothing more is begun, another worker has to take the rest.
+
+    `output` is the end of what it printed and logged.
+    """
 
     seq: int
     spent_us: int
     tired: bool
     ends: list[End]
+    output: str = ""
 
 
 class Begun(msgspec.Struct, array_like=True, tag=1):

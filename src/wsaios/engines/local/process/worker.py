@@ -16,6 +16,8 @@ from typing import Final
 import msgspec
 
 from wsaios.engines.local.process.attendant import Body
+from wsaios.engines.local.process.scaling import Need
+from wsaios.engines.local.process.tail import left_in
 from wsaios.engines.local.process.wire import (
     TURN,
     Answer,
@@ -63,10 +65,11 @@ class Worker:
         self.held: deque[tuple[int, Run]] = deque()
         self.expected_us = self.late_us = 0.0
         self.since_s = time.monotonic()
+        self.need = Need(spec.processes, self.since_s)
         self.tired = False
         self.answered = False
         self.loaded: set[str] = set()
-        self.late = ""
+        self.late = self.last_words = ""
         self.up = False
         self._loop = loop
         self._heard = heard
@@ -86,6 +89,8 @@ class Worker:
                 theirs.append(reads if outward else writes)
                 mine.append(writes if outward else reads)
             mine.append(os.dup(theirs[1]))
+            theirs.append(os.memfd_create("wsaios-tail"))
+            mine.append(os.dup(theirs[-1]))
             self.body = Body(_started(spec, theirs, max_result_bytes))
         except BaseException:
             for descriptor in mine:
@@ -97,7 +102,7 @@ class Worker:
         for descriptor in mine:
             os.set_blocking(descriptor, False)
         self._mine = mine
-        self._work, self._turns, self._control, self._answers, self._unread = mine
+        self._work, self._turns, self._control, self._answers, self._unread, self._tail = mine
         loop.add_reader(self._answers, self.read)
         self.dead = False
 
@@ -129,6 +134,7 @@ class Worker:
         _, run = self.held.popleft()
         self.loaded.add(run.handler.name)
         self.since_s = time.monotonic()
+        self.need.renew(self.since_s)
         self.expected_us = max(0.0, self.expected_us - run.expected_us) if self.held else 0.0
         return [run]
 
@@ -166,7 +172,7 @@ class Worker:
             )
             for each in run.attempts
         ]
-        self._new.append(Job(self._seq, number, rows, work.timeout_s, work.at_most_once, new))
+        self._new.append(Job(self._seq, number, rows, work.timeout_s, work.at_most_once, new, work.metered))
         self.held.append((self._seq, run))
         run.expected_us = expected_us
         self.expected_us += expected_us
@@ -175,6 +181,7 @@ class Worker:
         """The first job is over; `late_us` says by how much what is behind it takes longer than it was to."""
         _, run = self.held.popleft()
         self.answered, self.since_s = True, time.monotonic()
+        self.need.worked(spent_us / 1e6, self.since_s)
         self.expected_us = max(0.0, self.expected_us - run.expected_us) if self.held else 0.0
         self.late_us = max(0.0, self.late_us + spent_us - run.expected_us) if self.held else 0.0
         return run
@@ -243,7 +250,7 @@ class Worker:
         if self.dead:
             return
         self._unbegun = self._take_turns()
-        self.dead = True
+        self.dead, self.last_words = True, left_in(self._tail)
         self._loop.remove_reader(self._answers)
         if self._writing:
             self._loop.remove_writer(self._work)
@@ -277,11 +284,15 @@ class Worker:
 
 
 def _started(spec: LaneSpec, theirs: list[int], max_result_bytes: int) -> "subprocess.Popen[bytes]":
-    options = spec.processes
+    options, loggers = spec.processes, [logging.root, *logging.root.manager.loggerDict.values()]
     boot = Boot(
         theirs,
         os.getpid(),
-        logging.getLogger().level,
+        {
+            each.name: each.level
+            for each in loggers
+            if isinstance(each, logging.Logger) and (each.level or not each.parent)
+        },
         max_result_bytes,
         options.nice,
         list(options.cpus),

@@ -5,5 +5,6 @@
 -- pid, idle_s
 SELECT NOT EXISTS (
     SELECT 1 FROM pg_stat_activity WHERE pid = :pid::integer
-        AND NOT (state LIKE 'idle%' AND clock_timestamp() - state_change > make_interval(secs => :idle_s::double precision))
+        -- Who may not see what another role's session does knows nothing against it.
+        AND NOT coalesce(state LIKE 'idle%' AND clock_timestamp() - state_change > make_interval(secs => :idle_s::double precision), false)
 );

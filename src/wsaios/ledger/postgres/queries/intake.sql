@@ -59,19 +59,41 @@ SELECT coalesce(
 );
 
 -- name: intake_waiting
--- What is to be taken in, the oldest first, as much as `most` tasks: (place, kind, first, length, batch, at_us, body).
--- rows, most, unread: places of rows that nobody here can read
-SELECT place, kind, first, length, batch, at_us, body FROM (
-    SELECT *, sum(length) OVER (ORDER BY place) - length AS before FROM (
-        SELECT * FROM intake WHERE ready AND place <> ALL (:unread::bigint[]) ORDER BY place LIMIT :rows::bigint
+-- What is to be taken in, the oldest first, up to `most` tasks or `bytes`: (place, kind, first, length, batch, at_us, body, called_off).
+-- rows, most, bytes, unread: places of rows that nobody here can read; after: only what stands behind this place; single: only tasks of their own
+SELECT place, kind, first, length, batch, at_us, body, called_off FROM (
+    SELECT *, sum(length) OVER (ORDER BY place) - length AS before,
+        sum(octet_length(body)) OVER (ORDER BY place) - octet_length(body) AS bytes_before
+    FROM (
+        SELECT * FROM intake
+        WHERE ready AND place > :after::bigint AND (kind = 1 OR NOT :single::boolean) AND place <> ALL (:unread::bigint[])
+        ORDER BY place LIMIT :rows::bigint
     ) AS oldest
-) AS counted WHERE before < :most::bigint OR before = 0 ORDER BY place;
+) AS counted WHERE before < :most::bigint AND bytes_before < :bytes::bigint OR before = 0 ORDER BY place;
 
 -- name: intake_ahead
--- Single tasks that somebody here waits for, as `intake_waiting` has them.
+-- What holds these ids, heads of batches first, as `intake_waiting` has it.
 -- ids, unread
-SELECT place, kind, first, length, batch, at_us, body FROM intake
-WHERE first = ANY (:ids::bigint[]) AND ready AND place <> ALL (:unread::bigint[]) ORDER BY place;
+WITH held AS (
+    SELECT nearest.first, nearest.batch FROM unnest(:ids::bigint[]) AS given (id),
+    LATERAL (SELECT * FROM intake WHERE first <= given.id ORDER BY first DESC LIMIT 1) AS nearest WHERE nearest.last >= given.id
+)
+SELECT place, kind, first, length, batch, at_us, body, called_off FROM intake
+WHERE first IN (SELECT first FROM held UNION SELECT batch FROM held) AND ready AND place <> ALL (:unread::bigint[])
+ORDER BY kind <> 2, place;
+
+-- name: intake_call_on
+-- Forget that rows of a batch were called off.
+-- batch
+UPDATE intake SET called_off = '{}' WHERE batch = :batch::bigint AND batch <> 0 AND called_off <> '{}';
+
+-- name: intake_call_off
+-- Note on all that is there that a lane or everything was cancelled, or on rows that their batch was: as `intake_waiting`, with bodies only
+-- where a lane was, and not of rows. The last of `called_off` is this time.
+-- scope, batch: 0: whatever it is part of; reason
+UPDATE intake SET called_off = called_off || ARRAY[[:scope::text, :reason::text]] WHERE ready AND :batch::bigint IN (0, batch)
+RETURNING place, kind, first, length, batch, at_us, CASE WHEN kind <> 3 AND :scope::text LIKE 'lane:%' THEN body ELSE '' END,
+    called_off;
 
 -- name: intake_abandoned
 -- Take back batches whose clients added nothing for so long.
@@ -87,22 +109,27 @@ DELETE FROM intake WHERE batch IN (
 INSERT INTO question (id, at_us, body) OVERRIDING SYSTEM VALUE VALUES (:question::bigint, server_now_us(), :body::bytea);
 
 -- name: asked
--- What was asked, as (id, body); whoever takes a question answers it. Old answers that nobody wanted go.
+-- What was asked, as (id, body), but for what is in hand; whoever takes a question answers it. Old answers that nobody wanted go.
+-- in_hand
 WITH forgotten AS (DELETE FROM answer WHERE at_us < server_now_us() - 60000000)
-DELETE FROM question RETURNING id, body;
+UPDATE question SET taken = (SELECT epoch FROM owner) WHERE id <> ALL (:in_hand::bigint[]) RETURNING id, body;
 
 -- name: send_back
--- Give every question that is there the same answer.
+-- Give every question that nobody has taken the same answer. What became of the others nobody knows.
 -- body
-WITH asked AS (DELETE FROM question RETURNING id)
-INSERT INTO answer (question, at_us, body) SELECT id, server_now_us(), :body::bytea FROM asked;
+WITH asked AS (DELETE FROM question RETURNING id, taken)
+INSERT INTO answer (question, at_us, body) SELECT id, server_now_us(), :body::bytea FROM asked WHERE taken = 0;
 
 -- name: answered
--- Answer questions.
--- questions, bodies
-INSERT INTO answer (question, at_us, body)
-SELECT question, server_now_us(), body FROM unnest(:questions::bigint[], :bodies::bytea[]) AS given (question, body)
-ON CONFLICT (question) DO NOTHING;
+-- Answer a question.
+-- question, body
+WITH over AS (DELETE FROM question WHERE id = :question::bigint)
+INSERT INTO answer (question, at_us, body) VALUES (:question::bigint, server_now_us(), :body::bytea) ON CONFLICT (question) DO NOTHING;
+
+-- name: in_hand
+-- A row when the owner of this epoch has the question and has not answered it yet.
+-- question
+SELECT FROM question, owner WHERE id = :question::bigint AND taken = epoch;
 
 -- name: answers_to
 -- The answers to these questions, as (question, body); they are told once.
@@ -112,7 +139,7 @@ DELETE FROM answer WHERE question = ANY (:questions::bigint[]) RETURNING questio
 -- name: withdraw
 -- Nobody waits for the answer to this question any more; a row: nobody had taken it.
 -- question
-DELETE FROM question WHERE id = :question::bigint;
+DELETE FROM question WHERE id = :question::bigint AND taken = 0;
 
 -- name: ends_from
 -- When the last task ended, as (ended_us, id); nothing when none did.

@@ -28,6 +28,18 @@ SELECT EXISTS (
     )
 );
 
+-- name: role_login
+-- Be who logged in, not the role that this was given then: only so a session sees, and may end, others of the same login.
+SET ROLE NONE;
+
+-- name: role_usual
+-- Be whom the login is given by its settings.
+RESET ROLE;
+
+-- name: schema_patience
+-- In this transaction, wait so long at the most for who uses the tables: all others wait behind whoever waits for a lock on them.
+SET LOCAL lock_timeout = '200ms';
+
 -- name: lock_break
 -- End the session of an owner whose lease is over, or who is gone; its lock goes with it.
 -- pid

@@ -5,6 +5,10 @@
 -- What the owner of now or of last time called itself, what must not fall, and how much was left by clients.
 SELECT session, epoch, id_high, clock_us, clean, 0 AS waiting FROM owner;
 
+-- name: copy_epoch
+-- How many owners there were; 0: nobody has ever used it, and it may be half made.
+SELECT epoch FROM owner;
+
 -- name: copy_owner_raise
 -- Raise what must not fall; no row: the epoch is over.
 -- epoch, id_high, clock_us

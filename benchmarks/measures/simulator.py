@@ -1,0 +1,29 @@
+"""``wsaios simulate`` over a made-up trace: the whole command, with reading and figures."""
+
+import json
+import subprocess
+import sys
+import time
+from pathlib import Path
+from random import Random
+
+from benchmarks.figures import Values
+from benchmarks.processes import Given
+
+
+def measure(given: Given) -> Values:
+    """`n` requests of two priorities on 16 slots, with exponential gaps of 1 ms and services of 15 ms."""
+    trace, n, rng, at_s = Path(given.folder) / "trace.csv", given.number("n"), Random(1), 0.0
+    with trace.open("w", encoding="utf-8") as file:
+        file.write("arrival,service,priority\n")
+        for _ in range(n):
+            at_s += rng.expovariate(1000)
+            file.write(f"{at_s:.6f},{rng.expovariate(1 / 0.015):.6f},{rng.choice((0, 10))}\n")
+    command = [sys.executable, "-m", "wsaios", "simulate", trace, "--policy", "priority", "--slots", "16", "--json"]
+    begun = time.perf_counter()
+    done = subprocess.run([str(each) for each in command], capture_output=True, check=True)
+    wall_s = time.perf_counter() - begun
+    ended = json.loads(done.stdout)["policies"][0]["classes"][0]["count"]
+    if ended != n:
+        raise AssertionError(f"{ended} of {n} requests ended")
+    return {"s": [wall_s]}

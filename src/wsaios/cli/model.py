@@ -1,0 +1,28 @@
+"""``wsaios model``: the weights of built-in models."""
+
+from typing import Annotated
+
+import typer
+
+from wsaios.cli.errors import told
+from wsaios.cli.options import JsonOption
+from wsaios.cli.output import print_json, print_lines
+
+model = typer.Typer(name="model", help="Get the weights of built-in models.", no_args_is_help=True)
+
+
+@model.command()
+def pull(
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Such as all-MiniLM-L6-v2.")],
+    *,
+    as_json: JsonOption = False,
+) -> None:
+    """Download a model from the Hugging Face Hub unless it is there: into its cache, or the folder WSAIOS_MODELS."""
+    with told(as_json=as_json):
+        from wsaios.inference import models
+
+        folder = models.pull(name)
+        if as_json:
+            print_json({"model": name, "folder": str(folder)})
+        else:
+            print_lines([f"{name} is in {folder}"])

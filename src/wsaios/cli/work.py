@@ -1,0 +1,54 @@
+"""``wsaios work``: a scheduler without a program of one's own."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from wsaios.cli.errors import told
+from wsaios.cli.options import LedgerOption
+from wsaios.cli.streams import complain
+from wsaios.kernel.errors import InputError
+
+
+def work(
+    handler: Annotated[
+        list[str] | None,
+        typer.Option("--handler", metavar="MODULE:FUNCTION", help="One that clients submit to; once for each."),
+    ] = None,
+    watch: Annotated[
+        str | None, typer.Option("--watch", metavar="FOLDER", help="Publish its workflows, and again when they change.")
+    ] = None,
+    ledger: LedgerOption = None,
+) -> None:
+    """Run what waits in a ledger and what comes, and fire its triggers, until SIGINT or SIGTERM.
+
+    Functions that workflows and triggers name as MODULE:FUNCTION are imported when they are needed, each module once:
+    start it again after changing one.
+    """
+    from wsaios.cli.following import run_loop
+
+    with told():
+        if watch is not None and not Path(watch).is_dir():
+            raise InputError(watch, "", "there is no such folder")
+        run_loop(_work(handler or [], watch, ledger))
+
+
+async def _work(handlers: list[str], folder: str | None, ledger: str | None) -> None:
+    from wsaios.bootstrap import Settings
+    from wsaios.ledger.location import locate
+    from wsaios.sdk.handler_import import import_function
+    from wsaios.sdk.scheduler import Scheduler
+
+    scheduler = Scheduler(ledger, settings=Settings(who="wsaios work"))
+    for name in handlers:
+        scheduler.add_handler(name, import_function(name, Path.cwd()))
+    try:
+        await scheduler.start()
+        if folder is not None:
+            await scheduler.watch_workflows(folder)
+        doing = "standing by for" if scheduler.on_standby else "working on"
+        complain(f"{doing} {locate(scheduler.url).name}; Ctrl-C stops")
+        await scheduler.run()
+    finally:
+        await scheduler.stop()

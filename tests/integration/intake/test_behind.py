@@ -1,0 +1,198 @@
+"""What somebody asks for while much is in the intake, and what nobody here can read."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from tests.acceptance.postgres.owners import ask
+from tests.servers.postgres import PostgresServer
+from wsaios import AsyncClient, Scheduler
+from wsaios.door import mail
+from wsaios.door.desk import Desk
+from wsaios.door.questions import ActOn
+from wsaios.door.taking import Taking
+from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NotPossible, NotRunning, TaskFailed, WrongVersion
+from wsaios.kernel.intake import Leaving
+from wsaios.ledger.postgres.link import Link
+
+
+@pytest.fixture
+def scheduler(url: str) -> Scheduler:
+    made = Scheduler(url)
+
+    async def echo(value: object = None) -> object:
+        return value
+
+    made.add_handler("echo", echo)
+    return made
+
+
+class Rest:
+    """Until it `goes_on` a scheduler takes in one page, and what is asked about; `over`: it has taken in all."""
+
+    def __init__(self) -> None:
+        self.goes_on, self.over = asyncio.Event(), asyncio.Event()
+
+    async def taken(self) -> None:
+        self.goes_on.set()
+        await asyncio.wait_for(self.over.wait(), 60)
+
+
+@pytest.fixture
+def rest(monkeypatch: pytest.MonkeyPatch) -> Rest:
+    made, waiting, pages = Rest(), Taking._waiting, list[int]()  # noqa: SLF001  # where it reads page by page
+
+    async def one(self: Taking, after: int = 0, *, single: bool = False) -> list[Leaving]:
+        if pages and not made.goes_on.is_set():
+            return []
+        page = await waiting(self, after, single=single)
+        pages.append(len(page))
+        if made.goes_on.is_set() and not page and not single:
+            # Each page was committed before the next one is read.
+            made.over.set()
+        return page
+
+    monkeypatch.setattr(Taking, "_waiting", one)
+    return made
+
+
+async def test_a_batch_that_is_replayed_after_everything_was_cancelled_comes_back_as_a_whole(
+    scheduler: Scheduler, client: AsyncClient, rest: Rest
+) -> None:
+    batch = await client.submit_many("echo", ({"value": i} for i in range(12_000)), delay_s=3600)
+    async with scheduler:
+        assert await client.cancel("all") == 12_000
+        await client.replay(batch.id)
+        await rest.taken()
+        assert (await client.overview()).live == {"pending": 12_000}
+        assert (await client.batch_status(batch.id)).ended == {}
+
+
+async def test_who_cancels_a_batch_is_told_of_the_rows_that_have_yet_to_come_in(
+    scheduler: Scheduler, client: AsyncClient, rest: Rest
+) -> None:
+    one = await client.submit_many("echo", [{}] * 9_000, delay_s=3600)
+    other = await client.submit_many("echo", [{"nonsense": 1}] * 9_000, delay_s=3600)
+    async with scheduler:
+        assert [await client.cancel(other.id) for _ in range(2)] == [9_000, 0]
+        assert await scheduler.cancel(one.id) == 9_000
+        await client.replay(one.id)
+        await rest.taken()
+        views = [await client.batch_status(batch.id) for batch in (one, other)]
+        assert [view.ended for view in views] == [{}, {"cancelled": 9_000}]
+
+
+async def test_a_scheduler_cancels_what_it_has_not_taken_in_as_its_clients_do(
+    scheduler: Scheduler, client: AsyncClient, rest: Rest
+) -> None:
+    await client.submit_many("echo", ({"value": i} for i in range(12_000)), delay_s=3600)
+    single = await client.submit("echo", delay_s=3600)
+    async with scheduler:
+        assert await scheduler.cancel(single.id) == "cancelled"
+        assert await scheduler.cancel("lane:default") == 12_000
+        await scheduler.submit("echo", delay_s=3600)
+        await rest.taken()
+        found = await client.overview()
+        assert (found.live, found.ended) == ({"pending": 1}, {"cancelled": 12_001})
+    with pytest.raises(NotRunning, match="was stopped"):
+        await scheduler.cancel("all")
+
+
+async def test_a_scheduler_depends_on_what_it_has_not_taken_in(
+    scheduler: Scheduler, client: AsyncClient, rest: Rest
+) -> None:
+    await client.submit_many("echo", ({"value": i} for i in range(6_000)), delay_s=3600)
+    parent = await client.submit("echo", {"value": 1})
+    async with scheduler:
+        child = await scheduler.submit("echo", {"value": 2}, depends_on=parent.id)
+        with pytest.raises(InvalidInput, match="no task task_0000000000001"):
+            await scheduler.submit("echo", depends_on="task_0000000000001")
+        await rest.taken()
+        assert await child.result(timeout_s=30) == 2
+
+
+async def test_what_ended_before_it_was_taken_in_is_not_replayed_before_its_parents(
+    scheduler: Scheduler, client: AsyncClient, rest: Rest
+) -> None:
+    await client.submit_many("echo", ({"value": i} for i in range(6_000)), delay_s=3600)
+    parent = await client.submit("echo", {"value": 1}, delay_s=3600)
+    called_off = await client.submit("echo", {"value": 2}, depends_on=parent)
+    async with scheduler:
+        await client.cancel("all")
+        await rest.taken()
+        refused = await client.submit("echo", {"colour": "red"}, depends_on=await client.submit("echo", delay_s=3600))
+        for child in (called_off, refused):
+            with pytest.raises(TaskFailed):
+                await child.result(timeout_s=30)
+            with pytest.raises(NotPossible, match="not all that it depends on had succeeded"):
+                await client.replay(child.id)
+
+
+async def test_a_verb_may_take_longer_than_a_client_waits_for_a_scheduler_to_come_back(
+    url: str, scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    real, rows, looks, long = Desk.ask, Link.rows, list[str](), asyncio.Event()
+
+    async def slow(self: Desk, question: Any) -> Any:
+        if isinstance(question, ActOn):
+            await long.wait()
+        return await real(self, question)
+
+    async def looked(self: Link, name: str, **given: Any) -> list[Any]:
+        looks.extend(["again"] if name == "in_hand" else [])
+        if len(looks) > 5:
+            long.set()
+        return await rows(self, name, **given)
+
+    monkeypatch.setattr(Desk, "ask", slow)
+    monkeypatch.setattr(Link, "rows", looked)
+    async with scheduler, AsyncClient(url, retry_s=0.1) as client:
+        batch = await client.submit_many("echo", [{}] * 5, delay_s=3600)
+        assert await asyncio.wait_for(client.cancel(batch.id), 60) == 5
+
+
+async def test_an_answer_is_left_when_the_server_is_back(
+    url: str, scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    change, cut = Link.change, list[str]()
+
+    async def away(self: Link, name: str, **given: Any) -> int:
+        if name == "answered" and len(cut) < 3:
+            cut.append(name)
+            raise LedgerUnavailable("its ledger", "the connection to the server is lost")
+        return await change(self, name, **given)
+
+    monkeypatch.setattr(Link, "change", away)
+    async with scheduler, AsyncClient(url, retry_s=600) as client:
+        assert await asyncio.wait_for(client.pause("all"), 60) == 1
+    assert len(cut) == 3
+
+
+async def test_what_hangs_on_something_that_nobody_here_can_read_waits_with_it(
+    postgres: PostgresServer, url: str, scheduler: Scheduler, client: AsyncClient
+) -> None:
+    batch = await client.submit_many("echo", [{"value": 1}])
+    parent = await client.submit("echo", {"value": 2})
+    child = await client.submit("echo", {"value": 3}, depends_on=parent)
+    await ask(postgres, url, f"UPDATE intake SET body = 'new' WHERE first IN ({batch.number}, {parent.number})")
+    assert [each.id for each in await client.tasks()] == [batch[0].id, child.id]
+    async with scheduler:
+        other = await client.submit("echo", {"value": 4})
+        assert await other.result(timeout_s=20) == 4
+        assert [(await each.status()).state for each in (batch[0], child)] == ["pending", "pending"]
+        with pytest.raises(LedgerUnavailable, match="left by another version of wsaios"):
+            await parent.status()
+        for task in (parent, child):
+            with pytest.raises(NotPossible, match="for a newer version"):
+                await task.cancel()
+    assert len(await ask(postgres, url, "SELECT FROM intake")) == 4
+
+
+async def test_who_asks_what_the_scheduler_cannot_read_is_told_of_the_versions(
+    scheduler: Scheduler, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with scheduler:
+        monkeypatch.setattr(mail, "written", lambda _: b"new")
+        with pytest.raises(WrongVersion, match="this client is wsaios of another version"):
+            await asyncio.wait_for(client.pause("all"), 60)

@@ -1,0 +1,57 @@
+"""Who is at work on a ledger is not taken for one that stands still."""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import closing
+
+import psycopg
+import pytest
+
+from tests.conformance.ledger.desk import Desk
+from tests.servers.postgres import PostgresServer
+from wsaios.kernel.ledger import Payload
+from wsaios.ledger.postgres.address import address_of
+from wsaios.ledger.postgres.answers import Answers
+from wsaios.ledger.postgres.ledger import PostgresLedger
+from wsaios.ledger.postgres.session import Session
+
+
+def test_a_successor_that_has_not_written_its_name_yet_is_left_alone(
+    postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, value, looks = postgres.fresh(), Session.value, list[str]()
+    schema = address_of(url).schema
+    with closing(PostgresLedger(url)) as dead:
+        Desk(dead)
+    with (
+        psycopg.connect(postgres.url(), autocommit=True) as first,
+        closing(PostgresLedger(url, lock_wait_s=60)) as second,
+    ):
+        first.execute(f"UPDATE {schema}.owner SET lease_until_us = 1, clean = false, started = 'earlier'")
+        first.execute("SELECT pg_advisory_lock(1465073993, hashtext(%s))", [schema])
+
+        async def beside(self: Session, name: str, **given: object) -> object:
+            """The first one is at work while the second looks three times, and then gives up."""
+            looks.append(name)
+            first.execute("SELECT 1" if looks.count("lock_take") <= 3 else "SELECT pg_advisory_unlock_all()")
+            return await value(self, name, **given)
+
+        monkeypatch.setattr(Session, "value", beside)
+        Desk(second)
+        assert "lock_break" not in looks
+
+
+def test_an_owner_keeps_its_lease_while_it_reads_arguments(
+    postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, leases = postgres.fresh(), set[object]()
+    with psycopg.connect(postgres.url(), autocommit=True) as other, closing(PostgresLedger(url, lease_s=0.2)) as ledger:
+
+        async def slow(_: Answers, name: str, ids: Sequence[int]) -> dict[int, Payload]:
+            await asyncio.sleep(ledger.lease_s)
+            leases.add(other.execute(f"SELECT lease_until_us FROM {address_of(url).schema}.owner").fetchone())
+            return {each: Payload(each, 0, name.encode()) for each in ids}
+
+        monkeypatch.setattr(Answers, "payloads", slow)
+        assert len(Desk(ledger).write(fetch=list(range(1000))).payloads) == 1000
+    assert len(leases) == 4
