@@ -394,7 +394,7 @@ async def test_a_failure_carries_the_end_of_the_output() -> None:
         end = await served.end("talk", fail=True)
         assert end.failure is not None
         assert end.failure.traceback.startswith("Traceback")
-        logged = "WARNING handlers: logged task_0000000000001"
+        logged = "WARNING handlers: logged task_0000000000001\nWARNING told number=7"
         assert end.failure.traceback.endswith(f"ValueError: it failed\nOutput:\nto stdout\nto stderr\n{logged}\n")
         end = await served.end("flood", lines=50_000)
         assert end.failure is not None

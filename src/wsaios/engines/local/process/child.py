@@ -256,7 +256,7 @@ class Child:
 
     def _context(self, run: Run, attempts: Sequence[Attempt]) -> dict[str, Context]:
         name = run.handler.context
-        return {} if name is None else {name: CallContext(run, attempts, self._voice, self._writer)}
+        return {} if name is None else {name: CallContext(run, attempts, self._voice, self._tail, self._writer)}
 
     def _tired(self) -> bool:
         boot = self._boot

@@ -17,6 +17,8 @@ from wsaios.kernel.text import storable
 _MAX_TEXT: Final = 8_000
 _FIELDS: Final = {"message", "asctime", *logging.LogRecord("", 0, "", 0, "", (), None).__dict__}
 """What every record of `logging` has."""
+_BOUND: Final = {"event", "task", "attempt", "handler"}
+"""What every event of `Context.logger` has."""
 
 Send = Callable[[object], None]
 
@@ -122,12 +124,15 @@ class Forward(logging.Handler):
                 self.handleError(record)
 
 
-def forward_events(send: Send) -> None:
+def forward_events(send: Send, tail: Tail) -> None:
     """Hand events of structlog on, unless the user's own modules have set it up."""
     import structlog  # noqa: PLC0415  # costs more than all the rest of a worker, and few handlers ask for it
 
     def away(_: object, level: str, fields: MutableMapping[str, Any]) -> Any:
-        send(Event(level, {storable(key): _plain(value) for key, value in fields.items()}))
+        plain = {storable(key): _plain(value) for key, value in fields.items()}
+        more = "".join(f" {key}={value}" for key, value in plain.items() if key not in _BOUND)
+        tail.add(f"{level.upper()} {plain.get('event', '')}{more}\n".encode(errors="replace"))
+        send(Event(level, plain))
         raise structlog.DropEvent
 
     if not structlog.is_configured():

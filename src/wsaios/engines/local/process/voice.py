@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from wsaios.engines.local.context import Context
 from wsaios.engines.local.process.streams import forward_events
+from wsaios.engines.local.process.tail import Tail
 from wsaios.engines.local.process.wire import Said, framed
 from wsaios.engines.local.run import Run
 from wsaios.kernel.engine import Attempt
@@ -86,11 +87,12 @@ class Voice:
 class CallContext(Context):
     """A context whose logger hands its events to the scheduler's process."""
 
-    __slots__ = ("_voice",)
+    __slots__ = ("_tail", "_voice")
 
-    def __init__(self, run: Run, attempts: Sequence[Attempt], voice: Voice, writer: JsonWriter) -> None:
+    def __init__(self, run: Run, attempts: Sequence[Attempt], voice: Voice, tail: Tail, writer: JsonWriter) -> None:
         super().__init__(run, attempts, run.handler.name, voice.post, writer)
         self._voice = voice
+        self._tail = tail
 
     def save(self, data: object) -> None:
         """As in any lane."""
@@ -101,5 +103,5 @@ class CallContext(Context):
     def logger(self) -> Any:
         """As that of any handler."""
         if self._logger is None:
-            forward_events(self._voice.send)
+            forward_events(self._voice.send, self._tail)
         return super().logger
