@@ -24,7 +24,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         typer.Option(
             "--policy",
             metavar="P[,P…]",
-            help="Policies to compare, by name; see `wsaios policy`. Of a ledger also `recorded`.",
+            help="Policies to compare, by name, or with values as in priority:point_s=60; see `wsaios policy`. "
+            "Of a ledger also `recorded`.",
         ),
     ] = "fcfs,priority"
     slots: Annotated[
@@ -71,6 +72,10 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         float | None, typer.Option("--slo-ms", min=0.0, help="Count completions within so many milliseconds.")
     ] = None
     fair_share: Annotated[bool, typer.Option("--fair-share", help="Tenants take turns.")] = False
+    weight: Annotated[
+        list[str] | None,
+        typer.Option("--weight", metavar="TENANT=NUMBER", help="Tenants take turns, by weights; may be repeated."),
+    ] = None
     preempt: Annotated[
         bool, typer.Option("--preempt", help="Calls give their slots to work of a higher class that waits.")
     ] = False

@@ -1,21 +1,25 @@
 """The options of ``wsaios simulate`` as checked values: how a trace is read, and how it is replayed."""
 
+import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from wsaios.cli.simulation_options import Request
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import EACH, TASKS, Limit
-from wsaios.kernel.policy import FairShare, Ordering
+from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.task import MAX_BATCH_SIZE
 from wsaios.planning.limits import given, kept_slots
 from wsaios.planning.mapping import listed
-from wsaios.planning.ordering import ordering_of
+from wsaios.planning.ordering import given as given_policy
+from wsaios.planning.ordering import ordering_of, shares
 from wsaios.simulation.replay import LANE, Setting
 from wsaios.simulation.trace import Reading, Trace
 
 RECORDED: Final = "recorded"
 """The name of the order that a ledger has."""
+_BETWEEN: Final = re.compile(r",(?! *[0-9.])")
+"""A comma before a number belongs to a value, as in ``mlfq:quanta_ms=8,32``."""
 _COEFFICIENTS: Final = 3
 _MOST: Final = 1e9
 _SLOTS: Final = 8
@@ -29,19 +33,36 @@ _SUCH: Final = {
 
 
 def orderings_of(request: Request, trace: Trace) -> dict[str, Ordering]:
-    """The orders to compare, by name; tenants that share do so by the weights that a ledger has.
+    """The orders to compare, by name; tenants that share do so by the weights given, or those that a ledger has.
 
     Raises:
-        InvalidInput: there is no such policy, or none is named.
+        InvalidInput: there is no such policy, value or tenant, or no policy is named.
     """
-    names = [name.strip() for name in request.policy.split(",") if name.strip()]
+    names = [name.strip() for name in _BETWEEN.split(request.policy) if name.strip()]
     if not names:
         raise InvalidInput("--policy", "name at least one policy, such as fcfs,priority")
     recorded = trace.ordering or Ordering()
     if RECORDED in names and trace.ordering is None:
         raise InvalidInput("--policy", f"{RECORDED} is the order that a ledger has; it goes with --from-ledger")
-    fair = (recorded.fair or FairShare()) if request.fair_share else False
-    return {name: recorded if name == RECORDED else ordering_of(Ordering(), name, fair_share=fair) for name in names}
+    fair = shares(request.weight or [], fair_share=None)
+    if isinstance(fair, FairShare):
+        tenants = {job.tenant for job in trace.jobs}
+        for tenant in fair.weights:
+            _there("--weight", "tenant", tenant, tenants)
+    elif request.fair_share:
+        fair = recorded.fair or FairShare()
+    return {
+        name: recorded if name == RECORDED else ordering_of(Ordering(), _policy(name), fair_share=fair)
+        for name in names
+    }
+
+
+def _policy(text: str) -> AnyPolicy | None:
+    name, *values = text.split(":")
+    try:
+        return given_policy(name, values)
+    except InvalidInput as error:
+        raise InvalidInput(f"--policy {text:.80}", error.reason) from None
 
 
 def lanes_of(request: Request) -> dict[str, int]:

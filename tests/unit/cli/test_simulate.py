@@ -31,6 +31,25 @@ def test_policies_stand_beside_each_other(trace: str) -> None:
     assert (fast["fcfs"][-1], fast["priority"][-1]) == ("0.0%", "100.0%")
 
 
+def test_one_policy_is_compared_with_itself_under_other_values(trace: str) -> None:
+    names = ["priority:point_s=0.01", "mlfq:quanta_ms=9000,9000:boost_s=60", "priority"]
+    told = json.loads(run(trace, "--policy", ",".join(names), "--slots", "1", "--json").stdout)["policies"]
+    assert [each["policy"] for each in told] == names
+    fast = [next(row["wait_s"]["mean"] for row in each["classes"] if row["grade"] == "fast") for each in told]
+    assert (fast[0], fast[2], told[1]["preemptions"]) == (5, 2, 0)
+
+
+def test_tenants_take_turns_by_their_weights(tmp_path: Path) -> None:
+    file = tmp_path / "trace.csv"
+    file.write_text("arrival,service,class,tenant\n" + "0,1,a,a\n0,1,b,b\n" * 30, encoding="utf-8")
+
+    def end_of_b(*options: str) -> float:
+        told = json.loads(run(str(file), "--policy", "fcfs", "--slots", "1", "--json", *options).stdout)
+        return float(told["policies"][0]["classes"][-1]["completion_s"]["longest"])
+
+    assert [end_of_b("--fair-share"), end_of_b("--weight", "b=3")] == pytest.approx([60, 40], abs=1)
+
+
 def test_limits_and_lanes_of_a_handler_hold_as_in_a_live_run(tmp_path: Path) -> None:
     file = tmp_path / "trace.csv"
     file.write_text("arrival,service,handler\n" + "0,1,embed\n0,1,rank\n" * 4, encoding="utf-8")
@@ -99,6 +118,8 @@ def test_figures_are_told_though_the_report_cannot_be_written(trace: str) -> Non
         (("--from-ledger", "nowhere.db"), "there is no such ledger"),
         (("TRACE", "--policy", "fcfz"), "did you mean 'fcfs'"),
         (("TRACE", "--policy", ","), "--policy: name at least one"),
+        (("TRACE", "--policy", "priority:points=1"), "--policy priority:points=1: policy 'priority' has no value"),
+        (("TRACE", "--weight", "acme=2"), "--weight: there is no tenant 'acme'"),
         (("TRACE", "--model-ms", "1,2"), "must be three numbers"),
         (("TRACE", "--model-ms", "1,2,x"), "not 'x'"),
         (("TRACE", "--class-by", "size"), "must be context or service"),
