@@ -3,6 +3,8 @@
 import asyncio
 import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import closing
 
 import asyncpg
 import pytest
@@ -11,6 +13,7 @@ from tests.conformance.ledger.desk import Desk, shard, task
 from tests.servers.fault_proxy import Fault, FaultProxy
 from tests.servers.postgres import PostgresServer
 from wsaios.kernel.errors import LedgerUnavailable
+from wsaios.kernel.ledger import Payload
 from wsaios.ledger.postgres import attention
 from wsaios.ledger.postgres.address import address_of
 from wsaios.ledger.postgres.ledger import PostgresLedger
@@ -113,3 +116,37 @@ async def test_a_client_waits_for_a_server_that_cannot_be_asked_only_so_long(url
     with pytest.raises(asyncpg.PostgresConnectionError):
         await session.script("SELECT 1")
     assert session.closed()
+
+
+@pytest.mark.usefixtures("_impatient")
+async def test_the_time_for_an_answer_runs_only_while_no_byte_moves(
+    url: str, proxy: FaultProxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("wsaios.ledger.postgres.session._ANSWER_S", 2.0)
+    session = await Session.open(address_of(url), {}, "intake")
+    proxy.set(Fault(bytes_per_s=ENOUGH / 3))
+    await session.script(f"SELECT repeat('x', {ENOUGH})")
+    with pytest.raises(TimeoutError):
+        await session.script("SELECT pg_sleep(10)")
+    assert session.closed()
+
+
+@pytest.mark.parametrize("then", [None, Fault(black_hole=True)], ids=["moves", "stands"])
+def test_an_owner_whose_commit_is_on_its_way_for_longer_than_the_lease_stays_one_while_that_moves(
+    postgres: PostgresServer, url: str, proxy: FaultProxy, then: Fault | None
+) -> None:
+    other = PostgresLedger(url.replace(f":{proxy.port}/", f":{postgres.port}/"))
+    with closing(PostgresLedger(url, lease_s=3)) as ledger, ThreadPoolExecutor() as pool:
+        desk = Desk(ledger)
+        desk.write(shards=[shard(1)])
+        desk.add(task(1))
+        proxy.set(Fault(bytes_per_s=ENOUGH))
+        commit = pool.submit(desk.write, saved=[Payload(1, 0, b"x" * 6 * ENOUGH)])
+        if then is not None:
+            wait([commit], 2.5)
+            proxy.set(then)
+        while other.holder() is not None and not commit.done():
+            wait([commit], 0.1)
+        seen = commit.done(), other.holder() is not None
+        proxy.heal()
+        assert (*seen, commit.exception() is None) == (then is None,) * 3

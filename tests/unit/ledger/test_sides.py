@@ -53,6 +53,7 @@ POSTGRES_ONLY = {
     "schema_there",
     "schema_version",
     "session_busy",
+    "lease_witness",
     "tables_there",
 }
 

@@ -27,11 +27,16 @@ _COUNTED: Final = slice(120, 136)
 class Attention:
     """Watches one connection.
 
-    `patience_s` is how long an answer may take while the server cannot be asked; None: as long as the driver waits.
+    `patience_s` is how long an answer may take while the server cannot be asked; None: `limit_s`.
+    Neither time runs while bytes come or go.
     """
 
-    def __init__(self, connection: Any, dsn: str, question: str) -> None:
-        """`question` is the text of a statement: whether process $1 of the server has had nothing to do for $2 s."""
+    def __init__(self, connection: Any, dsn: str, question: str, limit_s: float) -> None:
+        """`question` is the text of a statement: whether process $1 of the server has had nothing to do for $2 s.
+
+        `limit_s` is how long an answer may take at all.
+        """
+        self._limit_s = limit_s
         self._connection = connection
         self._dsn = dsn
         self._question = question
@@ -39,7 +44,11 @@ class Attention:
         self.patience_s: float | None = None
 
     async def answered(self, work: Awaitable[T]) -> T:
-        """What the work brings; the connection is dropped when no answer will come."""
+        """What the work brings; the connection is dropped when no answer will come.
+
+        Raises:
+            TimeoutError: `limit_s` is over.
+        """
         loop, asking = asyncio.get_running_loop(), []
 
         def ask() -> None:
@@ -48,9 +57,9 @@ class Attention:
         timer = loop.call_later(SILENT_S, ask)
         try:
             return await work
-        except TimeoutError:
-            # Nothing that is said over it now would be answered either.
-            self._connection.terminate()
+        except DRIVER_ERRORS as error:
+            if any(task.done() and task.result() for task in asking):
+                raise TimeoutError from error
             raise
         finally:
             timer.cancel()
@@ -60,19 +69,24 @@ class Attention:
                 # A connection that was cut off is closed in the next turn of the loop, which may be its last one.
                 await asyncio.sleep(0)
 
-    async def _ask(self) -> None:
-        began_s, counted = time.monotonic() - SILENT_S, None
+    async def _ask(self) -> bool:
+        """Return when the connection is dropped; whether that was for `limit_s`."""
+        began_s = time.monotonic() - SILENT_S
+        counted: bytes | None = None
         while not self._connection.is_closed():
-            before, counted = counted, self._counted()
-            # Bytes still come or go: a large statement, or a large answer, over a slow way.
+            before, counted = counted, self.counted()
             if counted is None or counted == before:
                 forgotten = await self._forgotten()
                 if forgotten is None and self.patience_s is not None:
                     forgotten = time.monotonic() - began_s > self.patience_s
-                if forgotten:
+                if forgotten or time.monotonic() - began_s > self._limit_s:
                     self._connection.terminate()
-                    return
+                    return not forgotten
+            elif before is not None:
+                # A large statement, or a large answer, over a slow way.
+                began_s = time.monotonic()
             await asyncio.sleep(SILENT_S / 2)
+        return False
 
     async def _forgotten(self) -> bool | None:
         """Whether the server has nothing to do for this connection; None: it cannot be asked."""
@@ -86,7 +100,7 @@ class Attention:
         except (*DRIVER_ERRORS, ValueError):
             return None
 
-    def _counted(self) -> bytes | None:
+    def counted(self) -> bytes | None:
         """What the network has carried so far; None where the system does not say."""
         transport = self._connection._transport  # noqa: SLF001  # the driver has no other way to its socket
         connection = None if transport is None else transport.get_extra_info("socket")

@@ -28,12 +28,13 @@ from wsaios.ledger.postgres.rows import MAKERS
 from wsaios.ledger.postgres.schema import refuse_half, require, upgrade
 from wsaios.ledger.postgres.session import Session, named
 from wsaios.ledger.postgres.upkeep import Pruner, contradictions
+from wsaios.ledger.postgres.witness import Witness
 from wsaios.ledger.prepared import Prepared, prepare
 
 T = TypeVar("T")
 
 _FETCHED: Final = 256
-"""Arguments of so many tasks are read at once; all may be gigabytes, and nobody else renews the lease meanwhile."""
+"""Arguments of so many tasks are read at once; all may be gigabytes, and the lease is renewed in between."""
 _SAFE: Final = 0.8
 _SOON: Final = 0.3
 
@@ -71,6 +72,7 @@ class PostgresLedger:
         self._lock_wait_s = lock_wait_s
         self._lease_us = int(lease_s * 1e6)
         self._sql = named("commit", "answers", "opening", "reads", "upkeep", "intake")
+        self._witness = Witness(partial(Session.open, self._address, self._sql, "reader"), lease_s)
         self._gate = threading.RLock()
         self._bridge = Bridge()
         self._holder: Holder | None = None
@@ -178,7 +180,7 @@ class PostgresLedger:
     def _commit(self, batch: Prepared) -> Committed:
         with self._gate:
             owned = self._sound()
-            return self._run(owned, self._write(owned, batch))
+            return self._run(owned, self._witness.beside(owned.session, self._write(owned, batch), self._renew))
 
     def _run(self, owned: _Owned, work: Coroutine[Any, Any, T]) -> T:
         """What the work on an owner's session brings; when nobody knows how it ended, the session is not used again."""
@@ -233,7 +235,7 @@ class PostgresLedger:
             await upgrade(session, self.name, self._address.schema, self._failpoint)
             await refuse_half(session, self.name)
             self._failpoint("open.migrated")
-            return await self._take(session, holder)
+            return await self._witness.beside(session, self._take(session, holder), self._renew)
         except BaseException:
             await session.close()
             raise
@@ -251,7 +253,7 @@ class PostgresLedger:
             if owned is None or session is not owned.session:
                 gate = Gate(self.name, self._address.schema, session)
                 await gate.enter_again(self._mine, self._old_pid, self._lock_wait_s, Fenced(self.name, self._epoch))
-            return await self._take(session, holder)
+            return await self._witness.beside(session, self._take(session, holder), self._renew)
         except BaseException:
             await session.close()
             raise

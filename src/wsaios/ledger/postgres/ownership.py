@@ -54,7 +54,7 @@ async def claim_of(session: Session) -> Claim:
     gone, late = holder.gone(), left_us is not None and left_us < 0
     locked = await session.value("lock_holder") if gone or late else None
     if late and not gone and locked is not None and await _as_login(session, "session_busy", locked):
-        # It waits for a lock or a slow disk of the server: it is not silent, and another one would wait there too.
+        # It waits for a lock, a slow disk or a slow way: it is not silent, and another one would wait there too.
         left_us = 0
     # A container may have the name of this machine and processes of its own.
     return Claim(named, holder, left_us, gone and locked is None)

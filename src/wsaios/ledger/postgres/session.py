@@ -1,5 +1,6 @@
 """One connection to PostgreSQL, spoken to in named statements."""
 
+import math
 import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
@@ -67,10 +68,10 @@ def _forgotten() -> str:
 class Session:
     """A connection; the caller takes care of errors."""
 
-    def __init__(self, connection: Any, address: Address, sql: Mapping[str, Statement]) -> None:
+    def __init__(self, connection: Any, address: Address, sql: Mapping[str, Statement], limit_s: float) -> None:
         self._connection = connection
         self._sql = sql
-        self.attention = Attention(connection, address.dsn, _forgotten())
+        self.attention = Attention(connection, address.dsn, _forgotten(), limit_s)
         self._answered = self.attention.answered
         self.pid: int = connection.get_server_pid()
         self.ledger = address.name
@@ -92,11 +93,10 @@ class Session:
         connection = await asyncpg.connect(
             address.dsn,
             timeout=address.connect_s,
-            command_timeout=None if purpose == "upkeep" else _ANSWER_S,
             server_settings=settings,
             statement_cache_size=200,
         )
-        session = cls(connection, address, sql)
+        session = cls(connection, address, sql, math.inf if purpose == "upkeep" else _ANSWER_S)
         # The server says it as it greets; what stands in front of it may not.
         encoding = getattr(connection.get_settings(), "server_encoding", _ENCODING)
         if encoding != _ENCODING:

@@ -15,7 +15,7 @@ WHERE locktype = 'advisory' AND granted AND objsubid = 2 AND classid = 146507399
 
 -- name: session_busy
 -- Whether the server is at work for this session, or was a moment ago, or it waits there for others; not for longer than its owner
--- waits for answers.
+-- waits for answers. Or another session says that its lease goes on.
 -- pid
 SELECT EXISTS (
     SELECT FROM pg_stat_activity
@@ -25,8 +25,19 @@ SELECT EXISTS (
             state = 'active' AND wait_event_type IS DISTINCT FROM 'Client'
             AND query_start > clock_timestamp() - interval '1 minute'
         )
+    ) OR (
+        datname = current_database()
+        AND substring(application_name FROM '^wsaios lease of ' || :pid::integer || ' until ([0-9]+)$')::numeric
+            > extract(epoch FROM clock_timestamp()) * 1000000
     )
 );
+
+-- name: lease_witness
+-- Say in the name of this session that the lease of another one goes on.
+-- pid, lease_us
+SELECT set_config('application_name', format(
+    'wsaios lease of %s until %s', :pid::integer, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint + :lease_us::bigint
+), false);
 
 -- name: role_login
 -- Be who logged in, not the role that this was given then: only so a session sees, and may end, others of the same login.
