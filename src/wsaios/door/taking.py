@@ -1,6 +1,7 @@
 """From the intake of a ledger on a server into its scheduler."""
 
 import asyncio
+from collections.abc import Mapping
 from typing import Any, Final
 
 import msgspec
@@ -8,8 +9,8 @@ import msgspec
 from wsaios.kernel.errors import InvalidInput, NotRunning
 from wsaios.kernel.events import Scope, TakeBatch, TakeIn
 from wsaios.kernel.ids import IdRange
-from wsaios.kernel.intake import Kind, Leaving
-from wsaios.kernel.task import NewTask, lane_of
+from wsaios.kernel.intake import LANE_OF, Kind, Leaving
+from wsaios.kernel.task import Batch, NewTask, lane_of
 from wsaios.ledger.postgres.leaving import batch_of, calls_of, leavings_of, tasks_like
 from wsaios.ledger.postgres.link import Link
 from wsaios.planning.leaving import arrive
@@ -18,13 +19,14 @@ from wsaios.scheduler.loop import Loop
 _ROWS: Final = 512
 _TASKS: Final = 5000
 _BYTES: Final = 16 << 20
+_TURN_ROWS: Final = 4
 
 
 class Taking:
     """Reads rows of the intake in their order; the commit that accepts one takes it out.
 
-    Where there are many, tasks of their own go before the rows of batches: they may be urgent, and who left them may
-    wait for them.
+    Where there are many, tasks of their own and the first rows of batches go before the rest, and later batches take
+    turns beside the oldest: they may be urgent, and who left them may wait for them.
 
     `unread` are places of rows that this version cannot read, and why: they stay for one that can.
     """
@@ -41,6 +43,8 @@ class Taking:
         self._ahead: list[int] = []
         # Behind this place there may be more; 0: there is no more.
         self._seen = 0
+        # The batch that had the last turn.
+        self._turn = 0
 
     async def some(self) -> bool:
         """Take in what is there, up to some thousand tasks; whether there was anything.
@@ -61,10 +65,20 @@ class Taking:
         await self._take(rows)
         full = len(rows) == _ROWS or sum(each.length for each in rows) >= _TASKS
         full = full or sum(len(each.body) for each in rows) >= _BYTES
+        if full and self._seen:
+            await self._take_turn(rows[-1].batch)
         self._seen = max(self._seen, rows[-1].place) if full else 0
         if self._awaited:
             await self._tell()
         return bool(rows)
+
+    async def _take_turn(self, oldest: int) -> None:
+        for after in dict.fromkeys((self._turn, 0)):
+            unread = list(self.unread)
+            if found := await self._link.rows("intake_turn", after=after, but=oldest, rows=_TURN_ROWS, unread=unread):
+                self._turn = found[-1][0]
+                await self._take(await self._with_parents([first for _, first in found]))
+                return
 
     async def _waiting(self, after: int = 0, *, single: bool = False) -> list[Leaving]:
         unread = list(self.unread)
@@ -91,11 +105,12 @@ class Taking:
         core = self._loop.core
         if core is not None and scope.kind == "lane" and scope.name not in core.executor.lanes:
             return 0
-        found = await link.rows("intake_call_off", scope=scope.key, batch=scope.number, reason=reason or "cancelled")
+        reason = reason or "cancelled"
+        found = leavings_of(await link.rows("intake_call_off", scope=scope.key, batch=scope.number, reason=reason))
         # Each task is counted for the first cancel that it meets.
         rows = [
             row
-            for row in leavings_of(found)
+            for row in found
             if not {"all:*", f"batch:{row.batch}", scope.key}.intersection(before for before, _ in row.called_off[:-1])
         ]
         if scope.kind != "lane":
@@ -103,6 +118,10 @@ class Taking:
         if core is None:
             # It is built anew, and nobody knows the lanes of handlers: they end all the same, uncounted.
             return 0
+        # Whoever takes them in may not know in which lane a handler was.
+        for name, places in _by_handler(found, core.book.batches).items():
+            if (spec := core.executor.handlers.get(name)) is not None and spec.lane == scope.name:
+                await link.change("intake_call_off_at", scope=LANE_OF + name, reason=reason, places=places)
         # Rows of one batch are alike; where its head was taken in before them, some are known.
         lanes = {shard.batch: lane_of(shard, core.executor.handlers) for shard in core.book.shards.values()}
         count = 0
@@ -214,6 +233,17 @@ class Taking:
             new.id = number
             tasks.append(new)
         return tasks, refused
+
+
+def _by_handler(rows: list[Leaving], batches: Mapping[int, Batch]) -> dict[str, list[int]]:
+    """The places of rows that have tasks of each handler; `batches` are those whose heads were taken in."""
+    of_batch = {number: {batch.handler} for number, batch in batches.items()}
+    places: dict[str, list[int]] = {}
+    for row in sorted(rows, key=lambda row: row.kind):
+        names = {task.handler for task in tasks_like(row)}
+        for name in of_batch.setdefault(row.batch, names) if row.batch else names:
+            places.setdefault(name, []).append(row.place)
+    return places
 
 
 def _parents(leaving: Leaving) -> set[int]:

@@ -8,6 +8,8 @@ import msgspec
 
 from wsaios.kernel.task import NewTask
 
+LANE_OF: str = "lane of:"
+"""Before the name of a handler: the scope of its tasks that have no lane of their own."""
 LEFT: str = "waits to be taken in by a scheduler"
 """The reason of a task that is in the intake still."""
 

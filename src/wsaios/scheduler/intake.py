@@ -6,7 +6,7 @@ from typing import Final
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, UnknownLane, UnknownTask
 from wsaios.kernel.events import Scope, Submit, TakeBatch, TakeIn
 from wsaios.kernel.ids import encode
-from wsaios.kernel.intake import LEFT
+from wsaios.kernel.intake import LANE_OF, LEFT
 from wsaios.kernel.ledger import Answer, ById, IdempotencyOf, IdempotencyRow, Payload
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Failure, Flag, NewTask, Options, Task, clamp_priority, lane_of
@@ -108,6 +108,8 @@ class Intake:
             return reason
         lane = lane_of(new, self._book.executor.handlers)
         keys = {scope.key for scope in (Scope("all"), Scope("lane", name=lane), Scope("batch", event.batch))}
+        if not new.lane:
+            keys.add(LANE_OF + new.handler)
         return next((reason for scope, reason in event.called_off if scope in keys), None)
 
     def _turn_away(self, new: NewTask, event: TakeIn, state: State, reason: str, lacking: int) -> None:

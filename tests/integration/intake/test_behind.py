@@ -13,8 +13,10 @@ from wsaios.door.desk import Desk
 from wsaios.door.questions import ActOn
 from wsaios.door.taking import Taking
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NotPossible, NotRunning, TaskFailed, WrongVersion
+from wsaios.kernel.events import TakeIn
 from wsaios.kernel.intake import Leaving
 from wsaios.ledger.postgres.link import Link
+from wsaios.scheduler.intake import Intake
 
 
 @pytest.fixture
@@ -97,6 +99,43 @@ async def test_a_scheduler_cancels_what_it_has_not_taken_in_as_its_clients_do(
         assert (found.live, found.ended) == ({"pending": 1}, {"cancelled": 12_001})
     with pytest.raises(NotRunning, match="was stopped"):
         await scheduler.cancel("all")
+
+
+async def test_what_was_cancelled_with_its_lane_ends_under_a_scheduler_that_does_not_know_its_handler(
+    url: str, scheduler: Scheduler, client: AsyncClient, rest: Rest
+) -> None:
+    await client.submit_many("echo", [{}] * 7_000, delay_s=3600)
+    await client.submit_many("echo", [{}] * 10, delay_s=3600)
+    await client.submit("echo", delay_s=3600)
+    await client.submit("echo", delay_s=3600, lane="thread")
+    async with scheduler:
+        assert await client.cancel("lane:default") == 7_011
+    async with Scheduler(url):
+        await rest.taken()
+        found = await client.overview()
+    assert (found.live, found.ended) == ({"pending": 1}, {"cancelled": 7_011})
+
+
+async def test_later_batches_do_not_stand_behind_a_large_one_and_single_tasks_do_not_pass_small_ones(
+    scheduler: Scheduler, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    large = await client.submit_many("echo", [{}] * 30_000, delay_s=3600)
+    later = await client.submit_many("echo", [{}] * 3_000, delay_s=3600)
+    small = await client.submit_many("echo", [{}] * 3, delay_s=3600)
+    await client.submit("echo", delay_s=3600)
+    take_in, order, over = Intake.take_in, list[int](), asyncio.Event()
+
+    def noted(self: Intake, event: TakeIn) -> None:
+        take_in(self, event)
+        order.extend([event.batch] * len(event.tasks))
+        if len(order) == 33_004:
+            over.set()
+
+    monkeypatch.setattr(Intake, "take_in", noted)
+    async with scheduler:
+        await asyncio.wait_for(over.wait(), 60)
+    last = {batch: place for place, batch in enumerate(order)}
+    assert last[small.number] < last[0] < last[later.number] < last[large.number]
 
 
 async def test_a_scheduler_depends_on_what_it_has_not_taken_in(

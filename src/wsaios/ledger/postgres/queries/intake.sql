@@ -60,16 +60,29 @@ SELECT coalesce(
 
 -- name: intake_waiting
 -- What is to be taken in, the oldest first, up to `most` tasks or `bytes`: (place, kind, first, length, batch, at_us, body, called_off).
--- rows, most, bytes, unread: places of rows that nobody here can read; after: only what stands behind this place; single: only tasks of their own
+-- rows, most, bytes, unread: places of rows that nobody here can read; after: only what stands behind this place;
+-- single: only tasks of their own, and heads of batches with their first rows
 SELECT place, kind, first, length, batch, at_us, body, called_off FROM (
     SELECT *, sum(length) OVER (ORDER BY place) - length AS before,
         sum(octet_length(body)) OVER (ORDER BY place) - octet_length(body) AS bytes_before
     FROM (
         SELECT * FROM intake
-        WHERE ready AND place > :after::bigint AND (kind = 1 OR NOT :single::boolean) AND place <> ALL (:unread::bigint[])
+        WHERE ready AND place > :after::bigint AND place <> ALL (:unread::bigint[]) AND (
+            kind <> 3 OR NOT :single::boolean OR place = ANY (ARRAY(
+                SELECT (SELECT place FROM intake WHERE batch = head.batch AND batch <> 0 AND kind = 3 ORDER BY batch, place LIMIT 1)
+                FROM intake AS head WHERE ready AND kind = 2 AND place > :after::bigint ORDER BY head.place LIMIT :rows::bigint
+            ))
+        )
         ORDER BY place LIMIT :rows::bigint
     ) AS oldest
 ) AS counted WHERE before < :most::bigint AND bytes_before < :bytes::bigint OR before = 0 ORDER BY place;
+
+-- name: intake_turn
+-- The first rows of the batches after this one, as (batch, first).
+-- after, but: a batch that is left out; rows, unread
+SELECT batch, first FROM intake
+WHERE batch > :after::bigint AND batch <> 0 AND batch <> :but::bigint AND ready AND place <> ALL (:unread::bigint[])
+ORDER BY batch, place LIMIT :rows::bigint;
 
 -- name: intake_ahead
 -- What holds these ids, heads of batches first, as `intake_waiting` has it.
@@ -94,6 +107,11 @@ UPDATE intake SET called_off = '{}' WHERE batch = :batch::bigint AND batch <> 0 
 UPDATE intake SET called_off = called_off || ARRAY[[:scope::text, :reason::text]] WHERE ready AND :batch::bigint IN (0, batch)
 RETURNING place, kind, first, length, batch, at_us, CASE WHEN kind <> 3 AND :scope::text LIKE 'lane:%' THEN body ELSE '' END,
     called_off;
+
+-- name: intake_call_off_at
+-- Note the same on these rows alone.
+-- scope, reason, places
+UPDATE intake SET called_off = called_off || ARRAY[[:scope::text, :reason::text]] WHERE place = ANY (:places::bigint[]);
 
 -- name: intake_abandoned
 -- Take back batches whose clients added nothing for so long.
