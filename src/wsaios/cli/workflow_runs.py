@@ -210,7 +210,8 @@ def _beginning(asked: Beginning) -> Any:
 
     here = not asked.detach and live_owner(asked.ledger) is None
     plan = None if name_in(asked.file) else read_plan(asked.file, find=look_up if here else None)
-    values = dict(_input(plan, each) for each in asked.given or ())
+    declared = plan or (_published(asked) if asked.given else None)
+    values = dict(_input(declared, each) for each in asked.given or ())
     options = {"priority": asked.priority, "tenant": asked.tenant, "callback": asked.callback}
     if here and not asked.fresh and (left := unfinished_run(asked.ledger, plan or asked.file, values, asked.tenant)):
         complain(f"{left} was left unfinished, and goes on as it was begun; --fresh begins another one beside it")
@@ -221,6 +222,16 @@ def _beginning(asked: Beginning) -> Any:
         return made
 
     return begin
+
+
+def _published(asked: Beginning) -> "Plan":
+    """The version of a name that most new runs get."""
+    from wsaios.planning.workflow.plan import plan_of
+
+    with asking(asked.ledger, as_json=asked.as_json) as client:
+        found = client.published(asked.file)
+        usual = max(found.versions, key=lambda each: (found.route.get(each.number, 0), each.number))
+        return plan_of(client.run_definition(usual.version))
 
 
 def _input(plan: "Plan | None", text: str) -> tuple[str, Any]:

@@ -199,6 +199,7 @@ async def test_it_says_which_events_are_kept_and_whose_filter_refused_them(shell
 
 def test_versions_are_published_compared_and_taken_back(shell: Shell) -> None:
     assert shell.json("publish", "flow.yaml", "--note", "the first")["number"] == 1
+    assert shell.json("run", "squares", "--input", "word=12345")["result"]["word"] == "12345"
     (shell.folder / "flow.yaml").write_text(FLOW.replace('"${input.word}"', "new"), encoding="utf-8")
     assert shell.json("publish", "flow.yaml")["number"] == 2
     assert shell.json("run", "squares")["result"] == {"sum": 14, "word": "new"}
