@@ -501,7 +501,7 @@ class Cycle:
         self._executor.slots.take(lane, shard, refs, options, book.now_us)
         quantum = self._executor.yields.quantum_us()
         work = Work(handler, lane, attempts, options.timeout_s, options.at_most_once, None, quantum)
-        work.metered = len(tasks) > 1 and any(gate.limit.rates for gate in self._gates.of(shard, lane))
+        work.metered = self._metered(shard, lane)
         book.effects.works.append(work)
         if self._executor.handlers[handler].preemptible:
             self._may_yield(lane, tasks, options)
@@ -514,6 +514,7 @@ class Cycle:
         options = executor.options(tasks[0], handler)
         self._heed_units(shard, lane, options)
         quantum, preemptible = executor.yields.quantum_us(), executor.handlers[handler].preemptible
+        metered = self._metered(shard, lane)
         for task, attempt in zip(tasks, attempts, strict=True):
             if task.body.options is not known:
                 known = task.body.options
@@ -522,9 +523,14 @@ class Cycle:
             if options.at_most_once:
                 _mark_once((task,))
             take(lane, shard, [(task.id, task.fence)], options, now_us)
-            works.append(Work(handler, lane, [attempt], options.timeout_s, options.at_most_once, None, quantum))
+            works.append(
+                Work(handler, lane, [attempt], options.timeout_s, options.at_most_once, None, quantum, metered)
+            )
             if preemptible:
                 self._may_yield(lane, [task], options)
+
+    def _metered(self, shard: Shard, lane: str) -> bool:
+        return self._gates.any and any(gate.limit.rates for gate in self._gates.of(shard, lane))
 
     def _heed_units(self, shard: Shard, lane: str, options: Effective) -> None:
         """Say once of a resource or cost that nothing limits it: its name may be misspelt."""

@@ -10,6 +10,7 @@ from wsaios.kernel.engine import (
     Aside,
     AtHand,
     AttemptRef,
+    Delayed,
     Ended,
     Freed,
     Noted,
@@ -143,8 +144,14 @@ class Reports:
             book.executor.slots.stand(ref, aside=not report.back, now_us=book.now_us)
         elif type(report) is Yielded:
             self._yielded(report)
-        elif type(report) is Unbegun:
+        else:
+            self._of_starts(report)
+
+    def _of_starts(self, report: Report) -> None:
+        if type(report) is Unbegun:
             self._unbegun((report.task, report.fence))
+        elif type(report) is Delayed:
+            self._book.executor.slots.gates.take((report.task, report.fence), self._book.now_us)
         elif type(report) is AtHand:
             self._book.executor.lent.lend(report.lane, report.handler, report.rows)
         else:

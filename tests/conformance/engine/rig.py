@@ -17,6 +17,7 @@ from wsaios.kernel.engine import (
     AtHand,
     Attempt,
     AttemptRef,
+    Delayed,
     Ended,
     Engine,
     Freed,
@@ -112,7 +113,9 @@ class Rig(ABC):
         """The reports of one kind about this attempt."""
         return [report for report in self.about(ref) if isinstance(report, kind)]
 
-    def about(self, ref: AttemptRef) -> list[Started | Noted | Aside | Ended | Freed | Replaced | Unbegun | Yielded]:
+    def about(
+        self, ref: AttemptRef
+    ) -> list[Started | Delayed | Noted | Aside | Ended | Freed | Replaced | Unbegun | Yielded]:
         """What was reported of this attempt alone, in order."""
         single = [report for report in self.reports if not isinstance(report, (WorkerLost, AtHand))]
         return [report for report in single if (report.task, report.fence) == ref]

@@ -16,7 +16,7 @@ from tests.integration.processes.modules import Modules
 from tests.integration.processes.test_workers import appeared, ended, gone, lane
 from tests.unit.engines.local.running import Running, running
 from wsaios import LaneSpec, Processes, Scheduler, errors
-from wsaios.kernel.engine import Ended, Verdict, WorkerLost
+from wsaios.kernel.engine import Delayed, Ended, Verdict, WorkerLost
 from wsaios.kernel.task import Failure
 
 LIMIT_S = 60.0
@@ -226,3 +226,26 @@ async def test_a_worker_that_dies_in_an_import_says_which(modules: Modules) -> N
         (lost,) = [report for report in served.reports if isinstance(report, WorkerLost)]
         assert lost.reason.endswith("ended with status 5 before it had imported module 'fatal_module'")
         assert await served.value("double", i=1) == 2
+
+
+async def test_output_through_a_stream_of_the_modules_own_stays_with_its_call(modules: Modules) -> None:
+    there = "import io, sys\nassert sys.stdout.name == '<stdout>'\nsys.stdout = io.TextIOWrapper(sys.stdout.buffer)"
+    async with workers() as served:
+        served.handlers.add("wrapping", modules.function("wrapping_module", there), lane="pool")
+        served.handlers.add("confide", handlers.confide, lane="pool")
+        await served.value("wrapping")
+        assert "about to return" in (await served.end("confide", then="return")).output
+
+
+async def test_a_metered_call_is_told_as_delayed_for_as_long_as_it_waits_for_an_import(
+    modules: Modules, tmp_path: Path
+) -> None:
+    async with workers(slots=3, count=1) as served:
+        served.handlers.add("slow", modules.function("metered_module", WAITS.format(folder=tmp_path)), lane="pool")
+        works = [served.work("slow") for _ in range(3)]
+        works[0].metered = works[1].metered = True
+        *metered, plain = await served.submit(*works)
+        await served.until(lambda: all(served.reports.count(Delayed(*ref)) > 2 for ref in metered))
+        (tmp_path / "go").touch()
+        await served.until(lambda: all(served.of(Ended, ref) for ref in (*metered, plain)))
+        assert Delayed(*plain) not in served.reports

@@ -76,10 +76,16 @@ class Gates:
         """Whether one of these limits counts when a call begins."""
         return any(gate.rates or gate.learner is not None for gate in self.of(shard, lane))
 
-    def take(self, seat: Seat, now_us: int) -> None:
-        """A call starts."""
+    def take(self, ref: Ref, now_us: int) -> None:
+        """The call of an attempt starts; said again of one that was delayed, rates count it from now instead."""
+        seat = self._seats.get(ref)
+        if seat is None:
+            return
         for gate in self.of(seat.shard, seat.lane):
-            gate.sit(seat)
+            if seat in gate.seats:
+                gate.settle(seat, None)
+            else:
+                gate.sit(seat)
             if gate.rates:
                 gate.pay(seat, now_us)
                 self.usage.paid[gate.name] = None

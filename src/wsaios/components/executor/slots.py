@@ -82,7 +82,7 @@ class Slots:
         for ref in refs:
             self._seats[ref] = seat
         if self.gates.any:
-            self.gates.take(seat, now_us)
+            self.gates.take(refs[0], now_us)
 
     def seat(self, ref: Ref) -> Seat | None:
         """Where an attempt sits, or None when it left or never sat."""

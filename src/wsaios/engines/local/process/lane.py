@@ -11,6 +11,7 @@ from wsaios.engines.local.failures import message_of
 from wsaios.engines.local.outcomes import failed, stopped
 from wsaios.engines.local.pace import AHEAD_US, AT_HAND_US, MOST_AHEAD, Pace
 from wsaios.engines.local.process.attendant import Attendant
+from wsaios.engines.local.process.delays import Delays
 from wsaios.engines.local.process.place import place_of
 from wsaios.engines.local.process.scaling import Shortage
 from wsaios.engines.local.process.wire import Answer, Begun, End, Event, Imported, Logged, Over, Place, Said, Up
@@ -49,6 +50,7 @@ class ProcessLane:
         self._places: dict[str, Place] = {}
         self._pace = Pace(spec, self._most)
         self._shortage = Shortage(spec.processes)
+        self._delays = Delays(register)
         self._attendant: Attendant | None = None
         self._buried = register.mailbox(self._lay_to_rest)
         self._occupied = 0
@@ -84,6 +86,7 @@ class ProcessLane:
             self._fail(run)
             return True
         self._queue.append(run)
+        self._delays.waits(run)
         self._soon()
         return True
 
@@ -163,6 +166,7 @@ class ProcessLane:
             if timer is not None:
                 timer.cancel()
         self._queue.clear()
+        self._delays.stop()
         workers, self._workers = self._workers, []
         for worker in workers:
             worker.close()
@@ -240,7 +244,9 @@ class ProcessLane:
                 self._finish(run, failed(run.attempts, "InvalidInput", str(error), for_good=True))
                 continue
             given.add(worker)
-            if self._late is None and run.handler.name not in worker.loaded:
+            if run.handler.name in worker.loaded:
+                self._delays.begins(run)
+            elif self._late is None:
                 self._late = self._register.loop.call_later(self._spec.processes.import_s, self._end_late)
         if not queue:
             self._shortage.over(time.monotonic())
@@ -435,8 +441,9 @@ class ProcessLane:
         for run in reversed(runs):
             if run.closed or run.cancelled:
                 self._finish(run, stopped(run, run.attempts))
-            else:
+            elif not self._closed:
                 self._queue.appendleft(run)
+                self._delays.waits(run)
         self._soon()
 
     def _said(self, said: Said) -> None:

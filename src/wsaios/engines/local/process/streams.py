@@ -31,6 +31,7 @@ class Pipe(io.RawIOBase):
 
     def __init__(self, descriptor: int, spare: int, tail: Tail) -> None:
         super().__init__()
+        self.name = "<stdout>" if descriptor == 1 else "<stderr>"
         self._descriptor = descriptor
         self._spare = spare
         self._tail = tail
@@ -75,6 +76,11 @@ class Kept:
 
     def end(self) -> str:
         """What the last one has printed, at most 2,000 characters from its end."""
+        for theirs in (sys.stdout, sys.stderr):
+            if theirs not in self._streams:
+                # A handler's own, around one of ours; it may be anything.
+                with suppress(Exception):
+                    theirs.flush()
         try:
             for stream in self._streams:
                 stream.flush()
@@ -84,7 +90,7 @@ class Kept:
 
     def _stream(self, which: int) -> io.TextIOWrapper:
         return io.TextIOWrapper(
-            Pipe(which + 1, self._spares[which], self._tail),  # type: ignore[arg-type]  # raw and unbuffered
+            Pipe(which + 1, self._spares[which], self._tail),
             "utf-8",
             "backslashreplace",
             line_buffering=True,
