@@ -64,10 +64,7 @@ class Attention:
         finally:
             timer.cancel()
             for task in asking:
-                task.cancel()
-                await asyncio.gather(task, return_exceptions=True)
-                # A connection that was cut off is closed in the next turn of the loop, which may be its last one.
-                await asyncio.sleep(0)
+                await dismiss(task)
 
     async def _ask(self) -> bool:
         """Return when the connection is dropped; whether that was for `limit_s`."""
@@ -111,3 +108,11 @@ class Attention:
         except OSError:
             return None
         return counted or None
+
+
+async def dismiss(task: "asyncio.Task[Any]") -> None:
+    """End a task that has a connection of its own."""
+    task.cancel()
+    await asyncio.gather(task, return_exceptions=True)
+    # A connection that was cut off is closed in the next turn of the loop, which may be its last one.
+    await asyncio.sleep(0)

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final, TypeVar
 
+from wsaios.ledger.postgres.attention import dismiss
 from wsaios.ledger.postgres.errors import DRIVER_ERRORS
 from wsaios.ledger.postgres.session import Session
 
@@ -40,10 +41,7 @@ class Witness:
         finally:
             timer.cancel()
             for task in speaking:
-                task.cancel()
-                await asyncio.gather(task, return_exceptions=True)
-                # Its connection is closed in the next turn of the loop, which may be the last one.
-                await asyncio.sleep(0)
+                await dismiss(task)
 
     async def _speak(self, session: Session) -> None:
         other, counted = None, session.attention.counted()
