@@ -173,8 +173,6 @@ async def test_a_guess_knows_of_micro_batches(url: str) -> None:
         rows = await scheduler.submit_many("embed", [{}] * 320)
         first, last = await rows[0].why(), await rows[319].why()
         assert last.ahead == (first.ahead or 0) + 319
-        # Ten calls more at the most.
-        assert (last.starts_in_s or 0) < 12 * (first.starts_in_s or 0)
         gate.open()
         await holds.result(timeout_s=10)
         await scheduler.cancel("all")

@@ -163,3 +163,14 @@ async def test_the_start_behind_a_limit_or_key_is_foreseen(key: str, bounds: dic
     hall.was(last)
     assert (why.ahead, why.in_time) == (30, False)
     assert why.starts_in_s == pytest.approx((hall.rig.now_us - asked_us) / SECOND_US, rel=0.1)
+
+
+async def test_rows_that_share_a_call_are_foreseen_as_one() -> None:
+    hall = Hall()
+    hall.rig = rig = Rig([LaneSpec("default", 1), HandlerSpec("embed", "default", 32)])
+    rows = rig.submit(*[NewTask("embed", b"{}")] * (12 * 32 + 1))
+    rig.now_us += SECOND_US
+    rig.end()
+    said = [await hall.why(row) for row in (rows[64], rows[-1])]
+    assert [why.ahead for why in said] == [0, 320]
+    assert [why.starts_in_s for why in said] == pytest.approx([1, 11], rel=0.01)
