@@ -32,9 +32,12 @@ _RUNNING: Final[tuple[dict[str, float], ...]] = (
 _RATES: Final[tuple[dict[str, Rate], ...]] = (
     {}, {REQUESTS: Rate(2, 0.02)}, {REQUESTS: Rate(8, 0.1)}, {"tokens": Rate(60, 0.05)},
     {REQUESTS: Rate(20, 0.3), "tokens": Rate(150, 0.2)},
+    {REQUESTS: Rate(10, 0.1, burst=2)}, {REQUESTS: Rate(8, 0.1), "tokens": Rate(20, 0.02, burst=70)},
 )  # fmt: skip
 _LEARN: Final = (None, None, None, Learn(start=2, most=4))
 _SETTLES: Final = 3
+_CELL_US: Final = 10_000
+"""No cell of these windows is longer."""
 _KEPT: Final = 2000
 RESOURCES: Final = (None, None, {"gpu": 0.25}, {"gpu": 0.5}, {"gpu": 1.0})
 COSTS: Final = (None, {"tokens": 10}, {"tokens": 25}, {"tokens": 60})
@@ -81,6 +84,7 @@ class Limited:
     def __init__(self, tables: Tables) -> None:
         self._tables = tables
         self._starts: dict[AttemptRef, Start] = {}
+        self._unbegun: list[Start] = []
         self._before: dict[str, Limit] = {}
         self._since: dict[str, int] = {}
         self._stored: dict[str, str] = {}
@@ -100,8 +104,8 @@ class Limited:
     def hear(self, reports: Iterable[Report]) -> None:
         """What never began has taken nothing."""
         for report in reports:
-            if isinstance(report, Unbegun):
-                self._starts.pop(AttemptRef(report.task, report.fence), None)
+            if isinstance(report, Unbegun) and (start := self._starts.pop(AttemptRef(report.task, report.fence), None)):
+                self._unbegun.append(start)
 
     def committed(self, works: Iterable[Work], specs: dict[str, HandlerSpec]) -> None:
         """Works that are durable count as started, also those that do not leave because their owner dies."""
@@ -150,8 +154,11 @@ class Limited:
                 continue
             rate = after.rates[unit]
             since_us = max(start.at_us - round(rate.per_s * 1e6), self._changed_us(scope))
-            taken = self._taken(scope, unit, since_us, start.at_us)
-            most = millionths(rate.amount)
+            if rate.burst is None:
+                taken = self._taken(scope, unit, since_us, start.at_us)
+            else:
+                taken = self._missing(scope, unit, rate, start.at_us)
+            most = millionths(rate.burst or rate.amount)
             require(taken <= most, Check.LIMITS, "{} of {} {} of {} at {}", taken, most, unit, scope, start.at_us)
 
     def _changed_us(self, scope: str) -> int:
@@ -162,6 +169,21 @@ class Limited:
         """What was taken of a rate after `since_us`."""
         starts = [each for each in self._starts.values() if since_us < each.at_us <= upto_us]
         return sum(each.took(unit) for each in starts if scope in scopes(each.lane, each.shard))
+
+    def _missing(self, scope: str, unit: str, rate: Rate, now_us: int, *, at_most: bool = False) -> int:
+        """Of a bucket: the most that starts since any moment took beyond what it has gained since.
+
+        `at_most`: it began owing all that was taken before, and what never began took its part.
+        """
+        since_us, per_us, amount = self._changed_us(scope), round(rate.per_s * 1e6), millionths(rate.amount)
+        starts = [*self._starts.values(), *(self._unbegun if at_most else ())]
+        most = taken = 0
+        for each in sorted(starts, key=lambda each: -each.at_us):
+            if each.at_us <= now_us and (at_most or each.at_us > since_us) and scope in scopes(each.lane, each.shard):
+                taken += each.took(unit)
+                at_us = each.at_us + _CELL_US * (each.at_us <= since_us)
+                most = max(most, taken - max(0, now_us - max(at_us, since_us)) * amount // per_us)
+        return most
 
     def lets(self, after: After, task: Task, shard: Shard, lane: str) -> bool:
         """Whether limits let a task start now; worked out once a step for those that ask the same."""
@@ -192,8 +214,11 @@ class Limited:
             if after.now_us - self._changed_us(scope) < _SETTLES * longest_us:
                 # What was taken before stays in cells of another size.
                 return False
-            taken = self._taken(scope, unit, after.now_us - longest_us, after.now_us)
-            if taken + max(1, cost_of(start.options, unit)) > millionths(rate.amount):
+            if rate.burst is None:
+                taken = self._taken(scope, unit, after.now_us - longest_us, after.now_us)
+            else:
+                taken = self._missing(scope, unit, rate, after.now_us, at_most=True)
+            if taken + max(1, cost_of(start.options, unit)) > millionths(rate.burst or rate.amount):
                 return False
         gate = _gates(after).gates.get(scope)
         learner = None if gate is None else gate.learner
@@ -223,6 +248,10 @@ class Limited:
         longest_us = round(rate.per_s * 1e6 * 33 / 32) + 1
         if after.now_us - self._changed_us(scope) < _SETTLES * longest_us:
             return None
+        if rate.burst is not None:
+            missing = self._missing(scope, unit, rate, after.now_us, at_most=True)
+            lacking = max(0, missing + max(1, cost_of(start.options, unit)) - millionths(rate.burst))
+            return after.now_us + 1 + round(lacking * rate.per_s / rate.amount)
         inside = [each for each in self._starts.values() if scope in scopes(each.lane, each.shard)]
         inside = sorted(inside, key=lambda each: each.at_us)
         room = millionths(rate.amount) - sum(each.took(unit) for each in inside)

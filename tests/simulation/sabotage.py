@@ -11,6 +11,7 @@ from tests.simulation.driver import Flight
 from tests.simulation.fate import Fate
 from tests.simulation.mishaps import Mishap
 from tests.simulation.red import Check
+from wsaios.components.executor.bucket import Bucket
 from wsaios.components.executor.executor import TaskExecutor
 from wsaios.components.executor.gate import Gate
 from wsaios.components.executor.lent import Lent
@@ -357,6 +358,7 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
         "limits",
         _patched(Usage, "load", _loads_nothing),
     ),
+    "a bucket is always full": ({Check.LIMITS}, "limits", _patched(Bucket, "room", lambda self, _: self.limit)),
     "a cell leaves a rate too early": ({Check.LIMITS}, "limits", _patched(Sliding, "room", _room_too_early)),
     "what is free of a limit wakes nobody": ({Check.IDLE}, "limits", _patched(Queues, "wake", lambda *_: [])),
     "time frees nothing of a limit": ({Check.TIMERS}, "limits", _patched(Queues, "next_us", lambda *_: None)),

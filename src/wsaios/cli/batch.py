@@ -69,7 +69,10 @@ def run(
         int | None, typer.Option("--running", metavar="NUMBER", help="How many calls of the handler run at a time.")
     ] = None,
     rate: Annotated[
-        str | None, typer.Option("--rate", metavar="AMOUNT/TIME", help="How many of them start in a time: 60/m, 10/s.")
+        str | None,
+        typer.Option(
+            "--rate", metavar="AMOUNT/TIME", help="How many of them start in a time: 60/m; evenly: 60/m,burst=1."
+        ),
     ] = None,
     learn: Annotated[
         bool, typer.Option("--learn", help="Find out how many may run at a time, by what a service refuses.")

@@ -63,7 +63,9 @@ def set_limit(
     rate: Annotated[
         list[str] | None,
         typer.Option(
-            "--rate", metavar="[UNIT=]AMOUNT/TIME", help="How much starts in a time: 60/m, tokens=100000/30s, usd=5/d."
+            "--rate",
+            metavar="[UNIT=]AMOUNT/TIME",
+            help="How much starts in a time: 60/m, tokens=100000/30s, usd=5/d; as a token bucket: 60/m,burst=10.",
         ),
     ] = None,
     learn: Annotated[

@@ -10,7 +10,7 @@ from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.limit import LimitView
 from wsaios.kernel.policy import CriticalPath, Ordering
 from wsaios.kernel.stage import Queue
-from wsaios.kernel.views import BatchView, Status, Transition, about, amount
+from wsaios.kernel.views import BatchView, Status, Transition, about, amount, rate_words
 
 if TYPE_CHECKING:
     from wsaios.sdk.client import Client
@@ -226,10 +226,7 @@ def _bounds(view: LimitView) -> str:
     running = [f"{view.running.get(unit, 0):g}/{most:g} {unit}" for unit, most in view.limit.running.items()]
     if view.limit.learn is not None and "tasks" not in view.limit.running:
         running.append(f"{view.running.get('tasks', 0):g} tasks")
-    rates = [
-        f"{view.used.get(unit, 0):g}/{rate.amount:g} {unit} in {about(rate.per_s)}"
-        for unit, rate in view.limit.rates.items()
-    ]
+    rates = [f"{view.used.get(unit, 0):g}/{rate_words(unit, rate)}" for unit, rate in view.limit.rates.items()]
     return ", ".join((*running, *rates))
 
 

@@ -36,7 +36,7 @@ class Work(msgspec.Struct, gc=False):
     `timeout_s` bounds the whole call; None means no limit. After it has run for `quantum_us`, without what it awaited,
     it yields at its next checkpoint (None: only when it is asked to). At most once means that no row may be run twice,
     not even to find the one that fails. Workers refuse to start it after `not_after_us`. One that is `metered` is
-    called once, since a rate counts each call: it is the core that halves it. While it waits for a worker, and when
+    called once, since a rate counts each call: it is the core that halves it. When it waits for a worker, and when
     that is over, it is reported as `Delayed`.
     """
 
@@ -186,10 +186,11 @@ class Unbegun(msgspec.Struct):
 
 
 class Delayed(msgspec.Struct):
-    """The metered call that holds this attempt has not begun before now: rates count it from here."""
+    """The metered call that holds this attempt waits for a worker; `over`: it begins now, and rates count it."""
 
     task: int
     fence: int
+    over: bool = False
 
 
 Report = Started | Delayed | Ended | Freed | Replaced | Aside | Yielded | WorkerLost | Noted | AtHand | Unbegun

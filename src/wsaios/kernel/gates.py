@@ -43,8 +43,8 @@ class Gates(Protocol):
     def timed(self, shard: Shard, lane: str) -> bool:
         """Whether a limit of these tasks counts when they begin, not only how many run."""
 
-    def take(self, ref: tuple[int, int], now_us: int) -> None:
-        """The call of an attempt starts; said again of one that was delayed, rates count it from now instead."""
+    def delay(self, ref: tuple[int, int], begins_us: int | None) -> None:
+        """The call of an attempt waits for a worker (None), or begins at last: rates count it from then."""
 
     def told(self, ref: tuple[int, int], wait_us: int | None, now_us: int) -> None:
         """The call of an attempt ended well (None), or was refused and asked to wait so long."""

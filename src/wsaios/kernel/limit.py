@@ -33,10 +33,15 @@ Amounts = tuple[tuple[str, int], ...]
 
 
 class Rate(msgspec.Struct, frozen=True):
-    """At most `amount` in any `per_s` seconds: a sliding window, no bucket that may be emptied twice in a row."""
+    """At most `amount` in any `per_s` seconds: a sliding window.
+
+    With `burst` it is a token bucket instead, which holds so much, is full at first, and gains `amount` evenly in every
+    `per_s`: starts are spread, and in t seconds there are up to burst + amount × t / per_s.
+    """
 
     amount: float
     per_s: float = 1.0
+    burst: float | None = None
 
 
 class Learn(msgspec.Struct, frozen=True):

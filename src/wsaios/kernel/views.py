@@ -5,6 +5,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from wsaios.kernel.limit import Rate
 from wsaios.kernel.stage import Queue
 from wsaios.kernel.task import Failure
 
@@ -197,6 +198,13 @@ def about(seconds: float) -> str:
 def amount(number: int, noun: str) -> str:
     """A number of things in words, such as ``1 row`` or ``12,000 rows``."""
     return f"{number:,} {noun}" if number == 1 else f"{number:,} {noun}s"
+
+
+def rate_words(unit: str, rate: Rate) -> str:
+    """A rate in words, beginning with the most that it lets start at once."""
+    if rate.burst is None:
+        return f"{rate.amount:g} {unit} in {about(rate.per_s)}"
+    return f"{rate.burst:g} {unit} at once and {rate.amount:g} more in {about(rate.per_s)}"
 
 
 def moment(at_us: int) -> datetime:

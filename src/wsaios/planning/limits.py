@@ -23,7 +23,7 @@ from wsaios.planning.calls import mapping_of, name, seconds, unit_of, whole
 _MOST_TASKS: Final = 1_000_000
 _SHORTEST_S: Final = 0.001
 _LONGEST_S: Final = 366 * 86_400.0
-_RATE: Final = re.compile(r"([0-9.]+(?:e[0-9]+)?)/([0-9.]*)\s*(ms|s|m|h|d)")
+_RATE: Final = re.compile(r"([0-9.]+(?:e[0-9]+)?)/([0-9.]*)\s*(ms|s|m|h|d)(?:,\s*burst=([0-9.]+(?:e[0-9]+)?))?")
 _SPANS: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86_400.0}
 _LEAST: Final = 1 / MILLION
 
@@ -83,8 +83,13 @@ def limit_of(field: str, limit: object) -> Limit:
         unit_of(where, unit)
         if not isinstance(rate, Rate):
             raise InvalidInput(where, f"must be Rate(amount, per_s), not {rate!r:.80}")
-        seconds(f"{where}.amount", rate.amount, 1.0 if unit == REQUESTS else _LEAST, MOST_AMOUNT, what="number")
+        least = 1.0 if unit == REQUESTS else _LEAST
+        seconds(f"{where}.amount", rate.amount, least, MOST_AMOUNT, what="number")
         seconds(f"{where}.per_s", rate.per_s, _SHORTEST_S, _LONGEST_S)
+        if rate.burst is not None:
+            # An empty bucket is full again within the time of the longest window.
+            most = min(MOST_AMOUNT, rate.amount * _LONGEST_S / rate.per_s)
+            seconds(f"{where}.burst", rate.burst, least, most, what="number")
     _check_learn(f"{field}.learn", limit.learn)
     return limit
 
@@ -106,7 +111,7 @@ def of_handler(handler: str, running: object, rates: object, learn: object) -> L
 
 
 def rate_of(field: str, text: str) -> Rate:
-    """A rate such as ``60/m``, ``100000/30s`` or ``5/d``.
+    """A rate such as ``60/m``, ``100000/30s`` or ``5/d``; a token bucket is ``60/m,burst=10``.
 
     Raises:
         InvalidInput: it is not one.
@@ -114,10 +119,11 @@ def rate_of(field: str, text: str) -> Rate:
     found = _RATE.fullmatch(text.strip())
     try:
         if found is not None:
-            return Rate(float(found[1]), float(found[2] or 1) * _SPANS[found[3]])
+            return Rate(float(found[1]), float(found[2] or 1) * _SPANS[found[3]], float(found[4]) if found[4] else None)
     except ValueError:
         pass
-    raise InvalidInput(field, f"must be AMOUNT/TIME, such as 60/m, 100000/30s or 5/d, not {text!r:.80}")
+    examples = "60/m, 100000/30s or 5/d (60/m,burst=10 for a token bucket)"
+    raise InvalidInput(field, f"must be AMOUNT/TIME, such as {examples}, not {text!r:.80}")
 
 
 def given(on: str, running: list[str], rates: list[str], learn: list[str] | None) -> Limit:
@@ -152,7 +158,7 @@ def _learn(values: list[str]) -> Learn:
 
 def _pair(field: str, text: str, unit: str, found: Mapping[str, object]) -> tuple[str, str]:
     key, mark, value = text.partition("=")
-    key, value = (key, value) if mark else (unit, text)
+    key, value = (key, value) if mark and "/" not in key else (unit, text)
     if key in found:
         raise InvalidInput(f"{field} {key}", "is set twice; leave one of them away")
     return key, value

@@ -151,7 +151,8 @@ class Reports:
         if type(report) is Unbegun:
             self._unbegun((report.task, report.fence))
         elif type(report) is Delayed:
-            self._book.executor.slots.gates.take((report.task, report.fence), self._book.now_us)
+            book = self._book
+            book.executor.slots.gates.delay((report.task, report.fence), book.now_us if report.over else None)
         elif type(report) is AtHand:
             self._book.executor.lent.lend(report.lane, report.handler, report.rows)
         else:

@@ -9,7 +9,7 @@ from wsaios.kernel.ids import IdRange, decode, encode
 from wsaios.kernel.limit import EACH, Limit
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
-from wsaios.kernel.views import about
+from wsaios.kernel.views import rate_words
 from wsaios.sdk.batch_plan import Plan
 
 _NAMED: Final = 10
@@ -92,7 +92,7 @@ def _bounds(limit: Limit, own: Limit) -> Iterator[str]:
             yield f"{most:g} {unit} at a time"
     for unit, rate in limit.rates.items():
         if own.rates.get(unit) != rate:
-            yield f"{rate.amount:g} {unit} in {about(rate.per_s)}"
+            yield rate_words(unit, rate)
     if limit.learn not in {None, own.learn}:
         yield "as many at a time as it learns"
 

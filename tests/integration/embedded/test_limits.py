@@ -207,6 +207,7 @@ async def test_a_handler_finds_out_how_many_calls_a_service_takes(url: str) -> N
         ([Limit("key:a", rates={"requests": 5})], "limits[0].rates['requests']: must be Rate(amount, per_s), not 5"),  # type: ignore[dict-item]
         ([Limit("key:a", rates={"requests": Rate(0.5, 1)})], "rates['requests'].amount: must be a number from 1 to"),
         ([Limit("key:a", rates={"requests": Rate(5, 0)})], "rates['requests'].per_s: must be a number of seconds"),
+        ([Limit("key:a", rates={"requests": Rate(5, 1, 0.5)})], "rates['requests'].burst: must be a number from 1 to"),
         ([Limit("key:a", learn=Learn(start=5, most=3))], "limits[0].learn.start: must be a whole number from 1 to 3"),
         ({"key:a": 1}, "limits: must be a list of Limit(…)"),
     ],

@@ -237,7 +237,7 @@ async def test_output_through_a_stream_of_the_modules_own_stays_with_its_call(mo
         assert "about to return" in (await served.end("confide", then="return")).output
 
 
-async def test_a_metered_call_is_told_as_delayed_for_as_long_as_it_waits_for_an_import(
+async def test_a_metered_call_is_told_as_delayed_once_while_it_waits_for_an_import_and_once_after(
     modules: Modules, tmp_path: Path
 ) -> None:
     async with workers(slots=3, count=1) as served:
@@ -245,7 +245,9 @@ async def test_a_metered_call_is_told_as_delayed_for_as_long_as_it_waits_for_an_
         works = [served.work("slow") for _ in range(3)]
         works[0].metered = works[1].metered = True
         *metered, plain = await served.submit(*works)
-        await served.until(lambda: all(served.reports.count(Delayed(*ref)) > 2 for ref in metered))
+        await served.until(lambda: all(Delayed(*ref) in served.reports for ref in metered))
         (tmp_path / "go").touch()
         await served.until(lambda: all(served.of(Ended, ref) for ref in (*metered, plain)))
         assert Delayed(*plain) not in served.reports
+        for ref in metered:
+            assert served.of(Delayed, ref) == [Delayed(*ref), Delayed(*ref, over=True)]

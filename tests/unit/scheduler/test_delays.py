@@ -1,19 +1,51 @@
 """Rates, where a call begins later than it was handed out."""
 
-from tests.unit.scheduler.test_limits import rig, task
+import pytest
+
+from tests.unit.scheduler.rig import Rig
+from tests.unit.scheduler.test_limits import end, rig, task, why
 from wsaios.kernel.engine import Delayed
-from wsaios.kernel.events import Reported
+from wsaios.kernel.events import Reported, SetLimits
 from wsaios.kernel.limit import Limit, Rate
 
+pytestmark = pytest.mark.parametrize("rate", [Rate(1, 1.0), Rate(1, 1.0, burst=1)])
 
-def test_a_call_that_waits_for_its_worker_is_counted_from_when_it_begins() -> None:
-    made = rig(Limit("handler:echo", rates={"requests": Rate(2, 1.0)}))
-    made.submit(*[task()] * 6)
-    assert [work.metered for work in made.works] == [True, True]
-    late = [Delayed(work.attempts[0].task, work.attempts[0].fence) for work in made.works]
-    begun = []
-    for reports in (late, late, late[:1], [], []):
-        made.now_us += 600_000
-        made.step(Reported(None, [*reports]))
-        begun.append(len(made.works))
-    assert begun == [2, 2, 2, 3, 4]
+
+def tell(made: Rig, *, over: bool = False) -> None:
+    (attempt,) = made.works[0].attempts
+    made.step(Reported(None, [Delayed(attempt.task, attempt.fence, over)]))
+
+
+def after(made: Rig, seconds: float) -> int:
+    """How many calls are out so much later."""
+    made.now_us += int(seconds * 1e6)
+    made.step()
+    return len(made.works)
+
+
+@pytest.mark.parametrize("meanwhile", ["nothing", "told again", "rebuilt", "changed"])
+def test_a_call_that_waits_for_its_worker_is_counted_from_when_it_begins(rate: Rate, meanwhile: str) -> None:
+    made = rig(Limit("handler:echo", rates={"requests": rate}))
+    _, second, _ = made.submit(*[task()] * 3)
+    assert made.works[0].metered
+    tell(made)
+    if meanwhile == "told again":
+        tell(made)
+    elif meanwhile == "rebuilt":
+        made.rebuild()
+    elif meanwhile == "changed":
+        made.step(SetLimits(None, [Limit("handler:echo", {"tasks": 9}, {"requests": rate})]))
+    assert after(made, 30) == 1
+    assert made.step().wake_us is None
+    assert "1 held for calls that wait for a worker process" in why(made, second)
+    tell(made, over=True)
+    assert [after(made, 0.9), after(made, 0.2)] == [1, 2]
+
+
+def test_one_that_ends_unheard_of_is_counted_then_and_holds_nothing(rate: Rate) -> None:
+    made = rig(Limit("handler:echo", rates={"requests": rate}))
+    made.submit(*[task()] * 3)
+    tell(made)
+    after(made, 30)
+    end(made)
+    assert [after(made, 0.9), after(made, 0.2)] == [0, 1]

@@ -4,11 +4,12 @@ from collections import Counter
 from collections.abc import Callable, Collection
 from typing import Final
 
+from wsaios.components.executor.bucket import Bucket
 from wsaios.components.executor.learning import Learner
 from wsaios.components.executor.seat import Seat
 from wsaios.components.executor.sliding import Sliding, Used
 from wsaios.kernel.executor import AWAITS
-from wsaios.kernel.limit import MANY, MILLION, REQUESTS, TASKS, Limit, millionths
+from wsaios.kernel.limit import MANY, MILLION, REQUESTS, TASKS, Limit, Rate, millionths
 from wsaios.kernel.task import Effective
 
 HOLD_US: Final = 1_000_000
@@ -43,7 +44,7 @@ class Gate:
         self.limit = Limit(name)
         self.running = 0
         self.used: dict[str, int] = {}
-        self.rates: dict[str, Sliding] = {}
+        self.rates: dict[str, Sliding | Bucket] = {}
         self.learner: Learner | None = None
         self.seats: dict[Seat, None] = {}
         self.queue: dict[int, Wait] = {}
@@ -64,7 +65,7 @@ class Gate:
         before, self.rates = self.rates, {}
         for unit, rate in limit.rates.items():
             used = before[unit].used() if unit in before else stored(unit)
-            self.rates[unit] = Sliding(millionths(rate.amount), round(rate.per_s * MILLION), used)
+            self.rates[unit] = _counter(rate, used)
         learner = None if limit.learn is None else Learner(limit.learn)
         if learner is not None and self.learner is not None:
             learner.inherit(self.learner)
@@ -161,12 +162,12 @@ class Gate:
         more = now_us is None
         for unit, rate in self.rates.items():
             cell, amount = (seat.paid or {}).get((self.name, unit), (0, 0))
-            spent = 0 if now_us is None else (seat.spent or {}).get(unit)
-            if spent is None or (unit == REQUESTS and now_us is not None):
-                continue
-            if spent < amount:
+            spent = amount if unit == REQUESTS else (seat.spent or {}).get(unit, amount)
+            if now_us is None:
+                rate.undo(amount, cell)
+            elif spent < amount:
                 rate.give_back(amount - spent, cell)
-            elif spent > amount and now_us is not None:
+            elif spent > amount:
                 rate.take(spent - amount, now_us)
                 more = True
         return more
@@ -175,6 +176,11 @@ class Gate:
         """A call awaits other tasks, or does no longer: it counts as little as its slot does, but keeps its key."""
         if seat in self.seats and not self.keyed:
             self.running += -1 if aside else 1
+
+
+def _counter(rate: Rate, used: Used | None) -> Sliding | Bucket:
+    amount, per_us = millionths(rate.amount), round(rate.per_s * MILLION)
+    return Sliding(amount, per_us, used) if rate.burst is None else Bucket(millionths(rate.burst), amount, per_us, used)
 
 
 def _counted(gate: Gate, seat: Seat) -> int:

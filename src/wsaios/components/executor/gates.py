@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
-from wsaios.components.executor.gate import Gate
+from wsaios.components.executor.gate import Gate, cost_of
 from wsaios.components.executor.seat import Seat
 from wsaios.components.executor.usage import Usage
 from wsaios.kernel.executor import Ref
@@ -77,21 +77,31 @@ class Gates:
         return any(gate.rates or gate.learner is not None for gate in self.of(shard, lane))
 
     def take(self, ref: Ref, now_us: int) -> None:
-        """The call of an attempt starts; said again of one that was delayed, rates count it from now instead."""
-        seat = self._seats.get(ref)
-        if seat is None:
-            return
+        """The call of an attempt starts."""
+        seat = self._seats[ref]
         for gate in self.of(seat.shard, seat.lane):
-            if seat in gate.seats:
-                gate.settle(seat, None)
-            else:
-                gate.sit(seat)
+            gate.sit(seat)
             if gate.rates:
                 gate.pay(seat, now_us)
                 self.usage.paid[gate.name] = None
 
+    def delay(self, ref: Ref, begins_us: int | None) -> None:
+        """The call of an attempt waits for a worker (None), or begins at last: rates count it from then."""
+        seat = self._seats.get(ref)
+        if seat is None:
+            return
+        if not seat.delayed:
+            for gate in self.of(seat.shard, seat.lane):
+                gate.settle(seat, None)
+                _hold(gate, seat, 1)
+            seat.delayed, seat.paid = True, None
+        if begins_us is not None:
+            self._release(seat, begins_us)
+
     def leave(self, seat: Seat, now_us: int | None) -> None:
         """An attempt of a call left; `now_us` None: it never began."""
+        if seat.delayed and not seat.left:
+            self._release(seat, now_us)
         for gate in self.of(seat.shard, seat.lane):
             gate.rise(seat)
             if gate.rates and not seat.left and gate.settle(seat, now_us):
@@ -125,13 +135,13 @@ class Gates:
         """Count anew from who sits."""
         for gate in self.gates.values():
             gate.running, gate.used, gate.seats = 0, {}, {}
+            for rate in gate.rates.values():
+                rate.held = 0
         for seat in dict.fromkeys(self._seats.values()):
             for gate in self.of(seat.shard, seat.lane):
                 gate.sit(seat)
-
-    def holders(self, gate: Gate) -> list[Ref]:
-        """The attempts that hold something of a limit."""
-        return [ref for ref, seat in self._seats.items() if seat in gate.seats]
+                if seat.delayed:
+                    _hold(gate, seat, 1)
 
     def views(self, now_us: int) -> list[LimitView]:
         """All limits by name, and each one at work under a limit for all of a kind."""
@@ -145,6 +155,17 @@ class Gates:
             own = self._gate(name)
             if own is not None and own.learner is not None and gate.learner is not None:
                 own.learner.inherit(gate.learner)
+
+    def _release(self, seat: Seat, now_us: int | None) -> None:
+        """What was held for a delayed call is taken now, or (None) free."""
+        seat.delayed = False
+        for gate in self.of(seat.shard, seat.lane):
+            _hold(gate, seat, -1)
+            if gate.rates and now_us is not None:
+                gate.pay(seat, now_us)
+                self.usage.paid[gate.name] = None
+            if gate.queue:
+                self.stirred[gate.name] = None
 
     def _view(self, name: str, now_us: int) -> LimitView:
         limit, gate = self._limit(name) or Limit(name), None if name.endswith(f":{EACH}") else self._gate(name)
@@ -197,3 +218,8 @@ class Gates:
             idle = not gate.seats and not gate.queue and gate.learner is None
             if idle and not any(rate.used() for rate in gate.rates.values()):
                 del self.gates[name]
+
+
+def _hold(gate: Gate, seat: Seat, times: int) -> None:
+    for unit, rate in gate.rates.items():
+        rate.held += times * cost_of(seat.options, unit)

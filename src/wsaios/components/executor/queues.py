@@ -223,7 +223,7 @@ class Queues:
         if gate is None or head is None or window.parked != LIMIT:
             return None
         options = self._options(head, window.shard.handler)
-        refs = self.gates.holders(gate)
+        refs = [ref for seat in gate.seats for ref in seat.refs]
         detail = words(gate, options, now_us) or behind(gate, self._lack_of_better(gate, window, head, now_us))
         return Held(gate.name, detail, tuple(dict.fromkeys(task for task, _ in refs)))
 

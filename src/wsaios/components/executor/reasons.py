@@ -1,5 +1,6 @@
 """What of a limit a task waits for, in words."""
 
+from wsaios.components.executor.bucket import Bucket
 from wsaios.components.executor.gate import Gate, cost_of
 from wsaios.kernel.limit import MILLION, TASKS, TOO_MUCH, shown
 from wsaios.kernel.task import Effective
@@ -39,5 +40,10 @@ def _lack(gate: Gate, options: Effective, unit: str, now_us: int) -> str:
     rate = gate.rates[unit]
     when_us = rate.when_us(max(1, cost_of(options, unit)), now_us)
     wait = "" if when_us is None else f"; enough is free in {about((when_us - now_us) / MILLION)}"
-    used = shown(rate.limit - rate.room(now_us))
+    if rate.held:
+        wait = f"; {shown(rate.held)} held for calls that wait for a worker process{wait}"
+    if isinstance(rate, Bucket):
+        gains = f"gains {shown(rate.amount)} in {rate.per_us / MILLION:g} s"
+        return f"has {shown(rate.room(now_us))} of {shown(rate.limit)} {unit} in its bucket, which {gains}{wait}"
+    used = shown(rate.limit - rate.held - rate.room(now_us))
     return f"lets {shown(rate.limit)} {unit} start in {rate.per_us / MILLION:g} s, and {used} did{wait}"

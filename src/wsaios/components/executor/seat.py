@@ -11,12 +11,13 @@ class Seat:
 
     `away` has a bit for each reason: it awaits other tasks, rests at a checkpoint, or hangs. `paid` is what was taken
     of rates for it, by limit and unit: cell and amount; `spent` what it says to have used, by unit (None: it said
-    nothing). `ahead`: there was no slot for it yet when it was handed out.
+    nothing). `ahead`: there was no slot for it yet when it was handed out. `delayed`: it waits for a worker, and its
+    part of rates is held for it.
     """
 
     __slots__ = (
-        "ahead", "alone", "away", "charged", "key", "lane", "left", "options", "paid", "refs", "shard", "since_us",
-        "size", "spent", "turn", "used_us",
+        "ahead", "alone", "away", "charged", "delayed", "key", "lane", "left", "options", "paid", "refs", "shard",
+        "since_us", "size", "spent", "turn", "used_us",
     )  # fmt: skip
 
     def __init__(self, lane: str, shard: Shard, refs: Sequence[Ref], options: Effective, since_us: int) -> None:
@@ -28,7 +29,7 @@ class Seat:
         self.left = self.size = len(refs)
         self.alone = self.size == 1
         self.away = 0
-        self.ahead = False
+        self.ahead = self.delayed = False
         self.since_us = since_us
         self.used_us = 0
         self.charged = 0.0

@@ -12,21 +12,26 @@ class Sliding:
 
     What is taken is added up in cells of a 32nd of that time. A cell leaves as a whole, when the last thing that it may
     hold is `per_us` old: so at most as much as allowed is ever in a window, and a steady stream gets 32/33 of it.
+    `held` is set aside for calls that have yet to begin: time frees nothing of it.
     """
 
-    __slots__ = ("_cells", "limit", "per_us", "total")
+    __slots__ = ("_cells", "held", "limit", "per_us", "total")
 
     def __init__(self, limit: int, per_us: int, used: Used | None = None) -> None:
         """`used` is what was taken before; it may have been in cells of another size."""
         self.limit = limit
         self.per_us = per_us
-        self._cells: dict[int, int] = dict(sorted(used or ()))
+        self.held = 0
+        self._cells: dict[int, int] = {}
+        for cell, amount in sorted(used or ()):
+            if amount:
+                self._cells[cell] = self._cells.get(cell, 0) + amount
         self.total = sum(self._cells.values())
 
     def room(self, now_us: int) -> int:
         """How much may be taken now; below 0 when more was used than had been asked for."""
         self.leave(now_us)
-        return self.limit - self.total
+        return self.limit - self.held - self.total
 
     def take(self, amount: int, now_us: int) -> int:
         """Take it; returns the cell that it is in, for `give_back`."""
@@ -47,8 +52,12 @@ class Sliding:
         self.total -= back
         return True
 
+    def undo(self, amount: int, cell: int) -> None:
+        """What was taken never began."""
+        self.give_back(amount, cell)
+
     def when_us(self, amount: int, now_us: int) -> int | None:
-        """From when on `amount` may be taken, if nothing else is; None: never, it is more than all."""
+        """From when on `amount` may be taken, if nothing else is; None: time alone does not bring so much."""
         if amount > self.limit:
             return None
         left = self.room(now_us) - amount
@@ -63,15 +72,12 @@ class Sliding:
     def through_us(self, amount: int, now_us: int) -> int:
         """When all of `amount` has been taken, piece by piece as soon as there is room."""
         windows, last = divmod(amount - 1, self.limit)
-        return (self.when_us(last + 1, now_us) or now_us) + windows * (self.per_us + self.per_us // CELLS)
+        first_us = self.when_us(last + 1, now_us) or self.leaves_us(now_us)
+        return first_us + windows * (self.per_us + self.per_us // CELLS)
 
     def leaves_us(self, now_us: int) -> int:
         """When what is taken now has left, at the latest."""
         return now_us + 1 + self.per_us + -(-self.per_us // CELLS)
-
-    def empty_us(self) -> int:
-        """When all that was taken has left."""
-        return next(reversed(self._cells), 0) + self.per_us
 
     def used(self) -> Used:
         """What is in the window, to be kept."""

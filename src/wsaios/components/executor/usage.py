@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from heapq import heappop, heappush
 from typing import Any, Final
 
+from wsaios.components.executor.bucket import Bucket
 from wsaios.components.executor.gate import Gate
 from wsaios.components.executor.sliding import Sliding, Used
 
@@ -62,14 +63,14 @@ class Usage:
 
     def kept(self, now_us: int) -> list[tuple[str, str, Any]]:
         """What the next commit writes."""
-        facts: dict[str, Any] = {key: self._window(key) for key in self._inherited}
+        facts: dict[str, Any] = {key: self._window(key, now_us) for key in self._inherited}
         self._inherited.clear()
         for name in self.paid:
             gate = self._gates.get(name)
             for unit, rate in gate.rates.items() if gate is not None else ():
                 key = f"{name} {unit}"
-                facts[key] = rate.per_us, rate.used()
-                heappush(self._ends, (rate.empty_us(), key))
+                facts[key] = window = _written(rate, now_us)
+                heappush(self._ends, (_empty_us(*window), key))
         self.paid.clear()
         over: dict[str, None] = {}
         while self._ends and self._ends[0][0] <= now_us:
@@ -84,14 +85,14 @@ class Usage:
         self.stored[key] = per_us, cells
         heappush(self._ends, (_empty_us(per_us, cells), key))
 
-    def _rate(self, key: str) -> Sliding | None:
+    def _rate(self, key: str) -> Sliding | Bucket | None:
         name, _, unit = key.rpartition(" ")
         gate = self._gates.get(name)
         return None if gate is None else gate.rates.get(unit)
 
-    def _window(self, key: str) -> Window | None:
+    def _window(self, key: str, now_us: int) -> Window | None:
         rate = self._rate(key)
-        return self.stored.get(key) if rate is None else (rate.per_us, rate.used())
+        return self.stored.get(key) if rate is None else _written(rate, now_us)
 
     def _empty(self, key: str, now_us: int) -> bool:
         """Whether nothing of a rate is in its time any more; else it is looked at again when that is over."""
@@ -99,11 +100,16 @@ class Usage:
         if rate is not None:
             # Nobody else may ever ask: then it would keep its limit in memory.
             rate.leave(now_us)
-        window = self._window(key)
+        window = self._window(key, now_us)
         if window is None or (empty_us := _empty_us(*window)) <= now_us:
             return True
         heappush(self._ends, (empty_us, key))
         return False
+
+
+def _written(rate: Sliding | Bucket, now_us: int) -> Window:
+    """A delayed call may begin before the next commit: to a successor it has."""
+    return rate.per_us, [*rate.used(), (now_us, rate.held)] if rate.held else rate.used()
 
 
 def _empty_us(per_us: int, cells: Used) -> int:
