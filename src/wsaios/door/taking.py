@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput, NotRunning
-from wsaios.kernel.events import Scope, TakeBatch, TakeIn
+from wsaios.kernel.events import Barrier, Scope, TakeBatch, TakeIn
 from wsaios.kernel.ids import IdRange
 from wsaios.kernel.intake import LANE_OF, Kind, Leaving
 from wsaios.kernel.task import Batch, NewTask, lane_of
@@ -101,9 +101,12 @@ class Taking:
 
         Raises:
             LedgerUnavailable: the server cannot be asked.
+            NotRunning, Unacknowledged: the scheduler stops, or cannot commit; nothing was noted.
         """
-        core = self._loop.core
-        if core is not None and scope.kind == "lane" and scope.name not in core.executor.lanes:
+        if scope.kind == "lane":
+            await self._core_ready()
+        core = self._loop.core if scope.kind == "lane" else None
+        if core is not None and scope.name not in core.executor.lanes:
             return 0
         reason = reason or "cancelled"
         found = leavings_of(await link.rows("intake_call_off", scope=scope.key, batch=scope.number, reason=reason))
@@ -113,11 +116,8 @@ class Taking:
             for row in found
             if not {"all:*", f"batch:{row.batch}", scope.key}.intersection(before for before, _ in row.called_off[:-1])
         ]
-        if scope.kind != "lane":
-            return sum(row.length for row in rows if row.kind != Kind.BATCH)
         if core is None:
-            # It is built anew, and nobody knows the lanes of handlers: they end all the same, uncounted.
-            return 0
+            return sum(row.length for row in rows if row.kind != Kind.BATCH)
         # Whoever takes them in may not know in which lane a handler was.
         for name, places in _by_handler(found, core.book.batches).items():
             if (spec := core.executor.handlers.get(name)) is not None and spec.lane == scope.name:
@@ -134,6 +134,16 @@ class Taking:
             else:
                 count += sum(lane_of(task, core.executor.handlers) == scope.name for task in tasks)
         return count
+
+    async def _core_ready(self) -> None:
+        """Wait for a core that has taken a step: one that is built anew knows no lanes and handlers before that."""
+        while self._loop.running():
+            token: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+            self._loop.post(Barrier(token))
+            await token
+            if self._loop.core is not None:
+                return
+        raise self._loop.not_running()
 
     async def _free(self, rows: list[Leaving]) -> list[Leaving]:
         """Those whose tasks depend on nothing that stays in the intake when these are taken in, in their order."""

@@ -12,10 +12,19 @@ from wsaios.door import mail
 from wsaios.door.desk import Desk
 from wsaios.door.questions import ActOn
 from wsaios.door.taking import Taking
-from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NotPossible, NotRunning, TaskFailed, WrongVersion
+from wsaios.kernel.errors import (
+    InvalidInput,
+    LedgerUnavailable,
+    NotPossible,
+    NotRunning,
+    TaskFailed,
+    Unacknowledged,
+    WrongVersion,
+)
 from wsaios.kernel.events import TakeIn
 from wsaios.kernel.intake import Leaving
 from wsaios.ledger.postgres.link import Link
+from wsaios.scheduler.core import Core
 from wsaios.scheduler.intake import Intake
 
 
@@ -114,6 +123,28 @@ async def test_what_was_cancelled_with_its_lane_ends_under_a_scheduler_that_does
         await rest.taken()
         found = await client.overview()
     assert (found.live, found.ended) == ({"pending": 1}, {"cancelled": 7_011})
+
+
+async def test_a_lane_that_is_cancelled_while_the_core_is_rebuilt_is_cancelled_for_later_owners_too(
+    url: str, scheduler: Scheduler, client: AsyncClient, rest: Rest, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await client.submit_many("echo", [{}] * 7_000, delay_s=3600)
+    call_off = Taking.call_off
+
+    async def without_a_core(self: Taking, *arguments: Any) -> int:
+        with monkeypatch.context() as broken:
+            broken.setattr(Core, "take", lambda *_: 1 / 0)
+            with pytest.raises(Unacknowledged):
+                await scheduler.submit("echo")
+        return await call_off(self, *arguments)
+
+    monkeypatch.setattr(Taking, "call_off", without_a_core)
+    async with scheduler:
+        told = await scheduler.cancel("lane:default")
+    async with Scheduler(url):
+        await rest.taken()
+        found = await client.overview()
+    assert (told, found.live, found.ended) == (7_000, {}, {"cancelled": 7_000})
 
 
 async def test_later_batches_do_not_stand_behind_a_large_one_and_single_tasks_do_not_pass_small_ones(
