@@ -218,7 +218,7 @@ class Limited:
                 taken = self._taken(scope, unit, after.now_us - longest_us, after.now_us)
             else:
                 taken = self._missing(scope, unit, rate, after.now_us, at_most=True)
-            if taken + max(1, cost_of(start.options, unit)) > millionths(rate.burst or rate.amount):
+            if taken + _needs(after, start, unit, rate) > millionths(rate.burst or rate.amount):
                 return False
         gate = _gates(after).gates.get(scope)
         learner = None if gate is None else gate.learner
@@ -250,7 +250,7 @@ class Limited:
             return None
         if rate.burst is not None:
             missing = self._missing(scope, unit, rate, after.now_us, at_most=True)
-            lacking = max(0, missing + max(1, cost_of(start.options, unit)) - millionths(rate.burst))
+            lacking = max(0, missing + _needs(after, start, unit, rate) - millionths(rate.burst))
             return after.now_us + 1 + round(lacking * rate.per_s / rate.amount)
         inside = [each for each in self._starts.values() if scope in scopes(each.lane, each.shard)]
         inside = sorted(inside, key=lambda each: each.at_us)
@@ -300,6 +300,14 @@ def gated(after: After, shard: Shard, lane: str) -> bool:
 def cost_of(options: Effective, unit: str) -> int:
     """What one start takes of a rate."""
     return 1_000_000 if unit == REQUESTS else dict(options.costs).get(unit, 0)
+
+
+def _needs(after: After, start: Start, unit: str, rate: Rate) -> int:
+    """The most that a start waits for: of a bucket, enough for a whole micro-batch."""
+    cost = max(1, cost_of(start.options, unit))
+    if rate.burst is None or unit == REQUESTS:
+        return cost
+    return cost * max(1, min(after.known.handlers[start.shard.handler].batch_size, millionths(rate.burst) // cost))
 
 
 def _gates(after: After) -> Gates:

@@ -203,8 +203,8 @@ def amount(number: int, noun: str) -> str:
 def rate_words(unit: str, rate: Rate) -> str:
     """A rate in words, beginning with the most that it lets start at once."""
     if rate.burst is None:
-        return f"{rate.amount:g} {unit} in {about(rate.per_s)}"
-    return f"{rate.burst:g} {unit} at once and {rate.amount:g} more in {about(rate.per_s)}"
+        return f"{rate.amount:.12g} {unit} in {about(rate.per_s)}"
+    return f"{rate.burst:.12g} {unit} at once and {rate.amount:.12g} more in {about(rate.per_s)}"
 
 
 def moment(at_us: int) -> datetime:

@@ -84,7 +84,7 @@ def limit_of(field: str, limit: object) -> Limit:
         if not isinstance(rate, Rate):
             raise InvalidInput(where, f"must be Rate(amount, per_s), not {rate!r:.80}")
         least = 1.0 if unit == REQUESTS else _LEAST
-        seconds(f"{where}.amount", rate.amount, least, MOST_AMOUNT, what="number")
+        seconds(f"{where}.amount", rate.amount, least if rate.burst is None else _LEAST, MOST_AMOUNT, what="number")
         seconds(f"{where}.per_s", rate.per_s, _SHORTEST_S, _LONGEST_S)
         if rate.burst is not None:
             # An empty bucket is full again within the time of the longest window.

@@ -1,4 +1,4 @@
-"""Token buckets: a burst and then an even pace, whatever happens to the owner."""
+"""Token buckets, and what of a limit lasts when it or its owner changes."""
 
 from collections.abc import Callable
 
@@ -7,7 +7,7 @@ import pytest
 from tests.unit.scheduler.rig import Rig
 from tests.unit.scheduler.test_delays import after
 from tests.unit.scheduler.test_limits import end, rig, task, why
-from wsaios.kernel.engine import Noted
+from wsaios.kernel.engine import Noted, Verdict
 from wsaios.kernel.events import Reported, SetLimits
 from wsaios.planning.limits import given
 
@@ -62,3 +62,45 @@ def test_what_was_taken_stays_taken_when_one_kind_replaces_the_other(before: str
     made.submit(*[task()] * 20)
     made.step(SetLimits(None, [given("handler:echo", [], [then], None)]))
     assert [after(made, 10), after(made, 55)] == [4, 8]
+
+
+@pytest.mark.parametrize("before", ["100000/d", "1000/s", "1000/s,burst=1000"])
+@pytest.mark.parametrize("then", ["5/s", "5/s,burst=5"])
+def test_what_was_taken_of_another_rate_holds_the_new_one_up_for_its_own_time_at_most(before: str, then: str) -> None:
+    made = under(before)
+    made.submit(*[task()] * 80)
+    made.step(SetLimits(None, [given("handler:echo", [], [then], None)]))
+    made.submit(task())
+    assert [after(made, 0.5), after(made, 0.8)] == [80, 81]
+
+
+def test_a_micro_batch_waits_until_the_bucket_has_enough_for_its_rows_and_worse_tasks_wait_with_it() -> None:
+    made = rig(given("lane:default", [], ["tokens=10/s,burst=60"], None))
+    rows = made.submit(*[task("rows", costs={"tokens": 10})] * 20)
+    made.submit(task(priority=-9, costs={"tokens": 1}))
+    after(made, 2)
+    assert "enough is free in 4 s" in why(made, rows[6])
+    for _ in range(14):
+        after(made, 1)
+    assert [len(work.attempts) for work in made.works] == [6, 6, 6, 2, 1]
+
+
+@pytest.mark.parametrize("rate", ["usd=5/d", "usd=5/d,burst=5"])
+def test_what_was_given_back_is_free_after_a_restart(rate: str) -> None:
+    made = under(rate)
+    made.submit(task(costs={"usd": 5}))
+    (attempt,) = made.works[0].attempts
+    made.step(Reported(None, [Noted(attempt.task, attempt.fence, used={"usd": 1})]))
+    end(made)
+    made.restart()
+    made.submit(*[task(costs={"usd": 1})] * 5)
+    assert len(made.works) == 4
+
+
+def test_a_service_that_asked_to_wait_is_left_alone_when_its_limit_is_changed() -> None:
+    made = rig(given("handler:echo", [], [], ["start=1"]))
+    made.submit(task(), task())
+    end(made, verdict=Verdict.RETRY_AFTER, retry_after_s=600)
+    made.step(SetLimits(None, [given("handler:echo", [], [], ["start=2"])]))
+    assert after(made, 599) == 0
+    assert after(made, 2) > 0

@@ -4,7 +4,7 @@ import pytest
 
 from tests.unit.scheduler.rig import Rig
 from tests.unit.scheduler.test_limits import end, rig, task, why
-from wsaios.kernel.engine import Delayed
+from wsaios.kernel.engine import Delayed, Verdict
 from wsaios.kernel.events import Reported, SetLimits
 from wsaios.kernel.limit import Limit, Rate
 
@@ -42,10 +42,10 @@ def test_a_call_that_waits_for_its_worker_is_counted_from_when_it_begins(rate: R
     assert [after(made, 0.9), after(made, 0.2)] == [1, 2]
 
 
-def test_one_that_ends_unheard_of_is_counted_then_and_holds_nothing(rate: Rate) -> None:
+def test_one_that_ends_before_it_began_has_taken_nothing(rate: Rate) -> None:
     made = rig(Limit("handler:echo", rates={"requests": rate}))
     made.submit(*[task()] * 3)
     tell(made)
     after(made, 30)
-    end(made)
-    assert [after(made, 0.9), after(made, 0.2)] == [0, 1]
+    end(made, verdict=Verdict.FAILED)
+    assert [len(made.works), after(made, 0.9)] == [1, 1]

@@ -66,6 +66,8 @@ class Forecast:
         waits = [0.0 if gate.learner is None else max(0.0, gate.learner.closed_us - now_us)]
         for unit, rate in gate.rates.items():
             amount = cost_of(options, unit) * (1 + (calls if unit == REQUESTS else tasks))
+            if rate.held and amount > rate.limit - rate.held:
+                return None
             waits.append(rate.through_us(max(1, amount), now_us) - now_us)
         places = min([gate.most, *fit])
         lacks = set(gate.lacks(options, now_us)).difference(gate.rates)

@@ -4,6 +4,8 @@ from collections import Counter
 from collections.abc import Callable, Collection
 from typing import Final
 
+import msgspec
+
 from wsaios.components.executor.bucket import Bucket
 from wsaios.components.executor.learning import Learner
 from wsaios.components.executor.seat import Seat
@@ -20,16 +22,17 @@ class Wait:
     """A queue that waits for a limit: since when, and by when what it lacks was expected to be free.
 
     `passed`: a worse one may have what it needs, for it is expected to be over in time. For each time that this was
-    wrong, `caution` is doubled: as many times as long as measured such calls are taken to last.
+    wrong, `caution` is doubled: as many times as long as measured such calls are taken to last. `rows` are to start
+    in one call.
     """
 
-    __slots__ = ("caution", "passed", "promised_us", "since_us")
+    __slots__ = ("caution", "passed", "promised_us", "rows", "since_us")
 
     def __init__(self, since_us: int) -> None:
         self.since_us = since_us
         self.promised_us: int | None = None
         self.passed = False
-        self.caution = 1
+        self.caution = self.rows = 1
 
 
 class Gate:
@@ -159,18 +162,16 @@ class Gate:
 
         `now_us` None: it never began.
         """
-        more = now_us is None
+        changed = False
         for unit, rate in self.rates.items():
             cell, amount = (seat.paid or {}).get((self.name, unit), (0, 0))
-            spent = amount if unit == REQUESTS else (seat.spent or {}).get(unit, amount)
-            if now_us is None:
-                rate.undo(amount, cell)
-            elif spent < amount:
+            spent = 0 if now_us is None else amount if unit == REQUESTS else (seat.spent or {}).get(unit, amount)
+            if spent < amount:
                 rate.give_back(amount - spent, cell)
-            elif spent > amount:
+            elif spent > amount and now_us is not None:
                 rate.take(spent - amount, now_us)
-                more = True
-        return more
+            changed |= spent != amount
+        return changed
 
     def stand(self, seat: Seat, *, aside: bool) -> None:
         """A call awaits other tasks, or does no longer: it counts as little as its slot does, but keeps its key."""
@@ -186,6 +187,21 @@ def _counter(rate: Rate, used: Used | None) -> Sliding | Bucket:
 def _counted(gate: Gate, seat: Seat) -> int:
     """1 for a call that counts as running."""
     return 0 if seat.away & AWAITS and not gate.keyed else 1
+
+
+def gathered(gate: Gate, options: Effective, rows: int) -> Effective:
+    """What a micro-batch of so many such rows waits for: of buckets enough for all that they hold.
+
+    Else each row would start alone, as soon as its own cost has trickled in.
+    """
+    if rows == 1 or not options.costs:
+        return options
+    costs = dict(options.costs)
+    buckets = {unit: rate for unit, rate in gate.rates.items() if isinstance(rate, Bucket) and costs.get(unit)}
+    rows = max(1, min([rows, *(rate.limit // costs[unit] for unit, rate in buckets.items())]))
+    return msgspec.structs.replace(
+        options, costs=tuple((unit, cost * rows if unit in buckets else cost) for unit, cost in options.costs)
+    )
 
 
 def cost_of(options: Effective, unit: str) -> int:

@@ -101,7 +101,7 @@ class Gates:
     def leave(self, seat: Seat, now_us: int | None) -> None:
         """An attempt of a call left; `now_us` None: it never began."""
         if seat.delayed and not seat.left:
-            self._release(seat, now_us)
+            self._release(seat, None)
         for gate in self.of(seat.shard, seat.lane):
             gate.rise(seat)
             if gate.rates and not seat.left and gate.settle(seat, now_us):
@@ -161,8 +161,9 @@ class Gates:
         seat.delayed = False
         for gate in self.of(seat.shard, seat.lane):
             _hold(gate, seat, -1)
-            if gate.rates and now_us is not None:
+            if now_us is not None:
                 gate.pay(seat, now_us)
+            if gate.rates:
                 self.usage.paid[gate.name] = None
             if gate.queue:
                 self.stirred[gate.name] = None

@@ -41,6 +41,7 @@ class Learner:
             self._cut_us = now_us
 
     def inherit(self, old: "Learner") -> None:
-        """Go on with what another one has learned."""
+        """Go on with what another one has learned; that the service asked to wait holds whatever is changed."""
+        self.closed_us = old.closed_us
         if old.how == self.how:
-            self._allowed, self._cut_us, self.closed_us = old._allowed, old._cut_us, old.closed_us  # noqa: SLF001  # of its own class
+            self._allowed, self._cut_us = old._allowed, old._cut_us  # noqa: SLF001  # of its own class

@@ -8,7 +8,7 @@ from operator import itemgetter
 from typing import Final
 
 from wsaios.components.executor.backfill import RunUs, given_back, lacked_until_us, shadow
-from wsaios.components.executor.gate import HOLD_US, Gate, Wait, cost_of, fits_after
+from wsaios.components.executor.gate import HOLD_US, Gate, Wait, cost_of, fits_after, gathered
 from wsaios.components.executor.gates import Gates
 from wsaios.components.executor.reasons import behind, too_much, words
 from wsaios.components.executor.shares import passes
@@ -71,16 +71,19 @@ class Queues:
             return MANY
         # Fewer than where no limit counts: what is behind the first may need other amounts.
         options, found = self._options(head, window.shard.handler), MANY - 1
+        together = min(len(window), spec.batch_size)
         for gate in gates:
             if gate.rates or options.resources:
                 unit = gate.never(options)
                 if unit is not None and unit != TASKS:
                     return NEVER
             rows = gate.rows(options, now_us, single=spec.batch_size == 1)
+            if 0 < rows < together and gate.lacks(gathered(gate, options, together), now_us):
+                rows = 0
             if rows > 0 and gate.queue:
                 rows = self._beside(gate, window, head, rows, now_us, single=spec.batch_size == 1)
             if rows <= 0:
-                self._wait(gate, window, options, now_us)
+                self._wait(gate, window, head, together, now_us)
                 return 0
             found = min(found, rows)
         return found
@@ -222,7 +225,7 @@ class Queues:
         gate, head = self._at.get(window.shard.id), window.head()
         if gate is None or head is None or window.parked != LIMIT:
             return None
-        options = self._options(head, window.shard.handler)
+        options = self._needs(gate, window, head)
         refs = [ref for seat in gate.seats for ref in seat.refs]
         detail = words(gate, options, now_us) or behind(gate, self._lack_of_better(gate, window, head, now_us))
         return Held(gate.name, detail, tuple(dict.fromkeys(task for task, _ in refs)))
@@ -240,15 +243,23 @@ class Queues:
             return ""
         *_, other, best = min(found)
         at = self._at.get(other.shard.id) if other.parked == LIMIT else None
-        lack = "" if at is None else words(at, self._options(best, other.shard.handler), now_us)
+        lack = "" if at is None else words(at, self._needs(at, other, best), now_us)
         return lack or f"a slot of lane {other.lane!r}"
 
-    def _wait(self, gate: Gate, window: Window, options: Effective, now_us: int) -> None:
+    def _needs(self, gate: Gate, window: Window, head: Task) -> Effective:
+        """What the next call of a window waits for under a limit."""
+        wait = gate.queue.get(window.shard.id)
+        rows = 1 if wait is None else min(wait.rows, len(window))
+        return gathered(gate, self._options(head, window.shard.handler), rows)
+
+    def _wait(self, gate: Gate, window: Window, head: Task, rows: int, now_us: int) -> None:
         number = window.shard.id
         wait = gate.queue.get(number)
         if wait is None:
             wait = gate.queue[number] = Wait(now_us)
         self.waiting.add(gate, number)
+        wait.rows = rows
+        options = self._needs(gate, window, head)
         lacks = gate.lacks(options, now_us)
         self._pass_on(number, _LOOKS if lacks else _LOOKS_BEHIND)
         if lacks and wait.passed:
@@ -288,7 +299,7 @@ class Queues:
             window, rows, needs = self._windows[number], 1, None
             head = window.head()
             if head is not None:
-                options = self._options(head, window.shard.handler)
+                options = self._needs(gate, window, head)
                 needs = (options.resources, options.costs) if gate.varied else None
                 rows = _room(gate, options, now_us)
                 if rows <= 0:
@@ -361,7 +372,7 @@ class Queues:
             for count, window in enumerate(line, 1):
                 head = window.head()
                 yield (window.bound if head is None else (head.key, head.id)), window.shard.id
-                options = None if head is None else self._options(head, window.shard.handler)
+                options = None if head is None else self._needs(gate, window, head)
                 rows = _room(gate, options, now_us)
                 # What needs less may pass one that people hold back.
                 passed = rows <= 0 and gate.varied and not self.heeds(window)
@@ -390,7 +401,7 @@ class Queues:
         for other, best in self._better(gate, window, head):
             number = other.shard.id
             wait = gate.queue[number]
-            theirs = self._options(best, other.shard.handler)
+            theirs = self._needs(gate, other, best)
             lacks = gate.lacks(theirs, now_us) if other.parked == LIMIT and self._at.get(number) is gate else None
             waits = lacks or (lacks is None and other.parked in {"", LIMIT})
             # Turns differ between lanes and classes. Places do not: what is held goes by them too, or some might hold

@@ -44,6 +44,7 @@ def _lack(gate: Gate, options: Effective, unit: str, now_us: int) -> str:
         wait = f"; {shown(rate.held)} held for calls that wait for a worker process{wait}"
     if isinstance(rate, Bucket):
         gains = f"gains {shown(rate.amount)} in {rate.per_us / MILLION:g} s"
-        return f"has {shown(rate.room(now_us))} of {shown(rate.limit)} {unit} in its bucket, which {gains}{wait}"
+        left = shown(rate.room(now_us) // 1000 * 1000)
+        return f"has {left} of {shown(rate.limit)} {unit} in its bucket, which {gains}{wait}"
     used = shown(rate.limit - rate.held - rate.room(now_us))
     return f"lets {shown(rate.limit)} {unit} start in {rate.per_us / MILLION:g} s, and {used} did{wait}"

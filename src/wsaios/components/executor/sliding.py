@@ -52,10 +52,6 @@ class Sliding:
         self.total -= back
         return True
 
-    def undo(self, amount: int, cell: int) -> None:
-        """What was taken never began."""
-        self.give_back(amount, cell)
-
     def when_us(self, amount: int, now_us: int) -> int | None:
         """From when on `amount` may be taken, if nothing else is; None: time alone does not bring so much."""
         if amount > self.limit:
@@ -72,8 +68,7 @@ class Sliding:
     def through_us(self, amount: int, now_us: int) -> int:
         """When all of `amount` has been taken, piece by piece as soon as there is room."""
         windows, last = divmod(amount - 1, self.limit)
-        first_us = self.when_us(last + 1, now_us) or self.leaves_us(now_us)
-        return first_us + windows * (self.per_us + self.per_us // CELLS)
+        return (self.when_us(last + 1, now_us) or now_us) + windows * (self.per_us + self.per_us // CELLS)
 
     def leaves_us(self, now_us: int) -> int:
         """When what is taken now has left, at the latest."""
@@ -85,7 +80,13 @@ class Sliding:
 
     def leave(self, now_us: int) -> None:
         """Forget what is no longer in the window."""
-        cells = self._cells
+        cells, latest_us = self._cells, self.leaves_us(now_us) - self.per_us
+        # Cells of a longer window end long after what they hold was taken.
+        later = 0
+        while next(reversed(cells), 0) > latest_us:
+            later += cells.popitem()[1]
+        if later:
+            cells[latest_us] = cells.get(latest_us, 0) + later
         while cells:
             cell = next(iter(cells))
             if cell + self.per_us > now_us:
