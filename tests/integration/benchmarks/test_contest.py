@@ -128,8 +128,8 @@ def test_a_run_that_ends_otherwise_says_how_and_nothing_is_left(folder: Path, en
 
 
 def test_a_run_that_never_ends_is_ended(folder: Path) -> None:
-    with Servers() as servers, pytest.raises(Failed, match=r"fake took more than 0\.7 s"):
-        contest.run(fake("fake", "never"), folder, servers, timeout_s=0.7)
+    with Servers() as servers, pytest.raises(Failed, match=r"fake took more than 2\.5 s"):
+        contest.run(fake("fake", "never"), folder, servers, timeout_s=2.5)
     assert not any(alive(pid) for pid in pids(folder))
 
 

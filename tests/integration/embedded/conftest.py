@@ -2,13 +2,16 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from wsaios import Context, LaneSpec, Scheduler, Settings, policies
+from wsaios.bootstrap import SystemClock
 
 QUICK = policies.Mlfq(quanta_ms=(2.0, 4.0, 8.0), boost_s=60.0)
 
@@ -67,6 +70,15 @@ async def until(true: Callable[[], bool]) -> None:
     async with asyncio.timeout(20):
         while not true():  # noqa: ASYNC110  # a call in a lane tells nobody how far it is
             await asyncio.sleep(0.005)
+
+
+@contextmanager
+def time_stands_still() -> Iterator[datetime]:
+    """Nothing comes due for any scheduler meanwhile, however long commits take."""
+    now_us = SystemClock().now_us()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(SystemClock, "now_us", lambda _: now_us)
+        yield datetime.fromtimestamp(now_us / 1e6, UTC)
 
 
 async def quick(number: int) -> int:

@@ -17,10 +17,11 @@ class Mixed:
 
     def __init__(self) -> None:
         self.began: list[float] = []
+        self.least_s = 0.0
 
     def __call__(self, seconds: float) -> None:
-        self.began.append(time.monotonic())
-        time.sleep(seconds)
+        self.began.append(time.time())
+        time.sleep(max(seconds, self.least_s))
 
     def since(self, moment: float) -> int:
         return sum(began > moment for began in self.began)
@@ -47,7 +48,7 @@ async def test_a_better_task_waits_for_one_of_those_that_take_longer_than_they_d
     async with scheduler_of(url) as scheduler:
         scheduler.add_handler("urgent", urgent)
         batch = await handed_out(scheduler, mixed)
-        began = time.monotonic()
+        began = time.time()
         await (await scheduler.submit("urgent", {"seconds": 0.0}, priority=100)).result(timeout_s=SOON_S)
         assert mixed.since(began) < ROWS // 4
         await scheduler.cancel(batch.id)
@@ -61,7 +62,7 @@ async def test_another_short_handler_in_the_lane_keeps_nothing_that_takes_longer
         short = await scheduler.submit_many("other", ({"seconds": 0.0} for _ in range(400)))
         await short.wait(timeout_s=SOON_S)
         batch = await handed_out(scheduler, mixed)
-        began = time.monotonic()
+        began = time.time()
         await (await scheduler.submit("urgent", {"seconds": 0.0}, priority=100)).result(timeout_s=SOON_S)
         assert mixed.since(began) < ROWS // 4
         await scheduler.cancel(batch.id)
@@ -74,7 +75,7 @@ async def test_a_pause_holds_what_has_not_begun(url: str, what: str) -> None:
         batch = await handed_out(scheduler, mixed)
         paused = batch.id if what == "batch" else what
         await scheduler.pause(paused)
-        moment = time.monotonic()
+        moment = time.time()
         await asyncio.sleep(SLOW_S * 8)
         assert mixed.since(moment) <= 2
         await scheduler.cancel(batch.id)
@@ -86,8 +87,11 @@ async def test_a_stop_begins_nothing_more_and_what_had_not_begun_runs_later(url:
     first = scheduler_of(url)
     await first.start()
     batch = await handed_out(first, mixed)
-    moment = time.monotonic()
+    # Rows go on until the stop is heard: so slowly that a late event loop lets no more of them begin.
+    mixed.least_s = 0.5
+    moment = time.time()
     await first.stop()
+    mixed.least_s = 0.0
     assert mixed.since(moment) <= 3
     begun = len(mixed.began) - 400
 
@@ -104,12 +108,17 @@ async def test_what_a_limit_bounds_is_not_handed_out_early(url: str) -> None:
     async with scheduler_of(url, limits=[Limit("handler:asks", rates={"requests": Rate(20, 0.5)})]) as scheduler:
         asks = Mixed()
         scheduler.add_handler("asks", asks)
-        await (await scheduler.submit_many("asks", ({"seconds": 0.0} for _ in range(10)))).wait(timeout_s=SOON_S)
+        first = await scheduler.submit_many("asks", ({"seconds": 0.0} for _ in range(10)))
+        await first.wait(timeout_s=SOON_S)
         batch = await handed_out(scheduler, mixed)
         asked = await scheduler.submit_many("asks", ({"seconds": 0.0} for _ in range(50)), priority=10)
         await asked.wait(timeout_s=SOON_S)
-        for place, began in enumerate(asks.began):
-            assert sum(began <= other < began + 0.45 for other in asks.began[place:]) <= 20
+        lines = [line for task in (*first, *asked) for line in await task.history()]
+        counted = sorted(line.at.timestamp() for line in lines if line.to_state == "running")
+        assert all(later - at >= 0.5 for at, later in zip(counted, counted[20:], strict=False))
+        # Each was the next call of the lane when it was counted, however long its commit took.
+        for at, began in zip(counted, asks.began, strict=True):
+            assert not [other for other in (*asks.began, *mixed.began) if at < other < began]
         await scheduler.cancel(batch.id)
 
 

@@ -20,6 +20,7 @@ class Lease:
         ledger.lease_s = 0.02
         ledger.holds = self.holds  # type: ignore[method-assign]  # a stand-in
         ledger.renew = self.renew  # type: ignore[method-assign]  # a stand-in
+        self.ledger = ledger
         self.sure = True
         self.errors: list[Exception] = []
         self.renewed = 0
@@ -52,11 +53,14 @@ async def test_a_blocked_event_loop_keeps_its_ledger_for_a_while_and_is_named(
     scheduler: Scheduler, capsys: pytest.CaptureFixture[str]
 ) -> None:
     lease = Lease(scheduler)
+    # The lease is short only while the loop is blocked on purpose: a busy machine would be named as well.
+    lease.ledger.lease_s = 1.0
     async with scheduler:
         await asyncio.wait_for(lease.asked.wait(), 10)
-        before = lease.renewed
+        before, lease.ledger.lease_s = lease.renewed, 0.02
         # As a coroutine does that calls a service without awaiting it.
-        time.sleep(1.0)
+        time.sleep(1.3)
+        lease.ledger.lease_s = 1.0
         assert 4 < lease.renewed - before <= LONGEST_STALL / 0.3 + 1
     assert capsys.readouterr().err.count("the event loop stands still") == 1
 

@@ -132,6 +132,7 @@ async def test_a_rate_wakes_by_itself_and_goes_on_after_a_restart_where_it_was(u
     limits = [Limit("handler:call", rates={"requests": Rate(4, 1.0)})]
     async with Scheduler(url, limits=limits) as scheduler:
         scheduler.add_handler("call", call)
+        before = time.monotonic()
         tasks = [await scheduler.submit("call") for _ in range(9)]
         for task in tasks[:3]:
             await task.result(timeout_s=LIMIT_S)
@@ -141,9 +142,9 @@ async def test_a_rate_wakes_by_itself_and_goes_on_after_a_restart_where_it_was(u
         for task in tasks:
             await scheduler.result(task.id, timeout_s=LIMIT_S)
     assert len(began) == 9
-    # Decided at least a second apart; a commit and a thread come in between, so a little less is seen.
-    assert began[4] - began[0] > 0.9
-    assert began[8] - began[4] > 0.9
+    # A start counts when it is decided. Its call begins a commit later, however long that takes.
+    assert began[4] - before > 1
+    assert began[8] - before > 2
 
 
 @pytest.mark.parametrize("lane", ["default", "thread", "process"])

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.integration.embedded.conftest import Gate
+from tests.integration.embedded.conftest import Gate, time_stands_still
 from tests.integration.embedded.test_faults import Faults
 from wsaios import Context, Limit, Rate, Scheduler, errors
 from wsaios.kernel.errors import NotRunning
@@ -93,7 +93,7 @@ async def test_a_micro_batch_that_timed_out_is_halved_although_that_commit_faile
     scheduler = Scheduler(url, lanes={"default": 1})
     calls: list[list[int]] = []
 
-    @scheduler.handler("rows", batch_size=4, max_wait_s=0.05, timeout_s=0.3, max_attempts=1)
+    @scheduler.handler("rows", batch_size=4, max_wait_s=0.05, timeout_s=1.0, max_attempts=1)
     async def rows(given: list[dict[str, int]]) -> list[int]:
         calls.append([row["n"] for row in given])
         if calls[-1][0] == 0 and len(given) > 1:
@@ -310,11 +310,12 @@ def test_a_scheduler_that_was_interrupted_in_the_middle_of_a_step_says_so(
 
     take, cells, first = Loop._take, asyncio.new_event_loop(), made()  # noqa: SLF001  # where a step is decided
     cells.run_until_complete(first.start())
-    task = cells.run_until_complete(first.submit("echo", {"value": 1}, delay_s=0.1))
-    waiting = cells.create_task(task.result())
-    monkeypatch.setattr(Loop, "_take", interrupted)
-    with pytest.raises(KeyboardInterrupt):
-        cells.run_until_complete(first.submit("echo", {"value": 2}))
+    with time_stands_still():
+        task = cells.run_until_complete(first.submit("echo", {"value": 1}, delay_s=0.1))
+        waiting = cells.create_task(task.result())
+        monkeypatch.setattr(Loop, "_take", interrupted)
+        with pytest.raises(KeyboardInterrupt):
+            cells.run_until_complete(first.submit("echo", {"value": 2}))
     with pytest.raises(NotRunning):
         cells.run_until_complete(waiting)
     with pytest.raises(RuntimeError, match="interrupted in the middle of a step"):

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.integration.embedded.conftest import Gate
+from tests.integration.embedded.conftest import Gate, time_stands_still
 from wsaios import Context, GiveUp, LaneSpec, Limits, RetryAfter, Scheduler, errors
 
 
@@ -176,10 +176,11 @@ async def test_larger_priority_starts_first_and_equal_ones_in_order_of_age(sched
 async def test_a_delayed_task_starts_not_before_its_time(scheduler: Scheduler) -> None:
     scheduler.add_handler("now", lambda: 1)
     async with scheduler:
-        at = datetime.now(UTC) + timedelta(seconds=0.2)
-        by_time = await scheduler.submit("now", run_at=at)
-        by_delay = await scheduler.submit("now", delay_s=0.2)
-        why = await by_time.why()
+        with time_stands_still() as now:
+            at = now + timedelta(seconds=0.2)
+            by_time = await scheduler.submit("now", run_at=at)
+            by_delay = await scheduler.submit("now", delay_s=0.2)
+            why = await by_time.why()
         for task in (by_time, by_delay):
             await task.result(timeout_s=10)
             lines = await task.history()

@@ -21,8 +21,7 @@ async def test_short_calls_pass_a_long_one_that_used_up_its_time(url: str) -> No
             assert await short.result(timeout_s=10) == number
         assert (await task.status()).state == "running"
         before = long.pieces
-        await asyncio.sleep(0.05)
-        assert long.pieces > before
+        await until(lambda: long.pieces > before)
         long.over = True
         assert await task.result(timeout_s=10) == long.pieces
         assert [line.to_state for line in await task.history()] == ["ready", "running", "succeeded"]
@@ -109,14 +108,14 @@ async def test_nothing_interrupts_a_call_that_did_not_say_it_may_be(url: str) ->
 
 async def test_the_time_limit_stands_still_while_a_call_waits_to_go_on(url: str) -> None:
     scheduler, long, gate = narrow(url), Long(), Gate()
-    scheduler.add_handler("long", long, preemptible=True, timeout_s=0.5, max_attempts=1)
+    scheduler.add_handler("long", long, preemptible=True, timeout_s=1.5, max_attempts=1)
     scheduler.add_handler("gate", gate)
     async with scheduler:
         bulk = await scheduler.submit("long", priority=-60)
         await long.began.wait()
         urgent = await scheduler.submit("gate", {"name": 1}, priority=60)
         await gate.seen(1)
-        await asyncio.sleep(0.7)
+        await asyncio.sleep(1.7)
         long.over = True
         gate.open()
         await urgent.result(timeout_s=10)

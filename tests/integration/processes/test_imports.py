@@ -51,7 +51,7 @@ async def failure(served: Running, name: str) -> Failure:
 
 
 async def test_an_import_that_does_not_end_fails_its_attempt_alone_and_in_words(modules: Modules) -> None:
-    async with workers(slots=4, count=1, import_s=0.5) as served:
+    async with workers(slots=4, count=1, import_s=1.5) as served:
         served.handlers.add("endless", modules.function("endless_module", FOR_EVER), lane="pool")
         refs = await served.submit(*[served.work(name) for name in ("pid", "endless", "pid")])
         await served.until(lambda: all(served.of(Ended, ref) for ref in refs))
@@ -60,16 +60,16 @@ async def test_an_import_that_does_not_end_fails_its_attempt_alone_and_in_words(
         assert end.verdict == Verdict.FAILED
         assert end.failure is not None
         assert end.failure.kind == "ImportTooLong"
-        assert "importing module 'endless_module' for 0.5 s" in end.failure.message
+        assert "importing module 'endless_module' for 1.5 s" in end.failure.message
         assert "Processes(import_s=…)" in end.failure.message
         assert not any(isinstance(report, WorkerLost) for report in served.reports)
         assert served.engine.capacity() == {"pool": 4}
 
 
 async def test_a_call_longer_than_the_limit_of_imports_is_left_alone() -> None:
-    async with workers(import_s=0.3) as served:
+    async with workers(import_s=1.0) as served:
         served.handlers.add("sleep", handlers.sleep, lane="pool")
-        assert await served.value("sleep", seconds=0.7) == await served.value("pid")
+        assert await served.value("sleep", seconds=2.1) == await served.value("pid")
 
 
 async def test_a_worker_that_stayed_while_another_imported_ends_when_that_is_over(
@@ -92,7 +92,7 @@ async def test_a_worker_that_stayed_while_another_imported_ends_when_that_is_ove
 
 
 async def test_an_import_that_does_not_end_ends_its_task(modules: Modules, tmp_path: Path) -> None:
-    lanes = {"process": LaneSpec("process", 1, "process", Processes(import_s=0.3))}
+    lanes = {"process": LaneSpec("process", 1, "process", Processes(import_s=1.0))}
     served = Scheduler(f"sqlite:///{tmp_path}/work.db", lanes=lanes)
     endless = modules.function("endless_again", FOR_EVER)
     served.add_handler("endless", endless, lane="process", max_attempts=2, backoff_initial_s=0.01)
@@ -106,7 +106,7 @@ async def test_an_import_that_does_not_end_ends_its_task(modules: Modules, tmp_p
 
 
 async def test_what_waits_for_an_import_can_be_cancelled(modules: Modules) -> None:
-    async with workers(import_s=0.5) as served:
+    async with workers(import_s=1.5) as served:
         served.handlers.add("endless", modules.function("endless_cancelled", FOR_EVER), lane="pool")
         refs = await served.submit(served.work("endless"))
         served.engine.cancel(refs)

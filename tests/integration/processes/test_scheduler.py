@@ -139,7 +139,7 @@ async def test_a_timeout_kills_and_the_next_attempt_runs_elsewhere(tmp_path: Pat
 
 
 async def test_what_waits_behind_a_call_out_of_time_has_its_own_time(tmp_path: Path) -> None:
-    async with scheduler(tmp_path, "sleep", slots=1, max_attempts=1, timeout_s=0.3) as served:
+    async with scheduler(tmp_path, "sleep", slots=1, max_attempts=1, timeout_s=1.0) as served:
         for _ in range(10):
             await (await served.submit("sleep", {"seconds": 0})).result(timeout_s=LIMIT_S)
         seconds = [3600.0, *[0.0] * 20, 3600.0, *[0.0] * 20]

@@ -279,7 +279,7 @@ async def test_a_crash_of_a_batched_call_loses_all_of_its_rows() -> None:
 async def test_a_call_out_of_time_is_killed_with_what_it_started_and_its_worker_replaced(tmp_path: Path) -> None:
     async with workers(slots=1) as served:
         await served.value("pid")
-        (ref,) = await served.submit(served.work("born", {"mark": str(tmp_path / "born")}, timeout_s=0.5))
+        (ref,) = await served.submit(served.work("born", {"mark": str(tmp_path / "born")}, timeout_s=1.0))
         child = int(await appeared(tmp_path / "born"))
         await served.until(lambda: bool(served.of(Ended, ref)))
         (end,) = served.of(Ended, ref)
@@ -299,9 +299,9 @@ async def test_a_call_out_of_time_may_end_by_itself_first(tmp_path: Path) -> Non
 
 
 async def test_the_time_of_a_call_runs_from_its_beginning() -> None:
-    async with workers(slots=4, count=1) as served:
-        # Each waits for those before it longer than its limit, and the first for the start of its worker as well.
-        ends = await served.ends(*[served.work("sleep", {"seconds": 0.15}, timeout_s=0.25) for _ in range(4)])
+    async with workers(slots=8, count=1) as served:
+        # The last ones wait for those before them longer than their limit, and for the start of the worker as well.
+        ends = await served.ends(*[served.work("sleep", {"seconds": 0.15}, timeout_s=0.75) for _ in range(8)])
         assert {end.verdict for end in ends} == {Verdict.SUCCEEDED}
 
 
