@@ -268,7 +268,10 @@ def test_the_command_sets_shows_lists_and_removes_limits(ledger: Path) -> None:
     assert found == {
         "on": "tenant:acme",
         "running": {"tasks": 5.0, "gpu": 0.5},
-        "rates": {"requests": {"amount": 60.0, "per_s": 60.0}, "tokens": {"amount": 100_000.0, "per_s": 30.0}},
+        "rates": {
+            "requests": {"amount": 60.0, "per_s": 60.0, "burst": None},
+            "tokens": {"amount": 100_000.0, "per_s": 30.0, "burst": None},
+        },
         "learn": {"start": 3, "least": 1, "most": 1000, "cut": 0.5},
     }
     table = limit(ledger, "list").stdout
