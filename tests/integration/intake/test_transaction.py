@@ -255,10 +255,15 @@ async def test_a_submission_that_is_cancelled_at_any_moment_holds_up_nobody(
     await client.submit("echo", {"value": 0})
     watching, cancelled = await asyncpg.connect(postgres.url()), 0
     held = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND classid = 1465073994"
+    begun = "SELECT state = 'active' FROM pg_stat_activity WHERE pid = $1"
     for place in range(40):
         connection = await asyncpg.connect(postgres.url())
         endless = f"DO $$ BEGIN LOOP PERFORM {schema}.intake_ids(1); END LOOP; END $$"
         asking = asyncio.create_task(connection.execute(endless))
+        # The server forgets a cancel that comes before the statement, which would then never end.
+        async with asyncio.timeout(30):
+            while not await watching.fetchval(begun, connection.get_server_pid()):  # noqa: ASYNC110  # it tells nobody
+                await asyncio.sleep(0.001)
         # Long enough to be in the middle of it, at another place each time.
         await asyncio.sleep(0.01 + place / 10_000)
         await watching.execute("SELECT pg_cancel_backend($1)", connection.get_server_pid())

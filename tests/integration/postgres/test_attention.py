@@ -87,11 +87,15 @@ async def test_a_statement_that_takes_long_is_waited_for(postgres: PostgresServe
 
 
 @pytest.mark.usefixtures("_impatient")
-async def test_a_large_statement_on_a_slow_way_is_waited_for(url: str, proxy: FaultProxy) -> None:
+async def test_a_large_statement_on_a_slow_way_is_waited_for(
+    url: str, proxy: FaultProxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # A way on which nothing moves for half of this is taken for gone, and a busy machine stalls the proxy.
+    monkeypatch.setattr(attention, "SILENT_S", 1.5)
     session = await Session.open(address_of(url), {}, "upkeep")
     await session.script("CREATE TEMPORARY TABLE big (text text)")
     proxy.set(Fault(bytes_per_s=1_000_000))
-    await session.script(f"INSERT INTO big VALUES ('{'x' * ENOUGH}')")
+    await session.script(f"INSERT INTO big VALUES ('{'x' * 2 * ENOUGH}')")
     assert not session.closed()
     await session.close()
 
