@@ -149,7 +149,8 @@ class Inspector:
             waits_s.append(outlook.starts_in_s(core, lane, view.shard.grade, calls, now_us))
         for each in outlook.bottlenecks(core, view, task):
             there = await self._ahead(view, place, each.windows)
-            ahead, wait_us = max(ahead, there[0]), each.wait_us(there, now_us)
+            # The core went on while the ledger was read, and for a rate time must not go back.
+            ahead, wait_us = max(ahead, there[0]), each.wait_us(there, max(now_us, core.book.now_us))
             waits_s.append(None if wait_us is None else wait_us / 1e6)
         known = [wait_s for wait_s in waits_s if wait_s is not None]
         # Who waits although there is enough for it lets a better one go first, nobody knows for how long.

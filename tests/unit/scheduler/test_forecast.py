@@ -174,3 +174,14 @@ async def test_rows_that_share_a_call_are_foreseen_as_one() -> None:
     said = [await hall.why(row) for row in (rows[64], rows[-1])]
     assert [why.ahead for why in said] == [0, 320]
     assert [why.starts_in_s for why in said] == pytest.approx([1, 11], rel=0.01)
+
+
+@pytest.mark.parametrize("rate", [Rate(1, 10), Rate(1, 10, burst=1)])
+async def test_a_question_that_was_asked_before_the_last_start_frees_nothing_of_a_rate(rate: Rate) -> None:
+    hall = Hall(None, Limit("handler:brief", rates={"requests": rate}))
+    last = hall.come("one", 2)
+    hall.rig.now_us -= 9 * SECOND_US
+    await hall.why(last)
+    hall.rig.now_us += 11 * SECOND_US
+    hall.come("other", priority=9)
+    assert len(hall.rig.works) == 1
