@@ -8,7 +8,7 @@ from tests.unit.scheduler.rig import Rig
 from tests.unit.scheduler.test_delays import after
 from tests.unit.scheduler.test_limits import end, rig, task, why
 from wsaios.kernel.engine import Noted, Verdict
-from wsaios.kernel.events import Reported, SetLimits
+from wsaios.kernel.events import Act, Reported, Scope, SetLimits
 from wsaios.planning.limits import given
 
 
@@ -75,11 +75,11 @@ def test_what_was_taken_of_another_rate_holds_the_new_one_up_for_its_own_time_at
 
 
 def test_a_micro_batch_waits_until_the_bucket_has_enough_for_its_rows_and_worse_tasks_wait_with_it() -> None:
-    made = rig(given("lane:default", [], ["tokens=10/s,burst=60"], None))
+    made = rig(given("lane:default", [], ["tokens=15/s,burst=60"], None))
     rows = made.submit(*[task("rows", costs={"tokens": 10})] * 20)
     made.submit(task(priority=-9, costs={"tokens": 1}))
-    after(made, 2)
-    assert "enough is free in 4 s" in why(made, rows[6])
+    after(made, 1)
+    assert "enough is free in 3 s" in why(made, rows[6])
     for _ in range(14):
         after(made, 1)
     assert [len(work.attempts) for work in made.works] == [6, 6, 6, 2, 1]
@@ -104,3 +104,36 @@ def test_a_service_that_asked_to_wait_is_left_alone_when_its_limit_is_changed() 
     made.step(SetLimits(None, [given("handler:echo", [], [], ["start=2"])]))
     assert after(made, 599) == 0
     assert after(made, 2) > 0
+
+
+def test_rows_that_a_slow_bucket_has_enough_for_do_not_wait_for_more() -> None:
+    made = rig(given("handler:rows", [], ["tokens=1000/d,burst=1000"], None))
+    made.submit(task("rows", costs={"tokens": 700}))
+    made.submit(task("rows", costs={"tokens": 100}), *[task("rows", costs={"tokens": 1})] * 7)
+    assert sum(len(work.attempts) for work in made.works) == 9
+
+
+def test_cancelled_rows_are_not_waited_for() -> None:
+    made = rig(given("handler:rows", [], ["tokens=20/s,burst=80"], None))
+    rows = made.submit(*[task("rows", costs={"tokens": 10})] * 16)
+    made.step(*(Act(None, "cancel", Scope("task", number=row)) for row in rows[9:]))
+    assert after(made, 0.6) == 2
+
+
+@pytest.mark.parametrize("event", ["rebuilt", "changed"])
+def test_calls_that_run_give_back_to_the_bucket_whatever_happened_meanwhile(event: str) -> None:
+    rate = "tokens=1000/h,burst=1000"
+    made = under(rate)
+    for _ in range(10):
+        made.submit(task(costs={"tokens": 100}))
+        after(made, 0.001)
+    if event == "rebuilt":
+        made.rebuild()
+    else:
+        made.step(SetLimits(None, [given("handler:echo", ["50"], [rate], None)]))
+    while made.works:
+        (attempt,) = made.works[0].attempts
+        made.step(Reported(None, [Noted(attempt.task, attempt.fence, used={"tokens": 1})]))
+        end(made)
+    made.submit(task(costs={"tokens": 990}))
+    assert len(made.works) == 1

@@ -16,6 +16,8 @@ from wsaios.kernel.task import Effective
 
 HOLD_US: Final = 1_000_000
 """After so long worse ones leave what a task needs of one limit, while it waits for its slot or for another limit."""
+GATHER_US: Final = 5_000_000
+"""A micro-batch waits for no more rows than a bucket gains enough for in this time."""
 
 
 class Wait:
@@ -61,14 +63,14 @@ class Gate:
         """Bound by this from now on; `stored` is what the ledger knows of a rate that was not there."""
         if limit == self.limit:
             return
-        self.limit = limit
+        was, self.limit = self.limit, limit
         self.capacities = {unit: millionths(most) for unit, most in limit.running.items() if unit != TASKS}
         self.varied = bool(self.capacities) or bool(limit.rates.keys() - {REQUESTS})
         self._tasks = int(limit.running.get(TASKS, MANY))
         before, self.rates = self.rates, {}
         for unit, rate in limit.rates.items():
             used = before[unit].used() if unit in before else stored(unit)
-            self.rates[unit] = _counter(rate, used)
+            self.rates[unit] = before[unit] if was.rates.get(unit) == rate else _counter(rate, used)
         learner = None if limit.learn is None else Learner(limit.learn)
         if learner is not None and self.learner is not None:
             learner.inherit(self.learner)
@@ -190,15 +192,20 @@ def _counted(gate: Gate, seat: Seat) -> int:
 
 
 def gathered(gate: Gate, options: Effective, rows: int) -> Effective:
-    """What a micro-batch of so many such rows waits for: of buckets enough for all that they hold.
+    """What a micro-batch of so many such rows waits for: of buckets enough for all, within bounds.
 
-    Else each row would start alone, as soon as its own cost has trickled in.
+    Else each row would start alone, as soon as its own cost has trickled in. The other rows may cost less, or be
+    held back by something else: what that wastes is bounded by `GATHER_US`.
     """
     if rows == 1 or not options.costs:
         return options
     costs = dict(options.costs)
-    buckets = {unit: rate for unit, rate in gate.rates.items() if isinstance(rate, Bucket) and costs.get(unit)}
-    rows = max(1, min([rows, *(rate.limit // costs[unit] for unit, rate in buckets.items())]))
+    buckets = {
+        unit: min(rate.limit, rate.amount * GATHER_US // rate.per_us) // costs[unit]
+        for unit, rate in gate.rates.items()
+        if isinstance(rate, Bucket) and costs.get(unit)
+    }
+    rows = max(1, min([rows, *buckets.values()]))
     return msgspec.structs.replace(
         options, costs=tuple((unit, cost * rows if unit in buckets else cost) for unit, cost in options.costs)
     )

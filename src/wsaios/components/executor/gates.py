@@ -31,6 +31,7 @@ class Gates:
         self.run_us = run_us
         self._set: dict[str, Limit] = {}
         self._own: dict[str, Limit] = {}
+        self._former: dict[str, Gate] = {}
         self._of: dict[Under, tuple[Gate, ...]] = {}
         self.usage = Usage(self.gates)
 
@@ -151,6 +152,8 @@ class Gates:
     def inherit(self, old: "Gates") -> None:
         """Go on with what another one has learned and taken of rates; the rest is counted from who sits."""
         self.usage.inherit(old.usage, self._per_us)
+        # The limits of handlers are not known yet.
+        self._former = {name: gate for name, gate in old.gates.items() if gate.seats}
         for name, gate in old.gates.items():
             own = self._gate(name)
             if own is not None and own.learner is not None and gate.learner is not None:
@@ -198,6 +201,8 @@ class Gates:
         if gate is None:
             gate = self.gates[name] = Gate(name)
         gate.change(limit, lambda unit: self.usage.take(f"{name} {unit}"))
+        if (former := self._former.pop(name, None)) is not None:
+            _take_over(gate, former)
         return gate
 
     def _changed(self) -> None:
@@ -219,6 +224,14 @@ class Gates:
             idle = not gate.seats and not gate.queue and gate.learner is None
             if idle and not any(rate.used() for rate in gate.rates.values()):
                 del self.gates[name]
+
+
+def _take_over(gate: Gate, former: Gate) -> None:
+    """A bucket knows more than is kept of it: how much each call that runs may give back."""
+    for unit, rate in former.limit.rates.items():
+        if rate.burst is not None and gate.limit.rates.get(unit) == rate:
+            former.rates[unit].held = gate.rates[unit].held
+            gate.rates[unit] = former.rates[unit]
 
 
 def _hold(gate: Gate, seat: Seat, times: int) -> None:

@@ -71,7 +71,7 @@ class Queues:
             return MANY
         # Fewer than where no limit counts: what is behind the first may need other amounts.
         options, found = self._options(head, window.shard.handler), MANY - 1
-        together = min(len(window), spec.batch_size)
+        together = _together(window, options, spec.batch_size)
         for gate in gates:
             if gate.rates or options.resources:
                 unit = gate.never(options)
@@ -248,9 +248,8 @@ class Queues:
 
     def _needs(self, gate: Gate, window: Window, head: Task) -> Effective:
         """What the next call of a window waits for under a limit."""
-        wait = gate.queue.get(window.shard.id)
-        rows = 1 if wait is None else min(wait.rows, len(window))
-        return gathered(gate, self._options(head, window.shard.handler), rows)
+        wait, options = gate.queue.get(window.shard.id), self._options(head, window.shard.handler)
+        return options if wait is None else gathered(gate, options, _together(window, options, wait.rows))
 
     def _wait(self, gate: Gate, window: Window, head: Task, rows: int, now_us: int) -> None:
         number = window.shard.id
@@ -436,6 +435,13 @@ class Queues:
             # What is believed of the end of a call changes while it runs.
             self._look_again(gate, now_us + max(_SOON_US, over_us - free_us))
         return back
+
+
+def _together(window: Window, options: Effective, most: int) -> int:
+    """For how many rows of a window, up to `most`, its next call would pay."""
+    if window.shard.concurrency_key:
+        most = min(most, options.concurrency_limit)
+    return window.ready(most) if most > 1 and options.costs else 1
 
 
 def _passes(gate: Gate, mine: Effective, theirs: Effective, lacks: Iterable[str], run_us: RunUs | None) -> bool:
