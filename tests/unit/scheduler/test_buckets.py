@@ -5,10 +5,11 @@ from collections.abc import Callable
 import pytest
 
 from tests.unit.scheduler.rig import Rig
-from tests.unit.scheduler.test_delays import after
-from tests.unit.scheduler.test_limits import end, rig, task, why
+from tests.unit.scheduler.test_delays import after, tell
+from tests.unit.scheduler.test_limits import SPECS, end, rig, task, why
 from wsaios.kernel.engine import Noted, Verdict
 from wsaios.kernel.events import Act, Reported, Scope, SetLimits
+from wsaios.kernel.task import HandlerSpec, LaneSpec
 from wsaios.planning.limits import given
 
 
@@ -137,3 +138,36 @@ def test_calls_that_run_give_back_to_the_bucket_whatever_happened_meanwhile(even
         end(made)
     made.submit(task(costs={"tokens": 990}))
     assert len(made.works) == 1
+
+
+def test_a_micro_batch_does_not_wait_for_what_is_held_for_a_delayed_call() -> None:
+    made = rig(given("tenant:default", [], ["tokens=80/s,burst=80"], None))
+    made.submit(task("far", costs={"tokens": 1}))
+    made.submit(*[task("rows", costs={"tokens": 10})] * 8)
+    tell(made)
+    assert [len(work.attempts) for work in made.works] == [1, 7]
+
+
+@pytest.mark.parametrize("rate", ["60/m,burst=10", "10/10s", "1/10s", "1/10s,burst=1"])
+def test_time_wakes_those_who_leave_a_part_of_a_rate_to_one_that_waits_for_a_slot(rate: str) -> None:
+    specs = (*SPECS, LaneSpec("other", 1), HandlerSpec("next", "other"))
+    made = rig(given("tenant:default", [], [rate], None), specs=specs)
+
+    def until_it_rests() -> None:
+        wake_us = made.step().wake_us
+        for _ in range(200):
+            if wake_us is None:
+                return
+            made.now_us = wake_us
+            wake_us = made.step().wake_us
+        pytest.fail("it wakes for ever")
+
+    made.submit(*[task()] * 10)
+    after(made, 0.001)
+    made.end()
+    made.submit(task("far"), task("next"))
+    until_it_rests()
+    before = after(made, 2)
+    made.submit(*[task()] * 40)
+    until_it_rests()
+    assert len(made.works) == before + 40

@@ -54,6 +54,19 @@ def first_end_us(seats: Iterable[Seat], now_us: int, run_us: RunUs) -> int:
     return min((end_us if end_us > now_us else 2 * now_us - since_us for end_us, since_us in ends), default=now_us)
 
 
+def enough_for_both_us(gate: Gate, mine: Effective, theirs: Effective, now_us: int) -> int | None:
+    """When the next rate that has too little for two such tasks has enough; None: none has too little.
+
+    Of one that never has, a whole turn later: by then the other task may be expected to wait for as long again.
+    """
+    times = (
+        rate.when_us(cost_of(mine, unit) + cost_of(theirs, unit), now_us) or rate.leaves_us(now_us)
+        for unit, rate in gate.rates.items()
+        if cost_of(mine, unit)
+    )
+    return min((at_us for at_us in times if at_us > now_us), default=None)
+
+
 def given_back(gate: Gate, now_us: int, over_us: int, by_us: int) -> set[str]:
     """Of which units a call that starts now and is over then has nothing any more at a later time."""
     units = {unit for unit, rate in gate.rates.items() if rate.leaves_us(now_us) <= by_us}

@@ -201,7 +201,7 @@ def gathered(gate: Gate, options: Effective, rows: int) -> Effective:
         return options
     costs = dict(options.costs)
     buckets = {
-        unit: min(rate.limit, rate.amount * GATHER_US // rate.per_us) // costs[unit]
+        unit: min(rate.limit - rate.held, rate.amount * GATHER_US // rate.per_us) // costs[unit]
         for unit, rate in gate.rates.items()
         if isinstance(rate, Bucket) and costs.get(unit)
     }

@@ -95,6 +95,8 @@ class Gates:
             for gate in self.of(seat.shard, seat.lane):
                 gate.settle(seat, None)
                 _hold(gate, seat, 1)
+                if gate.queue:
+                    self.stirred[gate.name] = None
             seat.delayed, seat.paid = True, None
         if begins_us is not None:
             self._release(seat, begins_us)

@@ -7,7 +7,7 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Final
 
-from wsaios.components.executor.backfill import RunUs, given_back, lacked_until_us, shadow
+from wsaios.components.executor.backfill import RunUs, enough_for_both_us, given_back, lacked_until_us, shadow
 from wsaios.components.executor.gate import HOLD_US, Gate, Wait, cost_of, fits_after, gathered
 from wsaios.components.executor.gates import Gates
 from wsaios.components.executor.reasons import behind, too_much, words
@@ -416,6 +416,8 @@ class Queues:
             if held and _left(gate, mine, theirs, lacks or (), now_us, single=single) < rows:
                 back = self._back_in_time(gate, other, theirs, took_us or _UNKNOWN_US, now_us)
                 rows = min(rows, _left(gate, mine, theirs, {*(lacks or ()), *back}, now_us, single=single))
+                if rows <= 0:
+                    self._look_again(gate, enough_for_both_us(gate, mine, theirs, now_us))
             if rows <= 0:
                 return 0
         return rows
