@@ -171,3 +171,15 @@ def test_time_wakes_those_who_leave_a_part_of_a_rate_to_one_that_waits_for_a_slo
     made.submit(*[task()] * 40)
     until_it_rests()
     assert len(made.works) == before + 40
+
+
+def test_one_that_waits_behind_a_delayed_call_does_not_keep_its_tenant_from_another_rate() -> None:
+    made = rig(given("tenant:acme", [], ["1/s,burst=1"], None), given("handler:far", [], ["1/s,burst=1"], None))
+    made.submit(task(tenant="acme"))
+    end(made)
+    made.submit(task("far", "acme"))
+    made.submit(task("far"))
+    tell(made)
+    assert after(made, 2) == 1
+    made.submit(task(tenant="acme"))
+    assert [work.handler for work in made.works] == ["far", "echo"]

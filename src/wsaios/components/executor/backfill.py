@@ -40,8 +40,12 @@ def lacked_until_us(gate: Gate, wait: Wait, theirs: Effective, now_us: int, run_
         rate = gate.rates.get(unit)
         if rate is None:
             until_us = max(until_us, wait.promised_us or 0, first_end_us(gate.seats, now_us, run_us))
+        elif (when_us := rate.when_us(max(1, cost_of(theirs, unit)), now_us)) is not None:
+            until_us = max(until_us, when_us)
         else:
-            until_us = max(until_us, rate.when_us(max(1, cost_of(theirs, unit)), now_us) or 0)
+            # It is held for calls that wait for a worker: for as long again, for all that anybody knows.
+            since_us = max((seat.since_us for seat in gate.seats if seat.delayed), default=now_us)
+            until_us = max(until_us, 2 * now_us - since_us)
     return until_us
 
 
