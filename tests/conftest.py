@@ -1,12 +1,15 @@
 """What holds for every test: no ledger named from outside, and property tests without a time limit of their own."""
 
 import signal
-from collections.abc import Iterator
+from contextlib import ExitStack
+from typing import Final
 
 import hypothesis
 import pytest
 
 from tests.servers.postgres import PostgresServer, served
+
+_SERVERS: Final = pytest.StashKey[ExitStack]()
 
 # Timing on a shared machine says nothing about behaviour; pytest's own timeout catches what hangs.
 hypothesis.settings.register_profile("wsaios", deadline=None, print_blob=True)
@@ -23,13 +26,25 @@ def _no_ledger_from_outside(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("WSAIOS_LEDGER", raising=False)
 
 
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    """End the servers. As part of their fixtures it would count against the time limit of whichever test is the last.
+
+    They hold some hundred files for each ledger that a test has made.
+    """
+    session.stash.get(_SERVERS, ExitStack()).close()
+
+
+def _until_the_end(session: pytest.Session, *, durable: bool) -> PostgresServer:
+    return session.stash.setdefault(_SERVERS, ExitStack()).enter_context(served(durable=durable))
+
+
 @pytest.fixture(scope="session")
-def postgres() -> Iterator[PostgresServer]:
+def postgres(request: pytest.FixtureRequest) -> PostgresServer:
     """A PostgreSQL server that does not wait for its disk, one for all tests of this process."""
-    yield from served(durable=False)
+    return _until_the_end(request.session, durable=False)
 
 
 @pytest.fixture(scope="session")
-def durable_postgres() -> Iterator[PostgresServer]:
+def durable_postgres(request: pytest.FixtureRequest) -> PostgresServer:
     """A PostgreSQL server as it should be run, for tests of what survives."""
-    yield from served(durable=True)
+    return _until_the_end(request.session, durable=True)

@@ -10,6 +10,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
@@ -183,8 +184,9 @@ def free_port() -> int:
         return port
 
 
+@contextmanager
 def served(*, durable: bool) -> Iterator[PostgresServer]:
-    """A running server, stopped and gone when the generator goes on.
+    """A running server, stopped and gone afterwards.
 
     Without PostgreSQL on the machine the test is skipped, and fails where CI=true says that nothing may be missing.
     """
@@ -200,6 +202,7 @@ def served(*, durable: bool) -> Iterator[PostgresServer]:
         try:
             yield server
         finally:
-            server.stop()
+            # A clean stop would first bring all of it to the disk.
+            server.crash()
     finally:
         shutil.rmtree(folder, ignore_errors=True)

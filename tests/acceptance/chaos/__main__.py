@@ -11,7 +11,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, nullcontext
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Final
 
@@ -44,7 +44,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     folder = Path(tempfile.mkdtemp(prefix="wsaios-chaos-"))
     print(f"{len(chosen)} scenarios, each {lengths.before_s:.0f} + {lengths.fault_s:.0f} + {lengths.after_s:.0f} s")
     rows: list[Row] = []
-    with contextmanager(served)(durable=True) if "postgres" in ledgers else nullcontext() as server:
+    with served(durable=True) if "postgres" in ledgers else nullcontext() as server:
         for row in _rows(chosen, folder, lengths, server):
             rows.append(row)
             # Whoever is interrupted keeps what was measured.

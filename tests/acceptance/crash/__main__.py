@@ -7,7 +7,6 @@ import sys
 import tempfile
 import time
 from collections.abc import Sequence
-from contextlib import contextmanager
 from pathlib import Path
 
 from tests.acceptance.crash.plan import plan
@@ -23,7 +22,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return _run(options, None)
     if missing():
         return 2
-    with contextmanager(served)(durable=True) as server:
+    with served(durable=True) as server:
         return _run(options, server)
 
 

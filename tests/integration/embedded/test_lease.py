@@ -110,8 +110,10 @@ async def test_a_server_that_is_away_for_long_is_waited_for(
     monkeypatch.setattr("wsaios.scheduler.loop._LONGEST_WAIT_S", 0.001)
     ledger = scheduler._parts.ledger  # noqa: SLF001  # the server
     reopen, away = ledger.reopen, [errors.LedgerUnavailable("the ledger", "the server is away")] * 30
+    tried = threading.Event()
 
     def try_again(now_us: int) -> object:
+        tried.set()
         if away:
             raise away.pop()
         return reopen(now_us)
@@ -120,7 +122,7 @@ async def test_a_server_that_is_away_for_long_is_waited_for(
     scheduler.add_handler("one", lambda: 1)
     async with scheduler:
         lease.errors = [errors.LedgerUnavailable("the ledger", "the server is away")]
-        await asyncio.wait_for(lease.asked.wait(), 10)
+        assert await asyncio.to_thread(tried.wait, 10)
         assert await (await scheduler.submit("one")).result(timeout_s=10) == 1
         assert not away
 
@@ -139,6 +141,13 @@ async def test_an_owner_that_may_have_lost_the_ledger_begins_nothing_that_it_had
         begun.set()
         go_on.wait(10)
 
+    def doubts() -> bool:
+        if not doubted.is_set():
+            lease.answers.clear()
+            doubted.set()
+        return False
+
+    doubted = asyncio.Event()
     scheduler = Scheduler(url, lanes={"thread": 1})
     scheduler.add_handler("short", short)
     scheduler.add_handler("hold", hold)
@@ -151,14 +160,13 @@ async def test_an_owner_that_may_have_lost_the_ledger_begins_nothing_that_it_had
         async with asyncio.timeout(10):
             while (await behind[9].status()).state != "running":  # noqa: ASYNC110  # nobody tells
                 await asyncio.sleep(0.001)
-        lease.answers.clear()
-        lease.sure, lease.errors = False, [errors.Fenced("the ledger", 1)]
-        lease.asked.clear()
-        await asyncio.wait_for(lease.asked.wait(), 10)
+        lease.ledger.holds = doubts  # type: ignore[method-assign]  # a stand-in
+        await asyncio.wait_for(doubted.wait(), 10)
         go_on.set()
         engine = scheduler._parts.loop._engine  # noqa: SLF001  # its threads are done when it has room
         async with asyncio.timeout(10):
             while not engine.capacity()["thread"]:  # noqa: ASYNC110  # as above
                 await asyncio.sleep(0.001)
         assert 1 not in came
+        lease.errors = [errors.Fenced("the ledger", 1)]
         lease.answers.set()

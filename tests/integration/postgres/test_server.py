@@ -55,11 +55,11 @@ async def test_a_user_with_a_password_needs_it(postgres: PostgresServer) -> None
 def test_without_a_server_the_test_is_skipped_and_fails_in_ci(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "programs", lambda: None)
     monkeypatch.delenv("CI", raising=False)
-    with pytest.raises(pytest.skip.Exception, match="apt-get install postgresql"):
-        next(served(durable=False))
+    with pytest.raises(pytest.skip.Exception, match="apt-get install postgresql"), served(durable=False):
+        pass
     monkeypatch.setenv("CI", "true")
-    with pytest.raises(pytest.fail.Exception, match="apt-get install postgresql"):
-        next(served(durable=False))
+    with pytest.raises(pytest.fail.Exception, match="apt-get install postgresql"), served(durable=False):
+        pass
 
 
 @pytest.mark.parametrize("may", [True, False])
