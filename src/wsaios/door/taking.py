@@ -20,13 +20,15 @@ _ROWS: Final = 512
 _TASKS: Final = 5000
 _BYTES: Final = 16 << 20
 _TURN_ROWS: Final = 4
+_OUT_OF_TURN: Final = 4
 
 
 class Taking:
     """Reads rows of the intake in their order; the commit that accepts one takes it out.
 
     Where there are many, tasks of their own and the first rows of batches go before the rest, and later batches take
-    turns beside the oldest: they may be urgent, and who left them may wait for them.
+    turns beside the oldest: they may be urgent, and who left them may wait for them. Those that are worked on and would
+    run out of rows get more out of turn; so whatever the policy prefers, comes in first.
 
     `unread` are places of rows that this version cannot read, and why: they stay for one that can.
     """
@@ -67,6 +69,7 @@ class Taking:
         full = full or sum(len(each.body) for each in rows) >= _BYTES
         if full and self._seen:
             await self._take_turn(rows[-1].batch)
+            await self._supply(self._running_low())
         self._seen = max(self._seen, rows[-1].place) if full else 0
         if self._awaited:
             await self._tell()
@@ -79,6 +82,23 @@ class Taking:
                 self._turn = found[-1][0]
                 await self._take(await self._with_parents([first for _, first in found]))
                 return
+
+    def _running_low(self) -> list[int]:
+        """Batches of which rows have ended and no more wait than are in memory, that with the fewest first."""
+        core, waiting = self._loop.core, dict[int, int]()
+        if core is None:
+            return []
+        for window in core.executor.windows.values():
+            batch = core.book.batches.get(window.shard.batch)
+            if batch is not None and batch.ended and window.complete and window.shard.handler == batch.handler:
+                waiting[batch.id] = len(window)
+        return sorted(waiting, key=waiting.__getitem__)
+
+    async def _supply(self, batches: list[int]) -> None:
+        if batches:
+            asked = {"most": _OUT_OF_TURN, "rows": _TURN_ROWS, "unread": list(self.unread)}
+            found = await self._link.rows("intake_supply", batches=batches, **asked)
+            await self._take(await self._with_parents([first for (first,) in found]))
 
     async def _waiting(self, after: int = 0, *, single: bool = False) -> list[Leaving]:
         unread = list(self.unread)

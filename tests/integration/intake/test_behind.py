@@ -1,6 +1,7 @@
 """What somebody asks for while much is in the intake, and what nobody here can read."""
 
 import asyncio
+from collections import Counter
 from typing import Any
 
 import pytest
@@ -8,7 +9,7 @@ import pytest
 from tests.acceptance.postgres.owners import ask
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler
-from wsaios.door import mail
+from wsaios.door import mail, taking
 from wsaios.door.desk import Desk
 from wsaios.door.questions import ActOn
 from wsaios.door.taking import Taking
@@ -26,6 +27,7 @@ from wsaios.kernel.intake import Leaving
 from wsaios.ledger.postgres.link import Link
 from wsaios.scheduler.core import Core
 from wsaios.scheduler.intake import Intake
+from wsaios.sdk import outward
 
 
 @pytest.fixture
@@ -167,6 +169,28 @@ async def test_later_batches_do_not_stand_behind_a_large_one_and_single_tasks_do
         await asyncio.wait_for(over.wait(), 60)
     last = {batch: place for place, batch in enumerate(order)}
     assert last[small.number] < last[0] < last[later.number] < last[large.number]
+
+
+async def test_a_batch_that_is_worked_on_does_not_take_turns_with_those_that_wait(
+    scheduler: Scheduler, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(outward, "CHUNK_ROWS", 10)
+    monkeypatch.setattr(taking, "_TASKS", 100)
+    waiting = [await client.submit_many("nobody knows it", [{}] * 400) for _ in range(10)]
+    worked_on = await client.submit_many("echo", [{}] * 400)
+    take_in, order = Intake.take_in, list[int]()
+
+    def noted(self: Intake, event: TakeIn) -> None:
+        take_in(self, event)
+        order.extend([event.batch] * len(event.tasks))
+
+    monkeypatch.setattr(Intake, "take_in", noted)
+    async with scheduler:
+        await worked_on.wait(timeout_s=60)
+    last = {batch: place for place, batch in enumerate(order)}
+    before = Counter(order[: last[worked_on.number]])
+    # Turn by turn all of them would be whole by then.
+    assert sum(before[each.number] == 400 for each in waiting) <= 8
 
 
 async def test_a_scheduler_depends_on_what_it_has_not_taken_in(

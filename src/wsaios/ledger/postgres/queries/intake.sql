@@ -84,6 +84,18 @@ SELECT batch, first FROM intake
 WHERE batch > :after::bigint AND batch <> 0 AND batch <> :but::bigint AND ready AND place <> ALL (:unread::bigint[])
 ORDER BY batch, place LIMIT :rows::bigint;
 
+-- name: intake_supply
+-- The first ids of the next rows of these batches, in the order given, of so many of them as have some.
+-- batches, most, rows: of each; unread
+SELECT unnest(firsts) FROM (
+    SELECT firsts FROM unnest(:batches::bigint[]) WITH ORDINALITY AS given (number, rank), LATERAL (
+        SELECT ARRAY(
+            SELECT first FROM intake WHERE batch = given.number AND batch <> 0 AND ready AND place <> ALL (:unread::bigint[])
+            ORDER BY batch, place LIMIT :rows::bigint
+        ) AS firsts
+    ) AS next WHERE firsts <> '{}' ORDER BY rank LIMIT :most::bigint
+) AS chosen;
+
 -- name: intake_ahead
 -- What holds these ids, heads of batches first, as `intake_waiting` has it.
 -- ids, unread
