@@ -6,6 +6,7 @@ memory and ledger never disagree between two steps.
 """
 
 from collections.abc import Callable, Collection, Sequence
+from operator import attrgetter
 from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
@@ -251,11 +252,11 @@ class Commit(msgspec.Struct):
 
     def writes(self) -> bool:
         """Whether there is anything to make durable."""
-        return any(getattr(self, name) for name in _WRITES)
+        return any(_written(self))
 
     def writes_only_ends(self) -> bool:
         """Whether there is nothing to make durable but for outcomes and their results."""
-        return not any(getattr(self, name) for name in _WRITES if name != "ended")
+        return not any(_written_but_ends(self))
 
 
 _WRITES = (
@@ -281,6 +282,8 @@ _WRITES = (
     "purged",
     "spilled",
 )
+_written: Final = attrgetter(*_WRITES)
+_written_but_ends: Final = attrgetter(*(name for name in _WRITES if name != "ended"))
 
 
 class Committed(msgspec.Struct):

@@ -335,7 +335,8 @@ class Book(Draft):
 
     def _count(self, shard: Shard, state: State, by: int = 1, *, ran: bool = False) -> None:
         batch = self._touched_batches[shard.batch] = self.batches[shard.batch]
-        batch.ended[int(state)] = batch.ended.get(int(state), 0) + by
+        number = int(state)
+        batch.ended[number] = batch.ended.get(number, 0) + by
         if THEN in batch.meta:
             self.standing.stand(shard, -by)
             if ran:

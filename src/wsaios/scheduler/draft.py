@@ -18,6 +18,7 @@ CALLED_OFF: Final = "called_off"
 _PENDING: Final = int(State.PENDING)
 _READY: Final = int(State.READY)
 _RUNNING: Final = int(State.RUNNING)
+_SEALED: Final = int(BatchState.SEALED)
 
 
 class Telling:
@@ -232,7 +233,7 @@ class Draft:
 
     def _staged(self, task: Task) -> bool:
         batch = self.batches.get(self.shards[task.shard].batch)
-        return batch is not None and batch.state != BatchState.SEALED
+        return batch is not None and batch.state != _SEALED
 
 
 def shard_key(shard: Shard) -> tuple[str, str, str, int, str, int]:

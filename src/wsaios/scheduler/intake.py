@@ -269,7 +269,7 @@ def make(book: Book, new: NewTask, batch: int = 0, at_us: int | None = None, dep
     if due is not None and due <= now:
         due = None
     state, reason = (_READY, None) if due is None else (_PENDING, NOT_YET)
-    options = new.options if new.options != _PLAIN else None
+    options = None if new.options is None or new.options == _PLAIN else new.options
     body = Body(came_us, priority, 0, 0, 0, 0, 0, 0, 0, new.deadline_us, options, new.traceparent, reason, 0, [])
     body.depth, body.callback = depth, new.callback
     if new.path_us:

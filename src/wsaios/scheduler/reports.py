@@ -47,6 +47,7 @@ from wsaios.scheduler.stages import Stages
 
 _SUCCEEDED: Final = Verdict.SUCCEEDED
 _ASKED_TO_WAIT: Final = frozenset({Verdict.RETRY_AFTER, Verdict.REFUSED})
+_DONE: Final = State.SUCCEEDED
 _RUNNING: Final = int(State.RUNNING)
 _INTERRUPTED: Final = "its program was interrupted"
 _MOST_INTERRUPTS: Final = 3
@@ -104,7 +105,7 @@ class Reports:
                     self._stages.pass_on(task, report.result)
                 else:
                     said = f"Output: {storable(report.output).rstrip()}" if report.output else None
-                    book.close(task, State.SUCCEEDED, said, result=report.result)
+                    book.close(task, _DONE, said, result=report.result)
             else:
                 self._ended(report)
 

@@ -160,7 +160,8 @@ class Runs:
             unheard, self._unheard = self._unheard, []
             for event in unheard:
                 self._waits.signal(event)
-        self._lead_on()
+        if book.onward:
+            self._lead_on()
         if self._effects is not book.effects:
             self._effects, self._heard = book.effects, 0
         if not self._courses and not self._steps.more():

@@ -53,7 +53,8 @@ class Sifting:
     def run(self) -> None:
         """Go on with what a new step of the core has."""
         self._room = ROOM
-        self._go_on()
+        if self._turns:
+            self._go_on()
 
     def _go_on(self) -> None:
         while self._turns and self._room > 0:

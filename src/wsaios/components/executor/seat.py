@@ -2,40 +2,38 @@
 
 from collections.abc import Sequence
 
+import msgspec
+
 from wsaios.kernel.executor import Ref, Turn
 from wsaios.kernel.task import Effective, Shard
 
 
-class Seat:
-    """One slot taken by a call, with how many of its attempts it still holds; while it is `away` the slot is free.
+class Seat(msgspec.Struct, eq=False, gc=False):
+    """One slot taken by a call, with how many of its attempts are `left`; while it is `away` the slot is free.
 
+    `key` is the concurrency key of its shard, `size` the number of its `refs`.
     `away` has a bit for each reason: it awaits other tasks, rests at a checkpoint, or hangs. `paid` is what was taken
     of rates for it, by limit and unit: cell and amount; `spent` what it says to have used, by unit (None: it said
     nothing). `ahead`: there was no slot for it yet when it was handed out. `delayed`: it waits for a worker, and its
     part of rates is held for it.
     """
 
-    __slots__ = (
-        "ahead", "alone", "away", "charged", "delayed", "key", "lane", "left", "options", "paid", "refs", "shard",
-        "since_us", "size", "spent", "turn", "used_us",
-    )  # fmt: skip
-
-    def __init__(self, lane: str, shard: Shard, refs: Sequence[Ref], options: Effective, since_us: int) -> None:
-        self.lane = lane
-        self.refs = refs
-        self.shard = shard
-        self.key = shard.concurrency_key
-        self.options = options
-        self.left = self.size = len(refs)
-        self.alone = self.size == 1
-        self.away = 0
-        self.ahead = self.delayed = False
-        self.since_us = since_us
-        self.used_us = 0
-        self.charged = 0.0
-        self.turn: Turn | None = None
-        self.paid: dict[tuple[str, str], tuple[int, int]] | None = None
-        self.spent: dict[str, int] | None = None
+    lane: str
+    shard: Shard
+    key: str
+    refs: Sequence[Ref]
+    size: int
+    left: int
+    options: Effective
+    since_us: int
+    ahead: bool
+    away: int = 0
+    delayed: bool = False
+    used_us: int = 0
+    charged: float = 0.0
+    turn: Turn | None = None
+    paid: dict[tuple[str, str], tuple[int, int]] | None = None
+    spent: dict[str, int] | None = None
 
     def ran(self, now_us: int, ran_us: int | None) -> int:
         """How long the call has run in its slot until now, µs; `ran_us`: measured, where it may have waited before."""

@@ -92,7 +92,8 @@ class Shelf:
 
     def room(self) -> int:
         """How many rows of one shard may be in memory: the more shards, the fewer."""
-        return max(64, min(ROOM, ROWS_IN_MEMORY // (len(self.windows) or 1)))
+        count = len(self.windows)
+        return ROOM if count * ROOM <= ROWS_IN_MEMORY else max(64, ROWS_IN_MEMORY // count)
 
     def drop(self, window: Window) -> None:
         """Forget a window that has nothing in it nor in the ledger."""

@@ -69,15 +69,15 @@ class Slots:
 
     def take(self, lane: str, shard: Shard, refs: list[Ref], options: Effective, now_us: int) -> None:
         """One slot for these attempts of a shard, and what they hold of limits."""
-        seat = Seat(lane, shard, refs, options, now_us)
+        size, taken = len(refs), self._taken[lane]
+        seat = Seat(lane, shard, shard.concurrency_key, refs, size, size, options, now_us, taken >= self._limits[lane])
         if self.meter.shares:
             seat.charged = self.meter.began(lane, shard)
-        seat.ahead = self._taken[lane] >= self._limits[lane]
-        self._taken[lane] += 1
+        self._taken[lane] = taken + 1
         if self.reserved and lane in self.reserved:
             self._graded[lane][shard.grade] += 1
         if seat.key:
-            self._keys[seat.key] = self._keys.get(seat.key, 0) + len(refs)
+            self._keys[seat.key] = self._keys.get(seat.key, 0) + size
             self._key_limits.setdefault(seat.key, []).append(options.concurrency_limit)
         for ref in refs:
             self._seats[ref] = seat

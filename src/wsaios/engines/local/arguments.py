@@ -16,6 +16,7 @@ from wsaios.kernel.json_text import JsonWriter
 from wsaios.kernel.signature import check_names
 from wsaios.kernel.task import Codec
 
+_JSON: Final = int(Codec.JSON)
 _from_json: Final = msgspec.json.Decoder(dict[str, Any]).decode
 _from_result: Final = msgspec.json.Decoder(tuple[Any]).decode
 _KINDS: Final = {str: "a text", int: "a number", float: "a number", bool: "true or false", list: "a list"}
@@ -36,8 +37,8 @@ def arguments_of(attempt: Attempt, handler: Handler) -> dict[str, Any]:
         GiveUp: this handler cannot be called with it, be it the result of another one.
     """
     try:
-        if attempt.codec == Codec.JSON:
-            if attempt.payload.startswith(b"["):
+        if attempt.codec == _JSON:
+            if attempt.payload[:1] == b"[":
                 return _handed_on(_from_result(attempt.payload)[0], handler)
             return _fitting(_from_json(attempt.payload), handler)
         if attempt.codec == Codec.MSGPACK:
