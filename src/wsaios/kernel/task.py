@@ -244,7 +244,10 @@ class Outcome(msgspec.Struct, array_like=True, gc=False):
 
 
 class NewTask(msgspec.Struct, array_like=True):
-    """One call of a handler as it comes in, checked and encoded; the core gives it its id when `id` is 0."""
+    """One call of a handler as it comes in, checked and encoded; the core gives it its id when `id` is 0.
+
+    `depth` is the longest chain of tasks before it, where `depends_on` does not name them.
+    """
 
     handler: str
     payload: bytes
@@ -267,6 +270,7 @@ class NewTask(msgspec.Struct, array_like=True):
     path_us: int = 0
     callback: str = ""
     elapsed_us: int = 0
+    depth: int = 0
 
 
 class Shard(msgspec.Struct, frozen=True, array_like=True):

@@ -271,7 +271,7 @@ def make(book: Book, new: NewTask, batch: int = 0, at_us: int | None = None, dep
     state, reason = (_READY, None) if due is None else (_PENDING, NOT_YET)
     options = None if new.options is None or new.options == _PLAIN else new.options
     body = Body(came_us, priority, 0, 0, 0, 0, 0, 0, 0, new.deadline_us, options, new.traceparent, reason, 0, [])
-    body.depth, body.callback = depth, new.callback
+    body.depth, body.callback = depth or new.depth, new.callback
     if new.path_us:
         body.path_us, body.elapsed_us = new.path_us, new.elapsed_us
     if new.then:

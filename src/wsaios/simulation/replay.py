@@ -118,12 +118,13 @@ class Replay:
                 if next_us == NEVER_US:
                     break
                 now_us, answer = max(now_us, next_us), None
-                if group is not None and came_us == now_us:
-                    events.append(Submit(group, [self._task(self._jobs[place]) for place in group]))
-                    group = next(self._groups, None)
+                # Ends first: the step of a run is given its place when the one before it has been measured.
                 reports = self._engine.reports(now_us)
                 if reports:
                     events.append(Reported(None, reports))
+                if group is not None and came_us == now_us:
+                    events.append(Submit(group, [self._task(self._jobs[place]) for place in group]))
+                    group = next(self._groups, None)
             effects = core.step(events, now_us, answer)
             core.handed(effects)
             answer = ledger.commit(effects.commit)
@@ -157,6 +158,7 @@ class Replay:
             options=self._options(job) if job.key and self._keys else job.options,
             concurrency_key=job.key,
             depends_on=tuple(self._ids[parent] for parent in job.parents) if job.parents else (),
+            depth=job.depth,
             path_us=job.path_us,
             elapsed_us=job.elapsed_us,
             due_us=job.arrival_us if job.before_us else None,

@@ -19,8 +19,8 @@ Progress = Callable[[int], None]
 class Job(NamedTuple):
     """One call. `grade` names its class in the figures; `parents` are places of other jobs. Times are µs (UTC).
 
-    `lane` is the one that it asked for itself ("": that of its handler), `key` its concurrency key; `path_us` and
-    `elapsed_us` are as in `wsaios.kernel.policy.Facts`.
+    `lane` is the one that it asked for itself ("": that of its handler), `key` its concurrency key; `depth`,
+    `path_us` and `elapsed_us` are as in `wsaios.kernel.policy.Facts`.
 
     `service_us` is the time of all attempts. `tries` are those before the last one: how long each ran, and how long the
     job waited afterwards until it could be tried again. `before_us`: it was accepted so long before `arrival_us`, and
@@ -42,6 +42,7 @@ class Job(NamedTuple):
     elapsed_us: int = 0
     tries: tuple[tuple[int, int], ...] = ()
     before_us: int = 0
+    depth: int = 0
 
     @property
     def accepted_us(self) -> int:

@@ -7,7 +7,7 @@ import msgspec
 
 from wsaios.kernel.ledger import FactOf, Reads, TaskView
 from wsaios.kernel.limit import EACH, SCOPES, Limit
-from wsaios.kernel.policy import Ordering
+from wsaios.kernel.policy import Mlfq, Ordering
 from wsaios.kernel.states import State
 from wsaios.kernel.task import CALLBACK_HANDLER, GRADES, Entry
 from wsaios.scheduler.book import PASSED_ON
@@ -22,6 +22,7 @@ IN_CODE: Final = (
     "and which handler runs in which lane; --slots, --reserve, --limit, --batch-size and --lane say it"
 )
 PARENTS: Final = "dependencies: what waited for other tasks may start from when it was ready in the recorded run"
+CHECKPOINTS: Final = "where handlers have checkpoints: here every call yields as soon as its quantum is used up"
 KEYS_IN_CODE: Final = (
     "how many calls may run at a time under a concurrency key, where their handler says it in code: it is one, unless "
     "--limit key:NAME=NUMBER says otherwise"
@@ -56,6 +57,8 @@ def ledger_trace(reads: Reads, name: str, lanes: Iterable[str] = ()) -> Trace:
         left_out.append(f"what was learned from refusals, by the limits for {', '.join(learning)}")
         limits = [msgspec.structs.replace(limit, learn=None) for limit in limits]
     ordering = next((msgspec.convert(value, Ordering) for value in _fact(reads, *ORDER)), Ordering())
+    if isinstance(ordering.policy, Mlfq):
+        left_out.append(CHECKPOINTS)
     return Trace(name, "ledger", jobs, 0, limits, ordering, left_out)
 
 
@@ -107,6 +110,7 @@ def _job(view: TaskView, history: list[Entry]) -> Job | None:
         lane=shard.lane,
         key=shard.concurrency_key,
         options=body.options,
+        depth=body.depth,
         path_us=body.path_us,
         elapsed_us=body.elapsed_us,
         tries=tuple(tries[:-1]),

@@ -148,6 +148,25 @@ async def test_what_waited_for_its_time_or_for_other_tasks_had_its_place_meanwhi
     assert list(Replay(trace, Ordering(PROFILES["fcfs"]), Setting(1)).run().order) == order
 
 
+async def test_depth_counts_in_a_replay_as_it_did(tmp_path: Path) -> None:
+    url = f"sqlite:///{tmp_path / 'run.db'}"
+    async with Scheduler(url, lanes={"default": 1}, policy="balanced") as scheduler:
+        scheduler.add_handler("work", work)
+        await scheduler.pause("all")
+        parent = await scheduler.submit("work", {"ms": 1})
+        others = [await scheduler.submit("work", {"ms": 1}) for _ in range(3)]
+        child = await scheduler.submit("work", {"ms": 1}, depends_on=[parent])
+        await scheduler.resume("all")
+        for task in (*others, child):
+            await task.result(timeout_s=30)
+    trace = recorded(url)
+    # All are there at once, as behind the pause.
+    first_us = trace.jobs[0].arrival_us
+    trace.jobs = [job._replace(arrival_us=first_us, before_us=0) for job in trace.jobs]
+    assert dispatched(url).index(4) < dispatched(url).index(3)
+    assert Replay(trace, Ordering(PROFILES["balanced"]), Setting(1)).run().order[0] == 4
+
+
 async def test_a_flipped_comparison_changes_the_live_order_and_that_of_the_replay(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
