@@ -5,7 +5,7 @@ import os
 import random
 import sys
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, cast, get_args
 from zoneinfo import ZoneInfo
@@ -31,7 +31,7 @@ from wsaios.kernel.ledger import Ledger, Opening, Reads
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.task import HandlerSpec, LaneKind, LaneSpec, Options, Processes
-from wsaios.kernel.trigger import Languages
+from wsaios.kernel.trigger import Languages, TriggerSpec
 from wsaios.ledger.failpoint_exit import from_environment
 from wsaios.ledger.location import locate
 from wsaios.ledger.sqlite import SqliteLedger
@@ -314,10 +314,12 @@ class Parts:
         self._rng = random.Random()  # noqa: S311  # jitter, no secret
         self._tuned = False
         self._loaded = False
+        self._declared: Sequence[TriggerSpec] = ()
 
-    async def start(self, who: str) -> Opening:
-        """Own the ledger and begin; also again after `stop`."""
+    async def start(self, who: str, declared: Sequence[TriggerSpec] = ()) -> Opening:
+        """Own the ledger and begin, with the triggers that the code has `declared`; also again after `stop`."""
         refuse_while_loading()
+        self._declared = declared
         self._reads.renew()
         opening = await self.lifecycle.start(who)
         _TUNING.enter()
@@ -376,6 +378,7 @@ class Parts:
             core.wanted = wanted
         if not self.settings.only_client:
             core.wanted_limits = unlike(self.settings.bounds, opening.facts)
+            core.wanted_triggers = self._declared
         return core
 
     def _watcher_failed(self, error: BaseException) -> None:

@@ -16,6 +16,7 @@ from wsaios.kernel.ports import Rng
 from wsaios.kernel.retry import POISON_DEATHS, POISON_LOSSES, SUSPECT_DEATHS
 from wsaios.kernel.states import State
 from wsaios.kernel.task import BatchState, Failure, Flag, Task
+from wsaios.kernel.trigger import TriggerSpec
 from wsaios.scheduler.batches import Batches
 from wsaios.scheduler.book import Book, free_keys
 from wsaios.scheduler.bounds import Bounds
@@ -97,6 +98,7 @@ class Core:
         self._stops = any((component, key) == _STOPS for component, key, _ in opening.facts)
         self.wanted: Ordering | None = None
         self.wanted_limits: list[Limit] = []
+        self.wanted_triggers: Sequence[TriggerSpec] = ()
         self._settled = False
         self.heritage = Heritage()
         self._handle: dict[type, Callable[[Any], None]] = {
@@ -250,7 +252,7 @@ class Core:
         """
         if old.settled:
             # What was wanted at the start was said, and may have been changed since.
-            self.wanted, self.wanted_limits, self._settled = None, [], True
+            self.wanted, self.wanted_limits, self.wanted_triggers, self._settled = None, [], (), True
         self.heritage.take(old.heritage, old.executor, [old.book.effects, *failed], unsent, reports)
         self._reports.sizes = self.heritage.sizes
         self.executor.slots.inherit(old.executor.slots)
@@ -312,7 +314,7 @@ class Core:
         if self._pursuit is not None:
             self._pursuit.recover(opening.facts)
         self.heritage.settle(book)
-        self.triggers.recover(opening.facts)
+        self.triggers.recover(opening.facts, self.wanted_triggers)
 
     def _revive(self, task: Task) -> None:
         """A task that was in flight when its owner died or its core was thrown away."""

@@ -25,7 +25,7 @@ class Ownership:
             LedgerOwned: another one has it.
             LedgerTooNew, LedgerBroken, LedgerUnavailable: as they say.
         """
-        opening = await self._parts.start(self._parts.settings.who)
+        opening = await self._parts.start(self._parts.settings.who, self._declarations.specs())
         try:
             await self._recalls.now({run.version for run in opening.runs})
             await self._declarations.begin()

@@ -151,6 +151,10 @@ class Declarations:
         if self._live:
             self._send(spec)
 
+    def specs(self) -> list[TriggerSpec]:
+        """All that are declared."""
+        return list(self._specs.values())
+
     def discard(self, name: str) -> None:
         """It was removed, and is not to be declared again."""
         self._specs.pop(name, None)

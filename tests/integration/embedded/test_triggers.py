@@ -240,3 +240,22 @@ async def test_events_that_cannot_be_told_are_refused(scheduler: Scheduler) -> N
         ):
             with pytest.raises(InvalidInput, match=told):
                 await scheduler.emit(name, data)
+
+
+async def test_what_was_due_under_an_old_declaration_fires_as_the_code_declares_it_now(url: str) -> None:
+    async with Scheduler(url):
+        pass
+    async with AsyncClient(url) as client:
+        await client.triggers.at(NOW, "old", {"text": "old"}, name="renamed")
+        await client.triggers.at(NOW, "new", {"text": "too early"}, name="put off")
+        await client.triggers.on_event("came", "old", {"text": "old"}, name="hears")
+        await client.emit("came")
+    scheduler = Scheduler(url)
+    scheduler.add_handler("new", lambda text: text)
+    scheduler.at(NOW, "new", {"text": "new"}, name="renamed")
+    scheduler.at(NOW + dt.timedelta(days=1), "new", {"text": "in time"}, name="put off")
+    scheduler.on_event("came", "new", {"text": "new"}, name="hears")
+    async with scheduler, AsyncClient(url) as client:
+        await scheduler.flush()
+        assert [task.handler for task in await client.tasks()] == ["new", "new"]
+        assert await results(scheduler, "renamed", "hears") == ["new", "new"]

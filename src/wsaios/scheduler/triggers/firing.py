@@ -137,7 +137,8 @@ class Firing:
         return self.next(known)
 
     def _wait(self, known: Known, moment: Moment) -> None:
-        if len(known.waiting) >= MOST_WAITING:
+        # An event that came this far is acknowledged, or will be.
+        if len(known.waiting) >= MOST_WAITING and moment.event is None:
             known.standing.skipped += 1
             return
         self._places += 1

@@ -3,14 +3,14 @@
 Each firing is in one commit with what it starts.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from heapq import heappop, heappush
 from typing import Any, Final
 
 from wsaios.kernel.errors import NotPossible, UnknownTrigger
 from wsaios.kernel.events import ActOnTrigger, AskTriggers, PutTrigger
 from wsaios.kernel.faculties import Hub
-from wsaios.kernel.trigger import Moment, OnCron, OnTime, StartWorkflow
+from wsaios.kernel.trigger import Moment, OnCron, OnTime, StartWorkflow, TriggerSpec
 from wsaios.planning.due import due
 from wsaios.planning.state_changes import Tree, changed, placed, tree_of
 from wsaios.planning.triggers import first_through_us
@@ -43,9 +43,15 @@ class Triggers:
         self._state: Tree | None = None
         self._stirred = False
 
-    def recover(self, facts: Facts) -> None:
-        """Go on from what the ledger says; where nothing fires, `load` it only."""
+    def recover(self, facts: Facts, declared: Iterable[TriggerSpec] = ()) -> None:
+        """Go on from what the ledger says; where nothing fires, `load` it only.
+
+        Those that are `declared` otherwise now are changed before anything fires.
+        """
         self.load(facts)
+        for spec in declared:
+            if self._roster.get(spec.name) is not None:
+                self._roster.put(spec)
         self.events.recover(facts)
         if not self._fires:
             return

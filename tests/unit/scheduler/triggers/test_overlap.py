@@ -99,6 +99,20 @@ def test_the_end_and_the_next_start_are_one_commit() -> None:
     assert len(effects.commit.ended) == len(effects.commit.accepted) == 1
 
 
+def test_events_that_were_acknowledged_where_nothing_fires_wait_beyond_the_bound(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(firing, "MOST_WAITING", 2)
+    alarm = Alarm()
+    alarm.put(OnEvent("e"), start=NUMBER, overlap="queue")
+    alarm.restart(fires=False)
+    for number in range(6):
+        alarm.emit("e", number)
+    alarm.restart(fires=True)
+    assert (alarm.view().waiting, alarm.view().skipped) == (5, 0)
+    assert isinstance(alarm.emit("e", 6), NotPossible)
+
+
 def test_a_queue_is_bounded_and_its_events_are_refused_not_lost(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(firing, "MOST_WAITING", 2)
     alarm = Alarm()
