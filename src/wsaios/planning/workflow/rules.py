@@ -125,12 +125,18 @@ def _check_names(number: int, step: Step, handlers: Collection[str] | None, find
             findings.append(Finding(path, "unknown-handler", message, called, findings.meant(called, handlers)))
     if step.then or step.foreach:
         _check_way(number, step, findings)
+    if step.wait_for is not None and "${" in step.wait_for.event:
+        message = f"the event of step {step.id!r} is a name, and not filled in; choose among events with filter"
+        findings.append(Finding(("steps", number, "wait_for", "event"), "type", message, "event"))
     if (handler is None or handler.isprintable()) and not (step.model or step.lane or step.concurrency_key):
         return
     for name in _NAMES:
         value = getattr(step, name)
         if value and not value.isprintable():
             message = f"{name} of step {step.id!r} must have printable characters only"
+            findings.append(Finding(("steps", number, name), "type", message, name))
+        elif value and "${" in value:
+            message = f"{name} of step {step.id!r} is a name, and not filled in; write it without ${{ }}"
             findings.append(Finding(("steps", number, name), "type", message, name))
 
 

@@ -35,6 +35,8 @@ STEP = '{"id": "a", "handler": "m:f"'
         (HEAD + "- {id: a, wait_for: {event: e}, ⟦foreach: '[1]'}", "type", "foreach", "", "nothing to do for each"),
         (HEAD + "- {id: a, wait_for: {event: e}, ⟦then: [b]}", "type", "then", "", "no result to go on with"),
         (HEAD + '- {id: a, lane: ⟦"x\\ny", handler: f}', "type", "lane", "", "printable"),
+        (HEAD + "- {id: a, handler: f, concurrency_key: ⟦'u-${run.id}'}", "type", "concurrency_key", "", "not filled"),
+        (HEAD + "- {id: a, wait_for: {event: ⟦'paid-${run.id}'}}", "type", "event", "", "choose among events with"),
         (HEAD + "- {id: a, handler: f}\n- {id: ⟦a, handler: f}", "duplicate-id", "a", "", "step number 1 already"),
         (
             HEAD + "- {id: ab, handler: f}\n- {id: b, handler: f, depends_on: [⟦a]}",
