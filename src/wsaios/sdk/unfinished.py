@@ -17,7 +17,7 @@ def unfinished_run(ledger: str | None, of: Plan | str, given: Mapping[str, objec
     """The id of the latest run that is under way of a plan or name, with this input and tenant; "": there is none."""
     with Client(ledger) as client:
         try:
-            views = client.runs(("running",), limit=_LATEST)
+            views = client.runs(("running", "paused"), limit=_LATEST)
         except LedgerUnavailable as error:
             if error.unmade:
                 return ""

@@ -127,6 +127,17 @@ def test_a_run_that_was_left_goes_on_by_its_id(shell: Shell) -> None:
         assert '"sum":14' in waits.communicate(timeout=60)[0]
 
 
+def test_the_same_command_goes_on_with_a_run_that_was_left_and_paused(shell: Shell) -> None:
+    run_id = shell("run", "flow.yaml", "--detach").split()[0]
+    shell("pause", run_id)
+    with shell.start("run", "flow.yaml") as waits:
+        assert waits.stderr is not None
+        assert waits.stderr.readline().startswith(f"{run_id} was left unfinished")
+        assert waits.stderr.readline().startswith(f"{run_id} is paused")
+        shell("resume", run_id)
+        assert '"sum":14' in waits.communicate(timeout=60)[0]
+
+
 def test_a_run_that_was_left_can_be_cancelled(shell: Shell) -> None:
     run_id = shell("run", "flow.yaml", "--detach").split()[0]
     shell("cancel", run_id)
