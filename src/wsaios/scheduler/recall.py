@@ -5,8 +5,9 @@ from collections.abc import Iterable
 
 import msgspec
 
-from wsaios.kernel.run import EARLY, WHOLE, Early, StepRow, StepState
+from wsaios.kernel.run import EARLY, WHOLE, Early, Run, StepRow, StepState
 from wsaios.kernel.task import Failure
+from wsaios.planning.workflow.order import Links
 from wsaios.planning.workflow.plan import Plan
 from wsaios.scheduler.course import AS_ENDED, ENDED, Course, Fan
 
@@ -110,20 +111,33 @@ def ready_again(course: Course) -> list[int]:
     return found
 
 
-def done_again(plan: Plan, rows: list[StepRow], start: int | None) -> tuple[list[StepRow], list[StepRow]]:
+def waiting_at_once(run: Run, plan: Plan) -> list[StepRow]:
+    """Rows of the steps that wait for an event from the beginning of a run, whoever carries it on."""
+    return [
+        StepRow(run.id, number, WHOLE, 0, StepState.WAITING, run.created_us)
+        for number, step in enumerate(plan.steps)
+        if step.wait_for is not None and not step.depends_on and not step.when
+    ]
+
+
+def done_again(
+    plan: Plan, rows: list[StepRow], start: int | None, *, tolerated: bool
+) -> tuple[list[StepRow], list[StepRow]]:
     """Rows of a run that is tried once more: those that stay, and those that go.
 
-    What failed or was cancelled is done again, with all that comes after it; `start`: that step too. Of a list, the
-    items that succeeded stay. An event that came for a step is not waited for again.
+    What failed or was cancelled is done again, with all that comes after it; where some of that has succeeded, only
+    with `tolerated`. `start`: that step too. Of a list, the items that succeeded stay. An event that came for a step is
+    not waited for again.
     """
     failed = {row.number for row in rows if state_of(row) in _BAD}
-    roots = failed if start is None else failed | {start}
-    wholly = _behind(plan, roots)
+    if not tolerated:
+        failed -= _reached(plan.parents, {row.number for row in rows if state_of(row) == StepState.SUCCEEDED})
+    wholly = _reached(plan.children, failed if start is None else failed | {start})
     if start is not None:
         wholly.add(start)
     kept, gone = [], []
     for row in rows:
-        if row.number in wholly or state_of(row) in _BAD:
+        if row.number in wholly or (row.number in failed and state_of(row) in _BAD):
             if row.number not in wholly and row.item == WHOLE and row.data is not None:
                 kept.append(StepRow(row.run, row.number, WHOLE, 0, StepState.TOLD, row.at_us, row.data))
             gone.append(row)
@@ -132,13 +146,13 @@ def done_again(plan: Plan, rows: list[StepRow], start: int | None) -> tuple[list
     return kept, gone
 
 
-def _behind(plan: Plan, roots: Iterable[int]) -> set[int]:
-    """All steps that depend on one of these, directly or by others."""
+def _reached(links: Links, roots: Iterable[int]) -> set[int]:
+    """All steps that links lead to from one of these, directly or by others."""
     found: set[int] = set()
     waiting = list(roots)
     while waiting:
-        for child in plan.children[waiting.pop()]:
-            if child not in found:
-                found.add(child)
-                waiting.append(child)
+        for other in links[waiting.pop()]:
+            if other not in found:
+                found.add(other)
+                waiting.append(other)
     return found

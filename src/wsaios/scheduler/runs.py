@@ -28,7 +28,7 @@ from wsaios.scheduler.book import Book
 from wsaios.scheduler.course import Course, Sheet
 from wsaios.scheduler.hearing import Hearing
 from wsaios.scheduler.intake import CLIENT, CLIENT_WINDOW_US, RUN, Intake, Pair
-from wsaios.scheduler.recall import done_again, ready_again, recalled
+from wsaios.scheduler.recall import done_again, ready_again, recalled, waiting_at_once
 from wsaios.scheduler.steps import Steps, Told
 from wsaios.scheduler.verbs import Verbs
 from wsaios.scheduler.waits import Waits
@@ -170,7 +170,13 @@ class Runs:
         if not self._later:
             # What came in time is told first.
             self._waits.run()
-        closed = book.effects.closed
+        self._hear_ends()
+        self._steps.run()
+        # A step that could not begin has ended others.
+        self._hear_ends()
+
+    def _hear_ends(self) -> None:
+        closed = self._book.effects.closed
         while self._heard < len(closed):
             each = closed[self._heard]
             self._heard += 1
@@ -178,7 +184,6 @@ class Runs:
             course = self._courses.get(step[0]) if step is not None else None
             if course is not None:
                 self._steps.ended(course, each.outcome, each.result)
-        self._steps.run()
 
     def _lead_on(self) -> None:
         """Works that wait again, or go on with another handler, heed what became of their run meanwhile."""
@@ -250,6 +255,8 @@ class Runs:
         self._touched[number] = run
         if self._serves:
             self._open(run, sheet, [])
+        else:
+            self._steps.rows.update((row.key, row) for row in waiting_at_once(run, sheet.plan))
         return number
 
     def _next(self) -> int:
@@ -413,7 +420,8 @@ class Runs:
             raise NotPossible("retry", name, word, sheet)
         if not rows and run.state == RunState.FAILED:
             raise NotPossible("retry", name, word, "it never began; begin another one")
-        kept, gone = done_again(sheet.plan, rows, self._start_of(event, run, sheet))
+        start = self._start_of(event, run, sheet)
+        kept, gone = done_again(sheet.plan, rows, start, tolerated=start is None and run.state == RunState.SUCCEEDED)
         if not gone and run.state == RunState.SUCCEEDED:
             raise NotPossible("retry", name, word, "name a step to begin from")
         return kept, gone

@@ -150,7 +150,11 @@ class Steps:
         told = f"step {course.id_of(number)!r} {state.word}"
         course.run.failure = Failure("StepFailed", f"{told}: {why}" if why else told)
         self.touched[course.run.id] = course.run
-        self.stop(course, f"{course.name} failed at step {course.id_of(number)!r}", running=False)
+        reason = f"{course.name} failed at step {course.id_of(number)!r}"
+        # Before the ledger has answered for the others, one of these would have the slot that was just left.
+        for task in filter(None, map(self._book.tasks.get, course.live_tasks())):
+            self._end(task, reason, running=False)
+        self.stop(course, reason, running=False)
 
     def look(self, course: Course) -> None:
         """Finish a course of which nothing is left to do."""

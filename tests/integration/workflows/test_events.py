@@ -124,3 +124,17 @@ async def test_an_event_that_is_sent_again_in_the_same_moment_is_one_event(site:
         assert len(set(told)) == 1
         assert await emit("came", {}, token, again=True) == told[0]
     assert (await scheduler.triggers.get("heard")).fired == 2
+
+
+async def test_a_run_that_is_begun_without_a_scheduler_waits_from_its_beginning(site: Site) -> None:
+    await (await site.open()).stop()
+    flow = Workflow("order", output="${steps.paid.result}")
+    flow.step("ask", handler="echo")
+    flow.step("paid", wait_for={"event": "paid"})
+    async with AsyncClient(site.url) as client:
+        await client.emit("paid", "for another one")
+        run = await client.run_workflow(flow)
+        await client.emit("paid", "for this one")
+    scheduler = await site.open()
+    assert await scheduler.run_result(run.id, timeout_s=SOON) == "for this one"
+    assert site.calls == [("echo", None)]

@@ -542,3 +542,44 @@ def test_what_a_step_cannot_ask_for_is_told(asked: dict[str, Any], told: str) ->
     flow.step("one", handler="echo", **asked)
     with pytest.raises(InvalidDefinition, match=told):
         flow.check()
+
+
+async def test_the_slot_of_a_step_that_fails_goes_to_no_other_step_of_its_run(site: Site) -> None:
+    scheduler = await site.open(lanes=(LaneSpec("default", 1),))
+    site.fail.add("a")
+    flow = Workflow("three")
+    for name in "abc":
+        flow.step(name, handler="echo", args={"value": name}, max_attempts=1)
+    run = await scheduler.run_workflow(flow)
+    assert (await run.wait(SOON)).state == "failed"
+    assert await states(run) == {"a": "failed", "b": "cancelled", "c": "cancelled"}
+    assert site.calls == [("echo", "a")]
+
+
+async def test_steps_that_came_with_one_that_cannot_begin_do_not_begin(site: Site) -> None:
+    scheduler = await site.open()
+    flow = Workflow("two", input={"n": {"type": "integer"}})
+    flow.step("a", handler="echo")
+    flow.step("b", handler="echo", args={"value": "${1 / input.n}"})
+    run = await scheduler.run_workflow(flow, input={"n": 0})
+    assert (await run.wait(SOON)).state == "failed"
+    assert await states(run) == {"a": "cancelled", "b": "failed"}
+    assert not site.calls
+
+
+async def test_a_retry_leaves_a_failure_that_was_put_up_with_where_something_has_succeeded_after_it(site: Site) -> None:
+    scheduler = await site.open()
+    site.fail |= {"enrich", "mail"}
+    flow = Workflow("order")
+    flow.step("enrich", handler="echo", args={"value": "enrich"}, max_attempts=1, on_failure="continue")
+    flow.step("charge", handler="echo", args={"value": "charge"}, depends_on="enrich")
+    flow.step("mail", handler="echo", args={"value": "mail"}, depends_on="charge", max_attempts=1)
+    run = await scheduler.run_workflow(flow)
+    assert (await run.wait(SOON)).state == "failed"
+    site.fail.clear()
+    for again, enrich in ((["mail"], "failed"), (["enrich", "charge", "mail"], "succeeded")):
+        site.calls.clear()
+        await run.retry()
+        assert (await run.wait(SOON)).state == "succeeded"
+        assert [value for _, value in site.calls] == again
+        assert (await states(run))["enrich"] == enrich
