@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import ctypes
 import logging
 import os
@@ -178,6 +179,28 @@ def sleep(seconds: float) -> int:
 def keep(seconds: int) -> None:
     """Let no other thread of this process run for so long."""
     ctypes.PyDLL(None).sleep(seconds)
+
+
+def linger(folder: str) -> int:
+    """Leave a line in a buffer, and something to do at the exit that waits for the file `go`."""
+    file = Path(folder, "kept").open("w", encoding="ascii")  # noqa: SIM115  # it stays open, as a handler may leave it
+    file.write("a line")
+
+    def leave() -> None:
+        Path(folder, "leaving").touch()
+        while not Path(folder, "go").exists():
+            time.sleep(0.005)
+        logging.getLogger("handlers").warning("nobody hears this any more")
+        file.close()
+
+    atexit.register(leave)
+    return os.getpid()
+
+
+def stay() -> int:
+    """Leave something to do at the exit that nothing in this process can end."""
+    atexit.register(keep, 3600)
+    return os.getpid()
 
 
 async def coroutine() -> None:

@@ -24,7 +24,7 @@ PATIENCE_S = 60.0
 LOOK_S = 0.005
 SINGLE = [
     *("pid", "imported", "double", "die", "hold", "heed", "born", "talk", "flood", "remember", "steps", "grow"),
-    *("settings", "sleep", "fork", "keep", "meet"),
+    *("settings", "sleep", "fork", "keep", "meet", "linger", "stay"),
 ]
 
 
@@ -349,6 +349,30 @@ async def test_a_worker_is_replaced_when_it_has_too_much_memory() -> None:
         first = await served.value("grow", mib=10)
         assert await served.value("grow", mib=200) == first
         assert await served.value("grow", mib=10) != first
+
+
+@pytest.mark.parametrize("why", [{"max_tasks": 1}, {"max_mib": 1}, {"idle_s": 0.01, "least": 0}])
+async def test_a_worker_that_is_let_go_ends_by_itself_and_holds_up_no_other(
+    tmp_path: Path, why: dict[str, Any]
+) -> None:
+    async with workers(grace_s=PATIENCE_S, **why) as served:
+        pid = await served.value("linger", folder=str(tmp_path))
+        await appeared(tmp_path / "leaving")
+        await served.submit(served.work("die", {"how": "exit"}))
+        await served.until(lambda: bool(lost(served)))
+        (tmp_path / "go").touch()
+        await gone(pid)
+        assert (tmp_path / "kept").read_text("ascii") == "a line"
+
+
+async def test_a_worker_that_is_let_go_and_stays_is_killed_also_at_a_stop() -> None:
+    async with workers(slots=1, max_tasks=1) as served:
+        first = await served.value("stay")
+        second = await served.value("stay")
+        assert ended(first)
+        await served.engine.stop()
+        assert not Path(f"/proc/{second}").exists()
+        assert lost(served) == []
 
 
 async def test_progress_and_checkpoints_reach_the_scheduler_even_before_a_crash() -> None:

@@ -118,6 +118,7 @@ class Attendant:
         """
         self._selector = selectors.DefaultSelector()
         self._calls: deque[Callable[[], None]] = deque()
+        self._leaving: dict[Body, tuple[float, Callable[[], None]]] = {}
         self._wake, self._woken = os.pipe()
         os.set_blocking(self._wake, False)
         os.set_blocking(self._woken, False)
@@ -150,22 +151,20 @@ class Attendant:
         """Give it to the logging of this process."""
         self._records.log(what)
 
-    def bury(self, body: Body, then: Callable[[], None]) -> None:
-        """See a worker end that is dead or dying, hand on its last words, then call `then` in this thread."""
-
-        def end() -> None:
-            _safely(partial(self._see_off, body, 0.0))
-            then()
-
-        self._call(end)
+    def bury(self, body: Body, wait_s: float, then: Callable[[], None]) -> None:
+        """Give a worker `wait_s` to end by itself, kill it, hand on its last words, then call `then` in this thread."""
+        until_s = time.monotonic() + wait_s
+        self._call(lambda: self._leaving.update({body: (until_s, then)}))
 
     def stop(self, bodies: Sequence[Body], wait_s: float, then: Callable[[], None]) -> None:
         """Wait for workers that were let go, end those that stay, and end this thread; `then` follows."""
         until_s = time.monotonic() + wait_s
 
         def end() -> None:
+            for body in list(self._leaving):
+                self._bury(body)
             for body in bodies:
-                _safely(partial(self._see_off, body, max(0.0, until_s - time.monotonic())))
+                _safely(partial(self._see_off, body, until_s))
             told_s = max(until_s, time.monotonic() + _LAST_WORDS_S)
             self._outlet.close(told_s)
             self._records.close(told_s)
@@ -181,10 +180,11 @@ class Attendant:
 
     def _serve(self) -> None:
         while self._open:
+            look_s = _LOOK_S if self._leaving else None
             if self._outlet.full:
                 # Workers wait until there is room for what they print, and still end when they should.
-                self._calls_only.poll()
-            for key, _ in self._selector.select():
+                self._calls_only.poll(look_s and 1000 * look_s)
+            for key, _ in self._selector.select(look_s):
                 stream: Stream | None = key.data
                 if stream is None:
                     os.read(self._wake, 4096)
@@ -192,6 +192,9 @@ class Attendant:
                     self._selector.unregister(stream.descriptor)
             while self._calls:
                 _safely(self._calls.popleft())
+            for body, (until_s, _) in list(self._leaving.items()):
+                if time.monotonic() >= until_s or body.ended():
+                    self._bury(body)
         self._close()
 
     def _close(self) -> None:
@@ -200,8 +203,12 @@ class Attendant:
         woken, self._woken = self._woken, -1
         os.close(woken)
 
-    def _see_off(self, body: Body, wait_s: float) -> None:
-        until_s = time.monotonic() + wait_s
+    def _bury(self, body: Body) -> None:
+        until_s, then = self._leaving.pop(body)
+        _safely(partial(self._see_off, body, until_s))
+        _safely(then)
+
+    def _see_off(self, body: Body, until_s: float) -> None:
         # Its output is read meanwhile: a worker that writes while it ends would wait for ever for a full pipe.
         while not body.ended() and time.monotonic() < until_s:
             for stream in () if self._outlet.full else body.streams:

@@ -52,7 +52,6 @@ from wsaios.kernel.task import Failure
 from wsaios.scheduler.own_signals import keep
 
 _READ: Final = 1 << 18
-_LAST_S: Final = 1.0
 _EASY_TO_KILL: Final = "600"
 
 
@@ -298,7 +297,7 @@ class Child:
             self._left = True
             if self._run is not None:
                 self._run.cancelled = True
-        time.sleep(_LAST_S)
+        time.sleep(self._boot.grace_s)
         os._exit(1)
 
 

@@ -34,7 +34,8 @@ class ProcessLane:
     How many there are follows the load, as `Processes` says.
 
     A worker that dies takes one work with it: the one at work. Works behind it had not begun and go to another worker.
-    What has used up its time, or was cancelled, is told so, and its worker is killed after `grace_s`.
+    What has used up its time, or was cancelled, is told so, and its worker is killed after `grace_s`. So long
+    has a worker that is no longer wanted to end by itself.
     """
 
     def __init__(self, spec: LaneSpec, register: Register, max_result_bytes: int, grace_s: float) -> None:
@@ -205,7 +206,7 @@ class ProcessLane:
         try:
             if self._attendant is None:
                 self._attendant = Attendant(self._spec.name)
-            worker = Worker(self._register.loop, self._spec, self._max_result_bytes, self._hear)
+            worker = Worker(self._register.loop, self._spec, self._max_result_bytes, self._grace_s, self._hear)
         except Exception as error:  # noqa: BLE001  # what is wrong with one lane must not end the others
             self._trouble = message_of(error)
             self._register.warn("a worker process could not be started", lane=self._spec.name, reason=self._trouble)
@@ -369,7 +370,7 @@ class ProcessLane:
             elif isinstance(answer, (Logged, Event)) and self._attendant is not None:
                 self._attendant.log(answer)
         if worker.dead and worker in self._workers:
-            self._bury(worker)
+            self._bury(worker, self._grace_s if worker.tired else 0.0)
         elif self._queue or self._late is not None:
             self._feed()
 
@@ -382,11 +383,11 @@ class ProcessLane:
             # Another one may have stayed as long as this one was not ready.
             self._see_idle(0)
 
-    def _bury(self, worker: Worker) -> None:
+    def _bury(self, worker: Worker, wait_s: float) -> None:
         self._workers.remove(worker)
         self._dying.append(worker)
         if self._attendant is not None:
-            self._attendant.bury(worker.body, lambda: self._buried.post(worker))
+            self._attendant.bury(worker.body, wait_s, lambda: self._buried.post(worker))
 
     def _see_idle(self, after_s: float) -> None:
         if self._spec.processes.idle_s and not self._closed:
@@ -405,7 +406,7 @@ class ProcessLane:
                 self._see_idle(left_s)
                 return
             worker.close()
-            self._bury(worker)
+            self._bury(worker, self._grace_s)
 
     def _over(self, worker: Worker, over: Over) -> None:
         if not worker.held or worker.held[0][0] != over.seq:

@@ -37,7 +37,7 @@ class Voice:
         self._telling = threading.Lock()
 
     def send(self, answer: object) -> None:
-        """Write it; a parent that is gone needs no worker."""
+        """Write it; when the parent has let go, it goes nowhere, and what runs at the exit goes on."""
         # Before the lock, which another thread may have held when this process was forked.
         if os.getpid() != self._pid:
             return
@@ -47,7 +47,7 @@ class Voice:
                 while data:
                     data = data[os.write(self._descriptor, data) :]
             except BrokenPipeError:
-                os._exit(1)
+                return
 
     def post(self, context: Context) -> None:
         """A handler said something."""

@@ -37,7 +37,8 @@ class Place(msgspec.Struct, frozen=True, array_like=True):
 class Boot(msgspec.Struct, array_like=True):
     """How a worker is set up: `pipes` for jobs, turns, orders and answers, and the file of its `Tail`.
 
-    `log_levels` are by the names of loggers; the rest as in `Processes`.
+    `log_levels` are by the names of loggers; `grace_s` is how long it may stay once it is let go; the rest as in
+    `Processes`.
     """
 
     pipes: list[int]
@@ -48,6 +49,7 @@ class Boot(msgspec.Struct, array_like=True):
     cpus: list[int] = []
     max_tasks: int = 0
     max_mib: int = 0
+    grace_s: float = 1.0
 
 
 class Row(Attempt, array_like=True, gc=False):

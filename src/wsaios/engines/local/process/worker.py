@@ -56,7 +56,9 @@ class Worker:
     in there can be taken back whatever the worker does, and what it was doing when it died is known exactly.
     """
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, spec: LaneSpec, max_result_bytes: int, heard: Heard) -> None:
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, spec: LaneSpec, max_result_bytes: int, grace_s: float, heard: Heard
+    ) -> None:
         """Starts the process.
 
         Raises:
@@ -91,7 +93,7 @@ class Worker:
             mine.append(os.dup(theirs[1]))
             theirs.append(os.memfd_create("wsaios-tail"))
             mine.append(os.dup(theirs[-1]))
-            self.body = Body(_started(spec, theirs, max_result_bytes))
+            self.body = Body(_started(spec, theirs, max_result_bytes, grace_s))
         except BaseException:
             for descriptor in mine:
                 os.close(descriptor)
@@ -283,7 +285,7 @@ class Worker:
             self._heard(self, ())
 
 
-def _started(spec: LaneSpec, theirs: list[int], max_result_bytes: int) -> "subprocess.Popen[bytes]":
+def _started(spec: LaneSpec, theirs: list[int], max_result_bytes: int, grace_s: float) -> "subprocess.Popen[bytes]":
     options, loggers = spec.processes, [logging.root, *logging.root.manager.loggerDict.values()]
     boot = Boot(
         theirs,
@@ -298,6 +300,7 @@ def _started(spec: LaneSpec, theirs: list[int], max_result_bytes: int) -> "subpr
         list(options.cpus),
         options.max_tasks,
         options.max_mib,
+        grace_s,
     )
     folder = os.getcwd()  # noqa: PTH109  # as text for sys.path
     # What is no text there no import looks at. The names of files need not be UTF-8, which this JSON can tell.
