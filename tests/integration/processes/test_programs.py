@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 PROGRAM = """
 import asyncio, json, logging, sys, time
 from wsaios import Scheduler, errors
@@ -45,6 +47,72 @@ if __name__ == "__main__":
     logging.basicConfig(filename="log.txt")
     asyncio.run(main())
 """
+
+LOGGING = """
+import asyncio, logging, multiprocessing, sys
+from wsaios import Scheduler
+
+log = logging.getLogger({logger})
+
+def hear():
+    handler = logging.StreamHandler(sys.stdout)
+    handler.setFormatter(logging.Formatter("%(name)s %(message)s"))
+    log.addHandler(handler)
+    log.setLevel("INFO")
+
+{imported}
+
+def work():
+    log.info("once")
+    log.getChild("part").info("once")
+
+async def main():
+    {started}
+    scheduler = Scheduler("sqlite:///:memory:")
+    scheduler.add_handler("work", work, lane="process")
+    async with scheduler:
+        await (await scheduler.submit("work")).result()
+
+def run():
+    asyncio.run(main())
+
+if __name__ == "__main__":
+    {run}
+"""
+
+
+def logged(folder: Path, logger: str, imported: str = "", started: str = "", run: str = "run()") -> list[str]:
+    """The lines of a program that does this when it is imported, and that when it is started."""
+    (folder / "program.py").write_text(LOGGING.format(logger=logger, imported=imported, started=started, run=run))
+    ended = subprocess.run([sys.executable, "program.py"], cwd=folder, capture_output=True, text=True, check=False)
+    assert ended.returncode == 0, ended.stderr
+    return [line for line in ended.stdout.splitlines() if line.endswith("once")]
+
+
+@pytest.mark.parametrize(
+    "logger, imported, names",
+    [
+        ("'app'", "hear()", ["app", "app.part"]),
+        ("", "hear()", ["root", "part"]),
+        ("__name__", "hear()", ["__main__", "__main__.part"]),
+        ("'app'", "hear(); log.propagate = False", ["app", "app.part"]),
+        ("'app.own'", "hear(); logging.getLogger('app').propagate = False", ["app.own", "app.own.part"]),
+        ("'app'", "hear(); logging.basicConfig(force=True)", ["app", "app.part"]),
+        ("'app'", "if __name__ != '__main__': hear()", ["app", "app.part"]),
+    ],
+)
+def test_a_handler_of_logging_that_an_import_adds_gets_each_record_once(
+    tmp_path: Path, logger: str, imported: str, names: list[str]
+) -> None:
+    assert logged(tmp_path, logger, imported) == [f"{name} once" for name in names]
+
+
+@pytest.mark.parametrize(
+    "run, name",
+    [("run()", "__main__"), ("multiprocessing.get_context('spawn').Process(target=run).start()", "__mp_main__")],
+)
+def test_the_logger_of_the_program_has_its_name_level_and_handlers(tmp_path: Path, run: str, name: str) -> None:
+    assert logged(tmp_path, "__name__", started="hear()", run=run) == [f"{name} once", f"{name}.part once"]
 
 
 def test_a_worker_is_started_as_the_program_was(tmp_path: Path) -> None:

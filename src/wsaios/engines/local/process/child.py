@@ -24,6 +24,7 @@ from wsaios.engines.local.forks import Unforked
 from wsaios.engines.local.handlers import Handler
 from wsaios.engines.local.outcomes import failed, raised, returned, stopped
 from wsaios.engines.local.process.functions import Functions
+from wsaios.engines.local.process.loggers import Twins
 from wsaios.engines.local.process.offspring import Offspring, die_with
 from wsaios.engines.local.process.streams import Forward, Kept
 from wsaios.engines.local.process.tail import Tail
@@ -93,6 +94,8 @@ class Child:
         self._unforked = Unforked()
         self._tail = Tail(tail)
         self._kept = Kept(self._tail)
+        self._forward = Forward(self._voice.send, self._tail)
+        self._twins = Twins(self._forward)
         self._writer = JsonWriter(boot.max_result_bytes)
         self._functions = Functions()
         self._handlers: dict[int, Introduction | Handler] = {}
@@ -109,7 +112,7 @@ class Child:
 
     def serve(self) -> None:
         """Until the pipe of jobs is closed, or this worker has done enough."""
-        logging.getLogger().addHandler(Forward(self._voice.send, self._tail))
+        logging.getLogger().addHandler(self._forward)
         for name, level in self._boot.log_levels.items():
             logging.getLogger(name).setLevel(level)
         threading.Thread(target=self._listen, name="wsaios-orders", daemon=True).start()
@@ -187,7 +190,7 @@ class Child:
                 self._voice.send(Begun(job.seq))
             return known
         try:
-            with self._unforked:
+            with self._twins.removed(known.log_handlers), self._unforked:
                 function = self._functions.find(known.place)
         except BaseException as error:  # noqa: BLE001  # modules are code of the user; SystemExit too ends the attempt alone
             return _unloaded(known.place, error)

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, TextIO
 
+from wsaios.engines.local.process.loggers import name_here
 from wsaios.engines.local.process.wire import Event, Logged
 
 _MOST_PRINTED: Final = 1 << 20
@@ -141,10 +142,10 @@ def _size_of(what: Logged | Event) -> int:
 
 
 def _log(what: Logged) -> None:
-    logger = logging.getLogger(what.logger)
+    logger = logging.getLogger(name_here(what.logger))
     if not logger.isEnabledFor(what.level):
         return
-    record = logger.makeRecord(what.logger, what.level, what.path, what.line, what.message, (), None)
+    record = logger.makeRecord(logger.name, what.level, what.path, what.line, what.message, (), None)
     record.exc_text = what.trace
     record.__dict__.update(what.extra)
     logger.handle(record)

@@ -57,7 +57,10 @@ class Row(Attempt, array_like=True, gc=False):
 
 
 class Introduction(msgspec.Struct, array_like=True):
-    """A handler, told before its first job; jobs name it by its number."""
+    """A handler, told before its first job; jobs name it by its number.
+
+    `log_handlers` are those of the scheduler's process, which has its module: names of a logger and of a class.
+    """
 
     number: int
     name: str
@@ -66,6 +69,7 @@ class Introduction(msgspec.Struct, array_like=True):
     context: str | None
     required: tuple[str, ...] = ()
     accepts: frozenset[str] | None = None
+    log_handlers: list[tuple[str, str]] = []
 
 
 class Job(msgspec.Struct, array_like=True, gc=False):

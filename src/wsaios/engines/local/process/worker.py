@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import logging
 import math
 import os
 import subprocess
@@ -16,6 +15,7 @@ from typing import Final
 import msgspec
 
 from wsaios.engines.local.process.attendant import Body
+from wsaios.engines.local.process.loggers import levels, log_handlers
 from wsaios.engines.local.process.scaling import Need
 from wsaios.engines.local.process.tail import left_in
 from wsaios.engines.local.process.wire import (
@@ -159,7 +159,7 @@ class Worker:
             number = self._known[handler.name] = len(self._known) + 1
             self._places[handler.name] = place
             takes = handler.required, handler.accepts
-            new = Introduction(number, handler.name, place, handler.batched, handler.context, *takes)
+            new = Introduction(number, handler.name, place, handler.batched, handler.context, *takes, log_handlers())
         rows = [
             Row(
                 each.task,
@@ -286,15 +286,11 @@ class Worker:
 
 
 def _started(spec: LaneSpec, theirs: list[int], max_result_bytes: int, grace_s: float) -> "subprocess.Popen[bytes]":
-    options, loggers = spec.processes, [logging.root, *logging.root.manager.loggerDict.values()]
+    options = spec.processes
     boot = Boot(
         theirs,
         os.getpid(),
-        {
-            each.name: each.level
-            for each in loggers
-            if isinstance(each, logging.Logger) and (each.level or not each.parent)
-        },
+        levels(),
         max_result_bytes,
         options.nice,
         list(options.cpus),
