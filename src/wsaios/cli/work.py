@@ -8,13 +8,21 @@ import typer
 from wsaios.cli.errors import told
 from wsaios.cli.options import LedgerOption
 from wsaios.cli.streams import complain
-from wsaios.kernel.errors import InputError
+from wsaios.kernel.errors import InputError, InvalidInput
 
 
 def work(
     handler: Annotated[
         list[str] | None,
         typer.Option("--handler", metavar="MODULE:FUNCTION", help="One that clients submit to; once for each."),
+    ] = None,
+    lane: Annotated[
+        str | None,
+        typer.Option(
+            "--lane",
+            help="Where those of --handler run; unless given, coroutines in default, functions in thread; process is "
+            "there too.",
+        ),
     ] = None,
     watch: Annotated[
         str | None, typer.Option("--watch", metavar="FOLDER", help="Publish its workflows, and again when they change.")
@@ -31,10 +39,12 @@ def work(
     with told():
         if watch is not None and not Path(watch).is_dir():
             raise InputError(watch, "", "there is no such folder")
-        run_loop(_work(handler or [], watch, ledger))
+        if lane is not None and not handler:
+            raise InvalidInput("--lane", "it is for those of --handler; name one")
+        run_loop(_work(handler or [], lane, watch, ledger))
 
 
-async def _work(handlers: list[str], folder: str | None, ledger: str | None) -> None:
+async def _work(handlers: list[str], lane: str | None, folder: str | None, ledger: str | None) -> None:
     from wsaios.bootstrap import Settings
     from wsaios.ledger.location import locate
     from wsaios.sdk.handler_import import import_function
@@ -42,7 +52,7 @@ async def _work(handlers: list[str], folder: str | None, ledger: str | None) -> 
 
     scheduler = Scheduler(ledger, settings=Settings(who="wsaios work"))
     for name in handlers:
-        scheduler.add_handler(name, import_function(name, Path.cwd()))
+        scheduler.add_handler(name, import_function(name, Path.cwd()), lane=lane)
     try:
         await scheduler.start()
         if folder is not None:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.acceptance.batch.folder import Folder, traced
 from tests.acceptance.shutdown import short_program
 from tests.acceptance.shutdown.running import ROOT, left_in_order, release, started, tasks
 from tests.acceptance.shutdown.test_orphans import gone
@@ -122,6 +123,44 @@ def test_a_batch_from_the_command_line_runs_in_processes(tmp_path: Path) -> None
     lines = [json.loads(line)["result"] for line in (tmp_path / "out.jsonl").read_text("utf-8").splitlines()]
     assert [line["value"] for line in lines] == [i**2 for i in range(200)]
     assert running.pid not in {line["pid"] for line in lines}
+
+
+NAMELESS = """
+import functools, os
+
+class Model:
+    def predict(self, i):
+        return os.getpid()
+
+def wrap(function):
+    def wrapped(i):
+        return function(i)
+    return wrapped
+
+model = Model()
+decorated = wrap(model.predict)
+part = functools.partial(Model.predict, model)
+"""
+
+
+@pytest.mark.parametrize("name", ["model.predict", "decorated", "part"])
+def test_a_worker_finds_a_handler_by_the_name_that_the_command_was_given(tmp_path: Path, name: str) -> None:
+    folder = Folder(tmp_path)
+    folder.write("nameless.py", NAMELESS)
+    folder.write("rows.csv", "i\n1\n")
+    options = ["--handler", f"nameless:{name}", "--lane", "process", "--out", "out.jsonl", "--json"]
+    done = folder.run("batch", "run", "rows.csv", *options)
+    assert done.status == 0, done.err
+    assert done.summary["succeeded"] == 1
+
+
+def test_work_runs_its_handlers_in_the_lane_that_it_is_given(tmp_path: Path) -> None:
+    folder, ledger = Folder(tmp_path), f"sqlite:///{tmp_path}/work.db"
+    folder.write("nameless.py", NAMELESS)
+    with traced(folder, ["work", "--handler", "nameless:part", "--lane", "process", "--ledger", ledger]) as work:
+        work.wait_for_note("working on")
+        with Client(ledger) as client:
+            assert client.submit("nameless:part", {"i": 1}).result(timeout_s=60) != work.process.pid
 
 
 def test_names_of_files_need_not_be_text(tmp_path: Path) -> None:

@@ -20,11 +20,14 @@ _TYPED: Final = ("<stdin>", "<console>", "<python-input")
 
 
 def place_of(name: str, function: Callable[..., Any]) -> Place:
-    """Where a worker finds this function.
+    """Where a worker finds this function: where `name` says as ``module:attribute``, or else under its own name.
 
     Raises:
         InvalidInput: nowhere: it is no function, stands inside another one, or its module cannot be imported.
     """
+    given, _, attribute = name.partition(":")
+    if given not in {"__main__", MAIN} and given in sys.modules and _under(sys.modules[given], attribute) == function:
+        return Place(given, attribute)
     where = f"handler {name!r}"
     module, path = getattr(function, "__module__", None), getattr(function, "__qualname__", None)
     if not isinstance(module, str) or not isinstance(path, str):
@@ -36,9 +39,7 @@ def place_of(name: str, function: Callable[..., Any]) -> Place:
     loaded = sys.modules.get(module)
     if loaded is None:
         raise InvalidInput(where, f"a worker process cannot import it: there is no module {module!r}")
-    found: Any = loaded
-    for part in path.split("."):
-        found = getattr(found, part, None)
+    found = _under(loaded, path)
     # While a module is being imported, its decorators run before the name of their function is there.
     early = found is None and (module in {"__main__", MAIN} or _is_loading(loaded))
     if not early and found != function:
@@ -66,6 +67,13 @@ def loading(what: str) -> None:
         _LOADING.append(what)
     else:
         _LOADING.clear()
+
+
+def _under(module: ModuleType, path: str) -> object:
+    found: object = module
+    for part in path.split("."):
+        found = getattr(found, part, None)
+    return found
 
 
 def _is_loading(module: ModuleType) -> bool:

@@ -31,6 +31,9 @@ class Callable:
         """Has no name of its own."""
 
 
+CALLABLE = Callable()
+
+
 def test_functions_are_named_by_module_and_place() -> None:
     assert place_of("dumps", json.dumps) == Place("json", "dumps")
     assert place_of("inner", Outer.inner) == Place(__name__, "Outer.inner")
@@ -47,6 +50,12 @@ def test_functions_are_named_by_module_and_place() -> None:
 def test_what_has_no_name_is_refused(function: Any, told: str) -> None:
     with pytest.raises(InvalidInput, match=told):
         place_of("work", function)
+
+
+def test_a_name_that_says_where_the_function_stands_is_its_place() -> None:
+    assert place_of(f"{__name__}:CALLABLE", CALLABLE) == Place(__name__, "CALLABLE")
+    for name in (f"{__name__}:CALLABLE", f"{__name__}:nothing", "nowhere:dumps", "json:"):
+        assert place_of(name, json.dumps) == Place("json", "dumps")
 
 
 def test_a_decorator_may_register_before_the_name_is_there(monkeypatch: pytest.MonkeyPatch) -> None:
