@@ -146,11 +146,15 @@ class Yielded(msgspec.Struct):
 
 
 class WorkerLost(msgspec.Struct):
-    """A worker died holding these attempts and nothing else; their slots are free. `output` as in `Ended`."""
+    """A worker died holding these attempts and nothing else; their slots are free. `output` as in `Ended`.
+
+    `begun` is False only where it is certain that their handler was not called.
+    """
 
     held: list[AttemptRef]
     reason: str = "the worker died"
     output: str = ""
+    begun: bool = True
 
 
 class Noted(msgspec.Struct):

@@ -252,7 +252,7 @@ class Reports:
             task = self._holder((ref.task, ref.fence))
             if task is None:
                 continue
-            if task.body.flags & Flag.ONCE:
+            if report.begun and task.body.flags & Flag.ONCE:
                 failure = Failure("Lost", report.reason).with_output(storable(report.output))
                 book.close(task, State.LOST, report.reason, failure=failure, fence=True)
             elif not alone:

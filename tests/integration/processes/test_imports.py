@@ -228,6 +228,25 @@ async def test_a_worker_that_dies_in_an_import_says_which(modules: Modules) -> N
         assert await served.value("double", i=1) == 2
 
 
+@pytest.mark.parametrize("deaths, state", [(2, "succeeded"), (3, "failed")])
+async def test_at_most_once_has_not_begun_when_its_worker_dies_in_the_import_and_the_death_counts(
+    modules: Modules, tmp_path: Path, deaths: int, state: str
+) -> None:
+    mark = str(tmp_path / "imported")
+    there = f"with open({mark!r}, 'a') as file:\n    file.write('x')\n"
+    there += f"if _os.path.getsize({mark!r}) <= {deaths}:\n    _os._exit(5)"
+    served = Scheduler(f"sqlite:///{tmp_path}/work.db", lanes={"process": 1})
+    served.add_handler("fatal", modules.function("fatal_at_first", there), lane="process", delivery="at_most_once")
+    async with served:
+        task = await served.submit("fatal")
+        if state == "succeeded":
+            assert await task.result(timeout_s=LIMIT_S) == "worked"
+        else:
+            with pytest.raises(errors.TaskFailed, match="poison: 3 workers died"):
+                await task.result(timeout_s=LIMIT_S)
+        assert (await task.status()).state == state
+
+
 async def test_output_through_a_stream_of_the_modules_own_stays_with_its_call(modules: Modules) -> None:
     there = "import io, sys\nassert sys.stdout.name == '<stdout>'\nsys.stdout = io.TextIOWrapper(sys.stdout.buffer)"
     async with workers() as served:

@@ -153,6 +153,19 @@ def test_a_loss_beyond_the_slots_counts_as_any_other() -> None:
     assert not rig.core.book.tasks
 
 
+@pytest.mark.parametrize("begun, state", [(True, State.LOST), (False, State.SUCCEEDED)])
+def test_rows_that_run_at_most_once_are_lost_with_their_worker_only_if_they_may_have_begun(
+    begun: bool, state: State
+) -> None:
+    once = HandlerSpec("once", "process", 4, 0, options=Options(delivery="at_most_once"))
+    rig = Rig([LaneSpec("process", 2), once])
+    rows = rig.submit(*[NewTask("once", b"{}")] * 4)
+    held = [AttemptRef(each.task, each.fence) for each in rig.works.pop().attempts]
+    rig.step(Reported(None, [WorkerLost(held, begun=begun)]))
+    rig.end()
+    assert [rig.ledger.tables.outcomes[task].state for task in rows] == [state] * 4
+
+
 def test_a_core_that_is_built_anew_knows_what_may_wait() -> None:
     rig = narrow()
     rig.step(Reported(None, [SHORT]))

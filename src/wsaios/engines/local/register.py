@@ -113,7 +113,7 @@ class Register:
         if not self._flushing:
             self._soon()
 
-    def lose(self, run: Run, reason: str | None, output: str = "") -> None:
+    def lose(self, run: Run, reason: str | None, output: str = "", *, begun: bool = True) -> None:
         """A run died with its worker, which held nothing else; None: it goes back unbegun."""
         if run.closed or self._closed:
             return
@@ -125,7 +125,7 @@ class Register:
         if reason is None:
             self._reports += [Unbegun(*key) for key in run.keys]
         else:
-            self._reports.append(WorkerLost([AttemptRef(*key) for key in run.keys], reason, output))
+            self._reports.append(WorkerLost([AttemptRef(*key) for key in run.keys], reason, output, begun))
         self._settle(run)
         self._soon()
 

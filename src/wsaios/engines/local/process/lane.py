@@ -472,7 +472,8 @@ class ProcessLane:
                 when = "" if worker.answered else " before it had ended a call"
                 if place is not None:
                     when = f" before it had imported {place.what}"
-                self._register.lose(run, worker.body.told() + when, worker.last_words)
+                # A job for which a worker imports is never called: it comes back first, and is given again.
+                self._register.lose(run, worker.body.told() + when, worker.last_words, begun=place is None)
         self._return(runs)
 
     def _fail_all(self) -> None:
