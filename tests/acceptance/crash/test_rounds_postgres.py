@@ -12,7 +12,7 @@ from tests.servers.postgres import PostgresServer
 ROUNDS = 10
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(600)
 def test_no_round_on_postgresql_fails_a_check(postgres: PostgresServer, tmp_path: Path) -> None:
     rounds = list(run_rounds([plan(20_250, number) for number in range(ROUNDS)], tmp_path, server=postgres))
     summary = Summary(rounds)

@@ -3,6 +3,7 @@
 import asyncio
 import threading
 import time
+from contextlib import suppress
 
 import pytest
 
@@ -34,7 +35,9 @@ class Lease:
 
     def renew(self) -> None:
         self.renewed += 1
-        self._loop.call_soon_threadsafe(self.asked.set)
+        # The thread of a lease may be in its last round when the test is over.
+        with suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(self.asked.set)
         self.answers.wait(10)
         if self.errors:
             raise self.errors.pop(0)
