@@ -25,6 +25,7 @@ from wsaios.ledger.postgres.link import Link
 from wsaios.planning.leaving import leave_built
 
 _LOOK_S: Final = 1.5
+_FIRST_LOOK_S: Final = 5.0
 _PAUSES_S: Final = (0.1, 2.0)
 _PATIENCE_S: Final = RETRY_S / 2
 _ABANDONED_US: Final = 24 * 3_600_000_000
@@ -47,6 +48,8 @@ class Mailroom:
         self._own = Link(url)
         self._outbox = Outbox(self._own, RETRY_S, self._alarm.ring)
         parts.service.keyed, parts.service.elsewhere = self._keyed, self._reach
+        self._lifecycle = parts.lifecycle
+        self._lifecycle.waits = self._holds = True
         self._told: set[int] = set()
         self._open = False
         self._task: asyncio.Task[None] | None = None
@@ -58,7 +61,10 @@ class Mailroom:
         self._deaf: Callable[[], object] = lambda: None
 
     async def open(self) -> None:
-        """Take in what waits, and from now on what comes."""
+        """Take in what waits, and from now on what comes.
+
+        Work starts after the first look, which is not awaited here; also when that fails, or takes too long.
+        """
         self._open = True
         self._deaf = self._loop.watch.listen(self._ended)
         # Who waited for the owner before this one has missed how its work ended.
@@ -107,10 +113,17 @@ class Mailroom:
         if closed:
             self._bell.press()
 
+    def _looked(self) -> None:
+        if self._holds:
+            self._holds = False
+            self._lifecycle.go()
+
     async def _serve(self) -> None:
+        late = asyncio.get_running_loop().call_later(_FIRST_LOOK_S, self._looked)
         try:
             await self._serve_all()
         finally:
+            late.cancel()
             self._taking.end()
 
     async def _serve_all(self) -> None:
@@ -123,17 +136,12 @@ class Mailroom:
                 if time.monotonic() - tidied_s > _HOUR_S:
                     tidied_s = time.monotonic()
                     await self._link.change("intake_abandoned", before_us=self._clock.now_us() - _ABANDONED_US)
-                while self._open:
-                    async with self._turn:
-                        more = await self._taking.some()
-                    self._complain()
-                    await self._hear()
-                    if not more:
-                        break
+                await self._look()
                 pause_s = _PAUSES_S[0]
             except NotRunning:
                 return
             except Exception as error:  # noqa: BLE001  # whatever it is, the next client must still be heard
+                self._looked()
                 reason = str(error) if isinstance(error, WsaiosError) else f"{type(error).__name__}: {error}"
                 self._log.warning("clients of this scheduler must wait", reason=reason, again_in_s=pause_s)
                 await asyncio.sleep(pause_s)
@@ -141,6 +149,21 @@ class Mailroom:
                 continue
             if self._open:
                 await self._alarm.wait(_LOOK_S)
+
+    async def _look(self) -> None:
+        """Take in and answer until the intake is empty."""
+        first = True
+        while self._open:
+            async with self._turn:
+                more = await self._taking.some()
+            # Where much waits, only the second round reaches single tasks behind it.
+            if not (first and more):
+                self._looked()
+            first = False
+            self._complain()
+            await self._hear()
+            if not more:
+                break
 
     def _complain(self) -> None:
         for place in sorted(self._taking.unread.keys() - self._told):

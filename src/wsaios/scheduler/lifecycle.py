@@ -18,7 +18,10 @@ _LOOK_S: Final = 0.5
 
 
 class Lifecycle:
-    """One way to start and to stop; both may be called again."""
+    """One way to start and to stop; both may be called again.
+
+    `waits`: after each `start` no work starts until `go`, for there may be better work than the core knows of.
+    """
 
     def __init__(self, loop: Loop, engine: Engine, reader: CallThread, pruning: Pruning, grace_s: float) -> None:
         self._loop = loop
@@ -26,7 +29,8 @@ class Lifecycle:
         self._reader = reader
         self._pruning = pruning
         self._grace_s = grace_s
-        self._stopped = False
+        self._stopped = self._drained = False
+        self.waits = False
 
     async def start(self, who: str, first: Sequence[Event] = ()) -> Opening:
         """Own the ledger and begin.
@@ -35,13 +39,22 @@ class Lifecycle:
             LedgerOwned, LedgerTooNew, LedgerBroken, LedgerUnavailable: nothing runs.
         """
         opening = await self._loop.start(who, first=first)
+        if self.waits:
+            # Part of the very first step: nothing was awaited since the driver was made.
+            self._loop.post(Hold(held=True))
         self._stopped = False
         self._reader.start()
         self._pruning.start()
         return opening
 
+    def go(self) -> None:
+        """Let work start, unless it was drained or stopped meanwhile."""
+        if not (self._drained or self._stopped):
+            self._loop.post(Hold(held=False))
+
     async def drain(self) -> None:
         """Start nothing more, and return when what runs has ended, but for calls that await what does not start."""
+        self._drained = True
         self._loop.post(Hold(held=True))
         while self._loop.running():
             over: asyncio.Future[bool] = asyncio.get_running_loop().create_future()

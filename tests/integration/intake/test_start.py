@@ -1,0 +1,127 @@
+"""A scheduler that begins looks into the intake before it starts anything."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+import pytest
+
+from tests.acceptance.postgres.owners import ask
+from tests.servers.postgres import PostgresServer
+from wsaios import AsyncClient, Scheduler, Settings
+from wsaios.door import mailroom, taking
+from wsaios.door.taking import Taking
+from wsaios.kernel.errors import LedgerUnavailable, Unacknowledged
+from wsaios.kernel.events import Submit
+from wsaios.scheduler.intake import Intake
+from wsaios.sdk.handles import Task
+
+
+class Door:
+    """Nothing is taken in until it `opens`; `emptied`: all was, and the scheduler has gone on from there."""
+
+    def __init__(self) -> None:
+        self.opens, self.emptied = asyncio.Event(), asyncio.Event()
+
+
+@pytest.fixture
+def door(monkeypatch: pytest.MonkeyPatch) -> Door:
+    made, some = Door(), Taking.some
+
+    async def late(self: Taking) -> bool:
+        await made.opens.wait()
+        more = await some(self)
+        if not more:
+            made.emptied.set()
+        return more
+
+    monkeypatch.setattr(Taking, "some", late)
+    monkeypatch.setattr(mailroom, "_FIRST_LOOK_S", 3600.0)
+    return made
+
+
+def noting(url: str, order: list[str]) -> Scheduler:
+    scheduler = Scheduler(url, lanes={"default": 1})
+
+    @scheduler.handler("note")
+    async def note(name: str = "row") -> None:
+        order.append(name)
+
+    return scheduler
+
+
+async def backlog(url: str) -> Task:
+    """A task that is ready in the ledger itself."""
+    async with Scheduler(url, settings=Settings(serves=False)) as first:
+        return await first.submit("note", {"name": "backlog"}, priority=1)
+
+
+@pytest.mark.parametrize("rows", [0, 3000])
+async def test_what_was_left_while_nobody_lived_is_not_overtaken_by_worse_work(
+    url: str, client: AsyncClient, door: Door, monkeypatch: pytest.MonkeyPatch, rows: int
+) -> None:
+    monkeypatch.setattr(taking, "_TASKS", 100)
+    old, order = await backlog(url), list[str]()
+    if rows:
+        await client.submit_many("note", [{}] * rows, delay_s=3600)
+    await client.submit("note", {"name": "urgent"}, priority=10)
+    async with noting(url, order) as scheduler:
+        await scheduler.flush()
+        door.opens.set()
+        await scheduler.result(old.id, timeout_s=60)
+    assert order == ["urgent", "backlog"]
+
+
+async def test_a_core_that_is_rebuilt_meanwhile_waits_for_the_intake_as_well(
+    url: str, client: AsyncClient, door: Door, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fails(_: Intake, event: Submit) -> None:
+        raise RuntimeError(event)
+
+    old, order = await backlog(url), list[str]()
+    await client.submit("note", {"name": "urgent"}, priority=10)
+    monkeypatch.setattr(Intake, "submit", fails)
+    async with noting(url, order) as scheduler:
+        with pytest.raises(Unacknowledged):
+            await scheduler.submit("note")
+        await scheduler.flush()
+        door.opens.set()
+        await scheduler.result(old.id, timeout_s=60)
+    assert order == ["urgent", "backlog"]
+
+
+async def test_a_scheduler_that_was_drained_meanwhile_starts_nothing_afterwards(
+    postgres: PostgresServer, url: str, door: Door
+) -> None:
+    old, order = await backlog(url), list[str]()
+    async with noting(url, order) as scheduler:
+        await scheduler.drain()
+        door.opens.set()
+        await asyncio.wait_for(door.emptied.wait(), 60)
+        await scheduler.flush()
+        assert (await scheduler.status(old.id)).state == "ready"
+    assert order == []
+    assert await ask(postgres, url, "SELECT 1 FROM fact WHERE key = 'stops'") == []
+
+
+async def never(_: Taking) -> bool:
+    return await asyncio.Event().wait()
+
+
+async def away(_: Taking) -> bool:
+    raise LedgerUnavailable("it", "the server cannot be reached")
+
+
+async def endless(_: Taking) -> bool:
+    return True
+
+
+@pytest.mark.parametrize("some, within_s", [(never, 0.01), (away, 3600.0), (endless, 3600.0)])
+async def test_an_intake_that_is_silent_or_away_or_endless_does_not_keep_work_from_starting(
+    url: str, monkeypatch: pytest.MonkeyPatch, some: Callable[[Taking], Awaitable[bool]], within_s: float
+) -> None:
+    old, order = await backlog(url), list[str]()
+    monkeypatch.setattr(Taking, "some", some)
+    monkeypatch.setattr(mailroom, "_FIRST_LOOK_S", within_s)
+    async with noting(url, order) as scheduler:
+        await scheduler.result(old.id, timeout_s=60)
+    assert order == ["backlog"]
