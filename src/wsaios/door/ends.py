@@ -32,7 +32,8 @@ class Ends:
         self.link = Link(url, heard=self._alarm.ring)
         self._watch = watch
         self._retry_s = retry_s
-        self._impatient: set[asyncio.Future[None]] = set()
+        # Since when each of them waits.
+        self._impatient: dict[asyncio.Future[None], float] = {}
         self._gone_s: float | None = None
         self._waiting = 0
         self._place = (0, 0)
@@ -40,6 +41,7 @@ class Ends:
         self._task: asyncio.Task[None] | None = None
         self._seen_s = float("-inf")
         self._owner: Holder | None = None
+        self._clean = True
         self.answers: dict[int, asyncio.Future[bytes]] = {}
 
     @asynccontextmanager
@@ -68,7 +70,7 @@ class Ends:
         if now or time.monotonic() - self._seen_s > _LOOK_S:
             claim = await self.link.ask(claim_of)
             self._owner = None if claim.free or claim.holder.kind != "owner" else claim.holder
-            self._seen_s = time.monotonic()
+            self._seen_s, self._clean = time.monotonic(), claim.clean
             if self._owner is not None:
                 self._gone_s = None
             elif self._gone_s is None:
@@ -77,15 +79,18 @@ class Ends:
 
     @asynccontextmanager
     async def abandoned(self) -> AsyncIterator["asyncio.Future[None]"]:
-        """A future that is done when no owner lives: at once when none does now, else when none comes back in time."""
+        """A future that is done when no owner lives, and none comes back in time.
+
+        At once where the last one stopped in good order before this, or there never was one.
+        """
         nobody: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        if await self.owner(now=self._owner is None) is None:
+        if await self.owner(now=self._owner is None) is None and self._clean:
             nobody.set_result(None)
-        self._impatient.add(nobody)
+        self._impatient[nobody] = time.monotonic()
         try:
             yield nobody
         finally:
-            self._impatient.discard(nobody)
+            del self._impatient[nobody]
 
     def give_up(self) -> None:
         """No answer will come any more: whoever waits for one hears that it is lost."""
@@ -132,8 +137,9 @@ class Ends:
             over = await self.link.rows("batches_over", ids=batches)
             self._watch.look_again([number for (number,) in over])
         if self._impatient and await self.owner() is None and self._gone_for_s() > self._retry_s:
-            for nobody in self._impatient:
-                if not nobody.done():
+            for nobody, since_s in self._impatient.items():
+                # Owners may have come and gone while nobody looked.
+                if not nobody.done() and time.monotonic() - since_s > self._retry_s:
                     nobody.set_result(None)
 
     async def _read_on(self) -> None:

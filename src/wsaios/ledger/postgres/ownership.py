@@ -26,13 +26,14 @@ class Claim(NamedTuple):
     """What the owner's row says; `session` is a word that each opening makes up for itself.
 
     `left_us` is None when that owner left, and below 0 when its lease is over. `gone`: its process is not there, and no
-    other session has the lock.
+    other session has the lock. `clean`: the last scheduler stopped in good order, or there never was one.
     """
 
     session: str
     holder: Holder
     left_us: int | None
     gone: bool
+    clean: bool
 
     @property
     def free(self) -> bool:
@@ -49,7 +50,7 @@ async def claim_of(session: Session) -> Claim:
     found = await session.rows("owner_now")
     if not found:
         raise LedgerBroken(session.ledger, "the row that says who owns it is gone; put back a copy of the ledger")
-    ((_, named, kind, host, pid, boot_id, started, who, since_us, left_us),) = found
+    ((_, named, kind, host, pid, boot_id, started, who, since_us, left_us, clean),) = found
     holder = Holder(kind, who, host, pid, boot_id, started, since_us)
     gone, late = holder.gone(), left_us is not None and left_us < 0
     locked = await session.value("lock_holder") if gone or late else None
@@ -57,7 +58,7 @@ async def claim_of(session: Session) -> Claim:
         # It waits for a lock, a slow disk or a slow way: it is not silent, and another one would wait there too.
         left_us = 0
     # A container may have the name of this machine and processes of its own.
-    return Claim(named, holder, left_us, gone and locked is None)
+    return Claim(named, holder, left_us, gone and locked is None, clean)
 
 
 async def _as_login(session: Session, name: str, pid: int) -> Any:

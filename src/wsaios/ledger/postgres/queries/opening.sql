@@ -91,7 +91,7 @@ INSERT INTO migration (version) VALUES (:version::integer);
 -- The owner's row, and how long its lease still is by the clock of this database, in µs; below 0 it is over, NULL: it left.
 SELECT
     epoch, session, kind, host, pid, boot_id, started, who, since_us,
-    lease_until_us - (extract(epoch FROM clock_timestamp()) * 1000000)::bigint AS left_us
+    lease_until_us - (extract(epoch FROM clock_timestamp()) * 1000000)::bigint AS left_us, clean
 FROM owner;
 
 -- name: copying_there

@@ -1,0 +1,79 @@
+"""Who begins to wait while no owner lives gives up at once only where none is to be expected."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import pytest
+
+from tests.integration.door.owners import Owner
+from wsaios import AsyncClient
+from wsaios.door import ends
+from wsaios.door.ends import Ends
+from wsaios.kernel.errors import NoOwner
+from wsaios.scheduler.watch import Watch
+from wsaios.sdk.holder import live_owner
+
+
+async def killed(owner: Owner, url: str) -> None:
+    """Return when the server has noticed."""
+    owner.kill()
+    while await asyncio.to_thread(live_owner, url) is not None:  # noqa: ASYNC110  # seen from outside
+        await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize("visited", [False, True])
+async def test_an_owner_that_died_is_waited_for(
+    owner: Owner, url: str, monkeypatch: pytest.MonkeyPatch, visited: bool
+) -> None:
+    abandoned, looked = Ends.abandoned, asyncio.Event()
+
+    @asynccontextmanager
+    async def telling(self: Ends) -> AsyncIterator["asyncio.Future[None]"]:
+        async with abandoned(self) as nobody:
+            looked.set()
+            yield nobody
+
+    monkeypatch.setattr(Ends, "abandoned", telling)
+    await killed(owner, url)
+    async with AsyncClient(url, retry_s=3600) as client:
+        if visited:
+            # A client that held the ledger leaves it in good order, which says nothing of the owner.
+            await client.resume("all")
+        waiting = asyncio.create_task((await client.submit("echo", {"value": 1})).result())
+        await asyncio.wait_for(looked.wait(), 60)
+        await asyncio.to_thread(owner.start)
+        assert await asyncio.wait_for(waiting, 60) == 1
+
+
+async def test_an_owner_that_died_is_not_waited_for_longer_than_the_client_was_told(owner: Owner, url: str) -> None:
+    await killed(owner, url)
+    async with AsyncClient(url, retry_s=0.1) as client:
+        with pytest.raises(NoOwner):
+            await (await client.submit("echo", {})).result()
+
+
+async def test_an_owner_that_was_stopped_is_not_waited_for(owner: Owner, url: str) -> None:
+    owner.stop()
+    async with AsyncClient(url, retry_s=3600) as client:
+        with pytest.raises(NoOwner):
+            await (await client.submit("echo", {})).result()
+
+
+async def test_an_outage_that_was_seen_long_ago_shortens_no_wait(
+    owner: Owner, url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now_s = 0.0
+    monkeypatch.setattr(ends, "time", SimpleNamespace(monotonic=lambda: now_s))
+    await killed(owner, url)
+    heard = Ends(url, Watch(), retry_s=10)
+    try:
+        assert await heard.owner() is None
+        now_s = 1000.0
+        async with heard.abandoned() as nobody:
+            for now_s, over in ((1009.0, False), (1011.0, True)):
+                await heard._look()  # noqa: SLF001  # what it does every second
+                assert nobody.done() is over, now_s
+    finally:
+        await heard.link.close()
