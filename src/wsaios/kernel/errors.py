@@ -309,6 +309,12 @@ class LedgerUnavailable(OperatorError):
         reason = f"it has schema {schema}, this version reads {known}; start a scheduler on it once"
         return cls(ledger, reason, unmade=True, schema=schema)
 
+    @classmethod
+    def renamed(cls, ledger: str, schema: str) -> Self:
+        """Its schema on PostgreSQL had another name."""
+        reason = f"schema {schema!r} was renamed, and work would go to its old name; start a scheduler on it once"
+        return cls(ledger, reason)
+
 
 class WrongVersion(OperatorError):
     """A client and the scheduler that it found are of versions that do not understand each other."""

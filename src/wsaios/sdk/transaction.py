@@ -81,7 +81,8 @@ def submit_in(
     Raises:
         InvalidInput, IdempotencyConflict: nothing was submitted, and the transaction may go on.
         LedgerUnavailable: there is no ledger in that schema, or half a copy of one. The transaction has failed, as
-            after any error of the driver, which is raised as it is.
+            after any error of the driver, which is raised as it is. Or the schema was renamed, and no scheduler has
+            started on it since.
     """
     submitting = _submit(connection, handler, arguments, schema, options)
     if _is_async(connection):
@@ -109,7 +110,7 @@ async def _submit(
         list(task.depends_on),
     ]
     try:
-        number, known, missing = await _one_row(connection, schema, given)
+        row = await _one_row(connection, schema, given)
     except Exception as error:
         state = getattr(error, "sqlstate", None)
         if state == _HALF:
@@ -119,6 +120,9 @@ async def _submit(
             reason = f"schema {schema!r} has no ledger, or an older one; start a scheduler on it once"
             raise LedgerUnavailable("the connection's database", reason) from error
         raise
+    if row is None:
+        raise LedgerUnavailable.renamed("the connection's database", schema)
+    number, known, missing = row
     if missing is not None:
         hint = "under REPEATABLE READ or SERIALIZABLE it must have been submitted before this transaction began"
         raise InvalidInput("depends_on", f"{UnknownTask(encode(missing))}; {hint}")
@@ -136,12 +140,12 @@ def _is_async(connection: Any) -> bool:
 
 
 async def _one_row(connection: Any, schema: str, given: Sequence[object]) -> Any:
-    """The row, whatever rows and cursors the connection makes for its owner."""
+    """The row, whatever rows and cursors the connection makes for its owner; None: the schema was renamed."""
     # A connection is of a driver that is loaded; one that is not may not even be installed.
     asyncpg, psycopg = sys.modules.get("asyncpg"), sys.modules.get("psycopg")
     if asyncpg is not None and isinstance(connection, asyncpg.Connection):
         query = _query(schema, [f"${place}::{kind}" for place, kind in enumerate(_TYPES, 1)])
-        return tuple(await connection.fetchrow(query, *given, record_class=asyncpg.Record))
+        return await connection.fetchrow(query, *given, record_class=asyncpg.Record)
     query = _query(schema, [f"%s::{kind}" for kind in _TYPES])
     if psycopg is not None and isinstance(connection, psycopg.AsyncConnection):
         async with psycopg.AsyncCursor(connection, row_factory=psycopg.rows.tuple_row) as cursor:
@@ -158,6 +162,9 @@ def _query(schema: str, values: list[str]) -> str:
     return (
         "SELECT told.id, told.known, told.missing "  # noqa: S608  # the schema is checked
         # The id is NULL; it is made of the setting, so that this is there before the row (0008_bell.sql).
-        f"FROM set_config('wsaios.bell_{schema}', {channel}, true) AS bell, "
+        f"FROM (SELECT set_config('wsaios.bell_{schema}', {channel}, true) AS bell FROM pg_catalog.pg_proc "
+        # Without a row here nothing is left: the function would leave it in the schema of its old name.
+        f"""WHERE oid = '"{schema}".intake_leave'::regproc """
+        f"""AND proconfig && ARRAY['search_path={schema}', 'search_path="{schema}"']) AS here, """
         f'"{schema}".intake_leave(nullif(bell, bell)::bigint, {", ".join(leaving)}) AS told'
     )

@@ -50,6 +50,7 @@ POSTGRES_ONLY = {
     "schema_advanced",
     "schema_make",
     "schema_patience",
+    "schema_renamed",
     "schema_there",
     "schema_version",
     "session_busy",

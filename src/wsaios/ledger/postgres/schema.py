@@ -52,6 +52,8 @@ async def found(session: Session, ledger: str, schema: str) -> int:
 async def upgrade(session: Session, ledger: str, schema: str, failpoint: Failpoint = nothing) -> None:
     """Apply the migrations that are missing, each in one transaction. The caller holds the lock of the ledger.
 
+    A schema that was renamed is put right.
+
     Raises:
         LedgerBroken, LedgerTooNew: as `found`.
         LedgerUnavailable: somebody uses the tables for long.
@@ -69,6 +71,8 @@ async def upgrade(session: Session, ledger: str, schema: str, failpoint: Failpoi
                     )
                     raise LedgerUnavailable(ledger, reason) from error
             await asyncio.sleep(_PAUSE_S)
+    if mend := await session.value("schema_renamed", schema=schema):
+        await session.script(mend)
 
 
 async def _advance(session: Session, schema: str, version: int, failpoint: Failpoint) -> None:
@@ -92,13 +96,15 @@ async def require(session: Session, ledger: str, schema: str) -> None:
 
     Raises:
         LedgerBroken, LedgerTooNew: as `found`.
-        LedgerUnavailable: it is not there or older, and only an owner may change it.
+        LedgerUnavailable: it is not there, older or renamed, and only an owner may change it.
     """
     known, version = len(migrations("postgres")), await found(session, ledger, schema)
     if version == 0:
         raise LedgerUnavailable.missing(ledger)
     if version < known:
         raise LedgerUnavailable.older(ledger, version, known)
+    if await session.value("schema_renamed", schema=schema):
+        raise LedgerUnavailable.renamed(ledger, schema)
 
 
 async def refuse_half(session: Session, ledger: str) -> None:
