@@ -25,6 +25,7 @@ from wsaios.kernel.task import (
     NewTask,
     Options,
 )
+from wsaios.kernel.text import storable
 from wsaios.planning.callbacks import address
 
 TRIES: Final = (
@@ -201,6 +202,17 @@ def name(field: str, value: object) -> str:
     return value
 
 
+def reason_of(value: object) -> str:
+    """Why something is cancelled or paused, as every ledger can keep it.
+
+    Raises:
+        InvalidInput: it is no text, or has a NUL character.
+    """
+    if not isinstance(value, str) or "\0" in value:
+        raise InvalidInput("reason", f"must be text without a NUL character, not {value!r:.80}")
+    return storable(value)
+
+
 def whole(field: str, value: object, low: int, high: int) -> int:
     """A whole number within a range.
 
@@ -307,13 +319,15 @@ def instant_us(field: str, value: object) -> int:
     """A point in time, µs UTC: from a datetime with a time zone, or seconds since 1970.
 
     Raises:
-        InvalidInput: it is neither, or a datetime without a time zone.
+        InvalidInput: it is neither, a datetime without a time zone, or not from 1970 to the year 5138.
     """
     stamp = getattr(value, "timestamp", None)
     if stamp is None:
         return int(seconds(field, value) * 1e6)
     if getattr(value, "tzinfo", None) is None:
         raise InvalidInput(field, "a datetime needs a time zone, such as datetime.now(timezone.utc)")
+    if not 0 <= stamp() <= LONGEST_WAIT_S:
+        raise InvalidInput(field, f"must be a time from 1970 to the year 5138, not {value}")
     return int(stamp() * 1e6)
 
 

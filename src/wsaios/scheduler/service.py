@@ -48,11 +48,10 @@ from wsaios.kernel.ports import Clock
 from wsaios.kernel.run import RunState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, HandlerSpec, NewTask, Outcome
-from wsaios.kernel.text import storable
 from wsaios.kernel.trigger import Languages
 from wsaios.kernel.views import BatchView
 from wsaios.planning.callbacks import for_the_whole, refuse_unsigned
-from wsaios.planning.calls import Calls, with_defaults
+from wsaios.planning.calls import Calls, reason_of, with_defaults
 from wsaios.scheduler.ends import Ends
 from wsaios.scheduler.fresh import Fresh
 from wsaios.scheduler.inspect import Inspector, Read, batch_view
@@ -354,9 +353,7 @@ class Service(Submissions):
         Raises:
             UnknownTask, UnknownBatch, UnknownRun, UnknownLane, NotPossible: nothing changed.
         """
-        if not isinstance(reason, str):
-            raise InvalidInput("reason", f"must be text, not {type(reason).__name__}")
-        told = storable(reason)
+        told = reason_of(reason)
         if scope.kind == "run" and verb == "replay":
             await self.workflows.ready_again(scope.number)
         more = 0 if self.elsewhere is None else await self.elsewhere(verb, scope, told)

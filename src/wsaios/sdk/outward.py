@@ -65,7 +65,7 @@ def plain(options: Mapping[str, Any]) -> dict[str, Any]:
     """The options as values that any process understands: handles become ids.
 
     Raises:
-        InvalidInput: a datetime without a time zone.
+        InvalidInput: a datetime without a time zone, or out of range.
     """
     found = {name: value for name, value in options.items() if value is not None}
     for name, value in found.items():

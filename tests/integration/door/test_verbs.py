@@ -4,6 +4,7 @@ import asyncio
 import stat
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
 
@@ -124,6 +125,24 @@ async def test_handles_and_times_travel_as_options(owner: Owner, client: AsyncCl
     assert (await client.status(again.id)).due_at == due
     with pytest.raises(InvalidInput, match="time zone"):
         await client.submit("echo", {}, run_at=due.replace(tzinfo=None))
+
+
+async def test_times_that_could_not_be_shown_are_refused(owner: Owner, client: AsyncClient) -> None:
+    for option in ("run_at", "deadline", "expires_at"):
+        for moment in (datetime.max.replace(tzinfo=UTC), datetime.min.replace(tzinfo=timezone(timedelta(hours=1)))):
+            with pytest.raises(InvalidInput, match=f"{option}: must be a time from 1970 to"):
+                await client.submit("echo", {}, **{option: moment})
+    assert await client.tasks() == []
+    far = datetime(5000, 1, 1, tzinfo=UTC)
+    assert (await (await client.submit("echo", {}, run_at=far)).status()).due_at == far
+
+
+async def test_a_reason_with_a_nul_is_refused(owner: Owner, client: AsyncClient) -> None:
+    task = await client.submit("echo", {}, delay_s=3600)
+    for target in ("all", "lane:default", task.id):
+        with pytest.raises(InvalidInput, match="reason: must be text without a NUL"):
+            await client.cancel(target, reason="a\0b")
+    assert (await task.status()).state == "pending"
 
 
 async def test_cancel_pause_resume_and_replay(owner: Owner, client: AsyncClient) -> None:

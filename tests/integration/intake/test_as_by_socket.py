@@ -33,6 +33,7 @@ from tests.integration.door.test_verbs import (
     test_a_key_stands_for_its_first_task,
     test_a_lane_is_paused_from_outside,
     test_a_paused_batch_says_so_whoever_is_there,
+    test_a_reason_with_a_nul_is_refused,
     test_a_submitted_task_runs_in_the_owner_and_its_result_comes_back,
     test_a_wait_that_takes_too_long_ends_and_the_task_goes_on,
     test_cancel_pause_resume_and_replay,
@@ -41,6 +42,7 @@ from tests.integration.door.test_verbs import (
     test_results_go_through_several_handlers_whoever_is_there,
     test_results_keep_their_shape_and_size,
     test_texts_of_any_length_are_taken_or_refused_by_their_name,
+    test_times_that_could_not_be_shown_are_refused,
     test_whoever_waits_is_told_when_the_client_is_closed,
 )
 
@@ -51,6 +53,7 @@ __all__ = [
     "test_a_key_stands_for_its_first_task",
     "test_a_lane_is_paused_from_outside",
     "test_a_paused_batch_says_so_whoever_is_there",
+    "test_a_reason_with_a_nul_is_refused",
     "test_a_result_that_nobody_can_make_is_not_waited_for",
     "test_a_submitted_task_runs_in_the_owner_and_its_result_comes_back",
     "test_a_wait_goes_on_with_the_next_owner",
@@ -74,6 +77,7 @@ __all__ = [
     "test_texts_of_any_length_are_taken_or_refused_by_their_name",
     "test_the_blocking_client_has_the_same_verbs",
     "test_threads_share_one_blocking_client",
+    "test_times_that_could_not_be_shown_are_refused",
     "test_twenty_thousand_rows_arrive_in_order_and_end_once_each",
     "test_verbs_without_an_owner",
     "test_what_ran_when_its_owner_died_can_be_cancelled_and_is_not_run_again",
