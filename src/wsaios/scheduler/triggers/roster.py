@@ -17,7 +17,6 @@ from wsaios.kernel.trigger import (
     TriggerSpec,
     TriggerView,
     Waiting,
-    When,
 )
 from wsaios.kernel.views import moment, moment_or_none
 from wsaios.planning.triggers import Armed, armed, first_through_us
@@ -128,7 +127,7 @@ class Roster:
         else:
             known = Known(spec, found.standing)
             known.waiting = found.waiting
-            self._renew(found.spec.when, known)
+            self._renew(found, known)
         self._known[spec.name] = self._arm(known)
         self._book.commit.facts.append((SPECS, spec.name, msgspec.to_builtins(spec)))
         self.touch(known)
@@ -163,14 +162,16 @@ class Roster:
             self._book.commit.facts.append((_STANDINGS, name, standing))
         self._dirty.clear()
 
-    def _renew(self, before: When, known: Known) -> None:
-        """Times that were not asked for until now are not made up for, and events of before are not heard."""
+    def _renew(self, before: Known, known: Known) -> None:
+        """Times are made up for only from the first one that was owed, and events of before are not heard."""
         when, standing, now_us = known.spec.when, known.standing, self._book.now_us
-        if when == before:
+        if when == before.spec.when:
             return
-        if type(when) is not type(before):
+        if type(when) is not type(before.spec.when):
             standing.since_us = now_us
-        standing.through_us = first_through_us(when, now_us)
+        cron = None if before.armed is None else before.armed.cron
+        owed_us = None if cron is None else cron.after(standing.through_us)
+        standing.through_us = first_through_us(when, now_us if owed_us is None else min(now_us, owed_us - 1))
 
     def _arm(self, known: Known) -> Known:
         self._hearing = None

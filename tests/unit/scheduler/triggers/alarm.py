@@ -49,12 +49,13 @@ class Faculties:
 class Alarm(Rig):
     """`serves` False: only a client, that takes in and acts; `fires` False: no trigger fires.
 
-    `says` is what a program sets before it starts.
+    `says` is what a program sets before it starts, `declared` are the triggers in its code.
     """
 
     def __init__(self, specs: Iterable[LaneSpec | HandlerSpec] = SPECS) -> None:
         self.fires = self.serves = True
         self.says: dict[str, object] = {}
+        self.declared: list[TriggerSpec] = []
         super().__init__(specs)
         self.step()
 
@@ -69,6 +70,7 @@ class Alarm(Rig):
         hub = Hub(self.faculties, self.changes, LANGUAGES) if self.fires else None
         core = assemble(opening, Ordering(), Random(1), specs=self.specs, hub=hub, recover=self.serves)
         core.runs.speak(Cel())
+        core.wanted_triggers = self.declared
         return core
 
     def restart(self, after_us: int = 0, *, fires: bool = True, serves: bool | None = None) -> None:

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from tests.unit.scheduler.rig import NOW_US
 from tests.unit.scheduler.triggers.alarm import Alarm
 from wsaios.kernel.errors import UnknownTrigger
-from wsaios.kernel.trigger import CatchUp, OnCron, OnTime, StartBatch, StartTask
+from wsaios.kernel.trigger import CatchUp, OnCron, OnTime, StartBatch, StartTask, TriggerSpec
 from wsaios.planning.cron import Cron
 from wsaios.planning.due import due
 
@@ -303,3 +303,23 @@ def test_looking_at_any_moments_decides_each_time_once_and_in_order(
                 assert found.missed == len(passed) - len(found.times)
         fired += len(found.times)
         through_us = now_us
+
+
+@pytest.mark.parametrize(
+    "now_declared, minutes",
+    [
+        (OnCron("10 * * * *", catch_up="all"), [10]),
+        (OnCron("5,10 * * * *", catch_up="all"), [10]),
+        (OnCron("12 * * * *"), [12]),
+        (OnCron("5 * * * *"), []),
+    ],
+)
+def test_a_time_that_was_owed_is_not_lost_when_the_code_declares_other_times(
+    now_declared: OnCron, minutes: list[int]
+) -> None:
+    alarm, (hour_us,) = Alarm(), hours(NOW_US, 1)
+    alarm.until(hour_us)
+    alarm.put(OnCron("10 * * * *"), start=AT)
+    alarm.declared = [TriggerSpec("t", now_declared, AT, "allow")]
+    alarm.restart(15 * MINUTE_US)
+    assert alarm.started() == [{"at": hour_us + minute * MINUTE_US} for minute in minutes]
