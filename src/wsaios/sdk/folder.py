@@ -78,6 +78,8 @@ class Folder:
         self._verbs = verbs
         self._seen: dict[str, bytes] = {}
         self._good: dict[str, tuple[str, int]] = {}
+        # What the folder said last of each name, also in a file that is gone.
+        self._versions: dict[str, str] = {}
         self._told: dict[str, str] = {}
         self._doubtful = False
         self._watch = _Watch(self._folder)
@@ -165,11 +167,12 @@ class Folder:
         for other, (name, _) in self._good.items():
             if name == plan.name and other != file:
                 raise InvalidInput("name", f"{name!r} is defined in {other} already")
-        number = 0 if file in self._good else await self._number(plan)
+        changed = file in self._good or self._versions.get(plan.name, plan.version) != plan.version
+        number = 0 if changed else await self._number(plan)
         fresh = not number
         if fresh:
             number = await self._verbs.publish(plan, note=f"from {file}", who=user())
-        self._good[file] = (plan.name, number)
+        self._good[file], self._versions[plan.name] = (plan.name, number), plan.version
         return WatchedFile(file, plan.name, number, fresh)
 
     async def _number(self, plan: Plan) -> int:

@@ -136,6 +136,21 @@ async def test_a_folder_that_is_not_there_is_refused(site: Site, tmp_path: Path)
         await scheduler.watch_workflows(tmp_path / "nowhere")
 
 
+async def test_a_file_that_is_removed_and_comes_back_counts_as_changed_if_it_has(site: Site, tmp_path: Path) -> None:
+    scheduler = await site.open()
+    folder = Folder(tmp_path, scheduler)
+    for value in (1, 2):
+        write(tmp_path, value)
+        await folder.look()
+    await scheduler.route("one", {1: 90, 2: 10})
+    for value, route in ((2, {1: 90, 2: 10}), (1, {1: 100})):
+        (tmp_path / "one.json").unlink()
+        await folder.look()
+        write(tmp_path, value)
+        await folder.look()
+        assert await numbers(scheduler) == (2, route)
+
+
 async def test_what_cannot_be_published_now_is_published_when_it_can(tmp_path: Path) -> None:
     write(tmp_path, 1)
     scheduler = echoing(tmp_path)
