@@ -216,6 +216,7 @@ async def _drawn(verbs: Verbs, run_id: str, end: "asyncio.Future[RunView]") -> N
 
 def _telling(steps: list[StepView], room: int) -> list[StepView]:
     """As many steps as there is room for: those at work, and what stands around them."""
-    at = next((place for place, step in enumerate(steps) if step.state not in {"succeeded", "skipped"}), 0)
+    left = [place for place, step in enumerate(steps) if step.state not in {"succeeded", "skipped"}]
+    at = next((place for place in left if steps[place].state in {"running", "retrying"}), left[0] if left else 0)
     first = max(0, min(at - room // 4, len(steps) - room))
     return steps[first : first + room]
