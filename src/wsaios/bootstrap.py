@@ -245,11 +245,11 @@ class Api:
 
         One that is not public is called where the scheduler allows that and the caller did not forbid it.
 
-        A call that is refused or wrong in itself, and a status that says so (4xx but 408, 425, 429), end the task; a
-        service that has too much to do is called again as after any refusal.
+        A call that is refused or wrong in itself, a status that says so (4xx but 408, 425, 429) and an answer that is
+        not taken end the task; a service that has too much to do is called again as after any refusal.
         """
         # httpx takes 0.3 s to import, and most programs never call an address.
-        from wsaios.engines.http import CallRefused, HttpAction, StatusFailed  # noqa: PLC0415  # see above
+        from wsaios.engines.http import CallRefused, HttpAction, ReplyRefused, StatusFailed  # noqa: PLC0415  # as said
 
         if self._client is None:
             self._client = HttpAction()
@@ -258,7 +258,7 @@ class Api:
             return await self._client.call(
                 method, url, json=json, params=params, timeout_s=timeout, allow_private=private
             )
-        except (CallRefused, InvalidInput) as error:
+        except (CallRefused, InvalidInput, ReplyRefused) as error:
             return GiveUp(str(error))
         except StatusFailed as error:
             if error.permanent:

@@ -15,6 +15,7 @@ import pytest
 
 from tests.integration.workflows.conftest import Site, states
 from wsaios import Workflow
+from wsaios.bootstrap import Api
 from wsaios.kernel.errors import RunFailed
 
 SOON = 20.0
@@ -151,3 +152,25 @@ def test_the_command_line_calls_a_local_service_where_its_environment_allows_it(
     else:
         assert "WSAIOS_HTTP_ALLOW_PRIVATE=1" in told["run"]["failure"]["message"]
         assert service.seen == []
+
+
+async def test_a_call_has_as_long_as_its_step(site: Site, service: Service, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Api.__call__, "__defaults__", ("GET", None, None, 1e-6))
+    scheduler = await site.open(http_allow_private=True)
+    flow = Workflow("slow", output="${steps.call.result.json}")
+    flow.step("call", http={"url": f"{service.url}/?value=2", "allow_private": True}, timeout_s=60, max_attempts=1)
+    assert await (await scheduler.run_workflow(flow)).result(SOON) == {"twice": 4}
+
+
+async def test_a_call_whose_answer_is_too_large_is_not_made_again(
+    site: Site, service: Service, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    send = Answer._send  # noqa: SLF001  # of this very module
+    monkeypatch.setattr(Answer, "_send", lambda self, status, _: send(self, status, "x" * (1 << 20)))
+    # Who is not listened to any more has a broken pipe.
+    monkeypatch.setattr(service, "handle_error", lambda *_: None)
+    scheduler = await site.open(http_allow_private=True)
+    run = await scheduler.run_workflow(adding(allow_private=True), input={"at": service.url})
+    with pytest.raises(RunFailed, match="the answer is longer than"):
+        await run.result(SOON)
+    assert len(service.seen) == 1

@@ -93,6 +93,8 @@ class Prepared:
         call: dict[str, Any] = filled(self._http, context)  # type: ignore[assignment]  # the same
         call["method"] = http.method
         call["allow_private"] = http.allow_private
+        if self.step.timeout_s is not None:
+            call["timeout"] = self.step.timeout_s
         return call
 
 
