@@ -41,6 +41,20 @@ def test_a_successor_that_has_not_written_its_name_yet_is_left_alone(
         assert "lock_break" not in looks
 
 
+def test_a_successor_that_stands_still_before_it_has_written_its_name_is_replaced(postgres: PostgresServer) -> None:
+    url = postgres.fresh()
+    with closing(PostgresLedger(url)) as stopped:
+        Desk(stopped)
+    with (
+        psycopg.connect(postgres.url(), autocommit=True) as frozen,
+        closing(PostgresLedger(url, lock_wait_s=2)) as second,
+    ):
+        frozen.execute("SELECT pg_advisory_lock(1465073993, hashtext(%s))", [address_of(url).schema])
+        Desk(second)
+        with pytest.raises(psycopg.OperationalError):
+            frozen.execute("SELECT 1")
+
+
 def test_an_owner_keeps_its_lease_while_it_reads_arguments(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

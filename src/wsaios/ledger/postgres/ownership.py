@@ -141,9 +141,12 @@ class Gate:
     async def _judge(self, claim: Claim | None, waited_s: float, wait_s: float) -> None:
         """Go on waiting for a lock that another session has, or raise with the name of its holder."""
         if claim is None or claim.left_us is None:
-            # Whoever took the lock is about to write its name.
+            # Whoever took the lock is about to write its name, unless it stands still.
             if waited_s >= max(_WRITING_S, wait_s):
-                raise LedgerOwned(self._ledger, "a process that does not say its name")
+                pid = await self._holding()
+                if pid is None or await _as_login(self._session, "session_busy", pid):
+                    raise LedgerOwned(self._ledger, "a process that does not say its name")
+                await self._break(pid)
         elif claim.left_us < 0:
             pid = await self._holding()
             # A session that is at work may be that of a successor, who is about to write its name.
