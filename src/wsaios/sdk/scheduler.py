@@ -261,9 +261,12 @@ class Scheduler(Declares, Flows):
     async def drain(self) -> None:
         """Start nothing more, and return when what runs here has ended; a `stop` after that interrupts nobody.
 
-        Work is still taken in. Calls that await other tasks, which do not start any more, are not waited for.
+        Work is still taken in. Calls that await other tasks, which do not start any more, are not waited for. On
+        standby it takes over no more.
         """
-        if self._started and not self.on_standby:
+        if self.standby is not None:
+            self.standby.drained = True
+        if self._started:
             await self._parts.lifecycle.drain()
 
     async def _start(self) -> None:

@@ -29,7 +29,8 @@ _ONCE: Final = frozenset({"submit_many"})
 class Standby:
     """Owns a ledger on a server whenever no other one does, and watches the owner by its row while one is there.
 
-    An owner that was replaced, because it stood still for longer than its lease, stands by like any other.
+    An owner that was replaced, because it stood still for longer than its lease, stands by like any other. One that is
+    `drained` would start nothing, and leaves the ledger to others.
     """
 
     def __init__(self, url: str, ownership: Ownership, log: Log) -> None:
@@ -39,7 +40,7 @@ class Standby:
 
         self.client = AsyncClient(url)
         self.client._expect_owner()  # noqa: SLF001  # no verb for users: a client of their own gives up
-        self.waiting = False
+        self.waiting = self.drained = False
         self._link = Link(url)
         self._claim = claim_of
         self._ownership = ownership
@@ -93,7 +94,7 @@ class Standby:
                 if free or time.monotonic() >= self._next_s:
                     # Whatever keeps it from knowing, it must take over.
                     await asyncio.gather(self._follow(), return_exceptions=True)
-                if free:
+                if free and not self.drained:
                     await _whole(self._ownership.take())
                     self.waiting = False
                     return

@@ -14,6 +14,7 @@ from wsaios.kernel.errors import LedgerUnavailable, Unacknowledged
 from wsaios.kernel.events import Submit
 from wsaios.scheduler.intake import Intake
 from wsaios.sdk.handles import Task
+from wsaios.sdk.standby import Standby
 
 
 class Door:
@@ -101,6 +102,23 @@ async def test_a_scheduler_that_was_drained_meanwhile_starts_nothing_afterwards(
         assert (await scheduler.status(old.id)).state == "ready"
     assert order == []
     assert await ask(postgres, url, "SELECT 1 FROM fact WHERE key = 'stops'") == []
+
+
+async def test_a_standby_that_was_drained_leaves_the_ledger_to_others(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def follow(_: Standby) -> None:
+        """It does so whenever it has found the ledger free, just before it would take it."""
+        looks.put_nowait(None)
+
+    looks: asyncio.Queue[None] = asyncio.Queue()
+    async with Scheduler(url) as first, Scheduler(url) as second:
+        await second.drain()
+        await first.stop()
+        monkeypatch.setattr(Standby, "_follow", follow)
+        for _ in range(2):
+            await asyncio.wait_for(looks.get(), 20)
+        assert second.on_standby
 
 
 async def never(_: Taking) -> bool:
