@@ -234,3 +234,8 @@ def confide(then: str) -> None:
         time.sleep(600)
     elif then == "crash":
         die("exit")
+
+
+def starve() -> None:
+    """As one that has taken all that its process may have."""
+    raise MemoryError

@@ -24,7 +24,7 @@ PATIENCE_S = 60.0
 LOOK_S = 0.005
 SINGLE = [
     *("pid", "imported", "double", "die", "hold", "heed", "born", "talk", "flood", "remember", "steps", "grow"),
-    *("settings", "sleep", "fork", "keep", "meet", "linger", "stay"),
+    *("settings", "sleep", "fork", "keep", "meet", "linger", "stay", "starve"),
 ]
 
 
@@ -363,6 +363,21 @@ async def test_a_worker_that_is_let_go_ends_by_itself_and_holds_up_no_other(
         (tmp_path / "go").touch()
         await gone(pid)
         assert (tmp_path / "kept").read_text("ascii") == "a line"
+
+
+async def test_a_worker_that_ran_out_of_memory_gets_no_other_call() -> None:
+    async with workers(slots=1) as served:
+        first = await served.value("pid")
+        await served.submit(served.work("starve"))
+        assert await served.value("pid") != first
+        assert lost(served) == []
+
+
+async def test_a_record_says_where_and_in_which_process_it_was_made(caplog: pytest.LogCaptureFixture) -> None:
+    async with workers(slots=1) as served:
+        pid = await served.value("pid")
+        await served.value("talk", fail=False)
+    assert {(record.funcName, record.process) for record in caplog.records} == {("talk", pid)}
 
 
 async def test_a_worker_that_is_let_go_and_stays_is_killed_also_at_a_stop() -> None:

@@ -10,7 +10,7 @@ import threading
 import time
 import traceback
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NoReturn
@@ -172,7 +172,7 @@ class Child:
         spent_us = (time.perf_counter_ns() - began) // 1000
         self._run = None
         self._done += 1
-        tired = self._tired()
+        tired = self._tired(ended)
         over = Over(job.seq, spent_us, tired, [_end(end) for end in ended], output)
         try:
             self._voice.send(over)
@@ -260,8 +260,11 @@ class Child:
         name = run.handler.context
         return {} if name is None else {name: CallContext(run, attempts, self._voice, self._tail, self._writer)}
 
-    def _tired(self) -> bool:
+    def _tired(self, ended: Iterable[Ended]) -> bool:
         boot = self._boot
+        # It may still hold what it took, and would die as it reads the next job.
+        if any(end.failure is not None and end.failure.kind == MemoryError.__name__ for end in ended):
+            return True
         if boot.max_tasks and self._done >= boot.max_tasks:
             return True
         if self._statm < 0:

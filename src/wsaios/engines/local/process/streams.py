@@ -15,7 +15,9 @@ from wsaios.engines.local.process.wire import Event, Logged, crosses
 from wsaios.kernel.text import storable
 
 _MAX_TEXT: Final = 8_000
-_FIELDS: Final = {"message", "asctime", *logging.LogRecord("", 0, "", 0, "", (), None).__dict__}
+_ORIGIN: Final = {"funcName", "process", "created", "msecs"}
+_FIELDS: Final = {"message", "asctime", *logging.LogRecord("", 0, "", 0, "", (), None).__dict__} - _ORIGIN
+"""Of a record: those that the scheduler's process makes itself."""
 """What every record of `logging` has."""
 _BOUND: Final = {"event", "task", "attempt", "handler"}
 """What every event of `Context.logger` has."""

@@ -133,7 +133,7 @@ class Said(msgspec.Struct, array_like=True, tag=2):
 
 
 class Logged(msgspec.Struct, array_like=True, tag=3):
-    """A record of `logging`; `extra` is what the caller and filters have added to it."""
+    """A record of `logging`; `extra` is where and when it was made, and what the caller and filters have added."""
 
     logger: str
     level: int
