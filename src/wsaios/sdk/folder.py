@@ -167,7 +167,7 @@ class Folder:
         for other, (name, _) in self._good.items():
             if name == plan.name and other != file:
                 raise InvalidInput("name", f"{name!r} is defined in {other} already")
-        changed = file in self._good or self._versions.get(plan.name, plan.version) != plan.version
+        changed = self._versions.get(plan.name, plan.version) != plan.version
         number = 0 if changed else await self._number(plan)
         fresh = not number
         if fresh:

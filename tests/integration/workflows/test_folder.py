@@ -151,6 +151,20 @@ async def test_a_file_that_is_removed_and_comes_back_counts_as_changed_if_it_has
         assert await numbers(scheduler) == (2, route)
 
 
+async def test_a_file_that_says_the_same_again_undoes_no_rollback(site: Site, tmp_path: Path) -> None:
+    scheduler = await site.open()
+    folder, file = Folder(tmp_path, scheduler), tmp_path / "one.json"
+    for value in (1, 2):
+        write(tmp_path, value)
+        await folder.look()
+    await scheduler.route("one", {1: 100})
+    text = file.read_text(encoding="utf-8")
+    for now in ("a typo", text, text + "\n"):
+        put(file, now)
+        await folder.look()
+        assert await numbers(scheduler) == (2, {1: 100})
+
+
 async def test_what_cannot_be_published_now_is_published_when_it_can(tmp_path: Path) -> None:
     write(tmp_path, 1)
     scheduler = echoing(tmp_path)
