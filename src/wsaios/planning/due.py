@@ -36,3 +36,14 @@ def due(cron: Cron, after_us: int, now_us: int, catch_up: CatchUp, limit: int) -
     else:
         fires = list(cron.between(max(after_us, late_us - 1), now_us))
     return Due(fires, max(0, len(found) - len(fires)))
+
+
+def through_after_edit(old: Cron, new: Cron, through_us: int, now_us: int) -> int:
+    """Up to when the times of an edited expression count as decided, where those of the old one were to `through_us`.
+
+    Up to now, unless the old one owed a time: then up to that one, or to the last new one, if that came earlier.
+    """
+    owed_us = old.after(through_us)
+    if owed_us is None or owed_us > now_us:
+        return now_us
+    return min([owed_us, *new.latest(through_us, now_us, 1)]) - 1

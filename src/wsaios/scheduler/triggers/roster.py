@@ -19,6 +19,7 @@ from wsaios.kernel.trigger import (
     Waiting,
 )
 from wsaios.kernel.views import moment, moment_or_none
+from wsaios.planning.due import through_after_edit
 from wsaios.planning.triggers import Armed, armed, first_through_us
 from wsaios.scheduler.book import Book
 
@@ -127,8 +128,9 @@ class Roster:
         else:
             known = Known(spec, found.standing)
             known.waiting = found.waiting
-            self._renew(found, known)
         self._known[spec.name] = self._arm(known)
+        if found is not None:
+            self._renew(found, known)
         self._book.commit.facts.append((SPECS, spec.name, msgspec.to_builtins(spec)))
         self.touch(known)
         return known
@@ -163,15 +165,17 @@ class Roster:
         self._dirty.clear()
 
     def _renew(self, before: Known, known: Known) -> None:
-        """Times are made up for only from the first one that was owed, and events of before are not heard."""
+        """Times of before are made up for only where one was owed, and events of before are not heard."""
         when, standing, now_us = known.spec.when, known.standing, self._book.now_us
         if when == before.spec.when:
             return
         if type(when) is not type(before.spec.when):
             standing.since_us = now_us
-        cron = None if before.armed is None else before.armed.cron
-        owed_us = None if cron is None else cron.after(standing.through_us)
-        standing.through_us = first_through_us(when, now_us if owed_us is None else min(now_us, owed_us - 1))
+        old, new = (None if each.armed is None else each.armed.cron for each in (before, known))
+        if old is not None and new is not None:
+            standing.through_us = through_after_edit(old, new, standing.through_us, now_us)
+        else:
+            standing.through_us = first_through_us(when, now_us)
 
     def _arm(self, known: Known) -> Known:
         self._hearing = None

@@ -311,7 +311,8 @@ def test_looking_at_any_moments_decides_each_time_once_and_in_order(
         (OnCron("10 * * * *", catch_up="all"), [10]),
         (OnCron("5,10 * * * *", catch_up="all"), [10]),
         (OnCron("12 * * * *"), [12]),
-        (OnCron("5 * * * *"), []),
+        (OnCron("5 * * * *"), [5]),
+        (OnCron("20 * * * *"), []),
     ],
 )
 def test_a_time_that_was_owed_is_not_lost_when_the_code_declares_other_times(
