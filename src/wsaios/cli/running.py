@@ -133,7 +133,8 @@ def told_of(summary: Summary, request: Request) -> Iterator[str]:
     yield f"results: {summary.out}"
     if summary.errors:
         yield f"errors:  {summary.errors}"
-    if summary.failed or summary.lost or summary.cancelled:
+    # What a queue gave up stays so.
+    if summary.failed or summary.lost or (summary.cancelled and request.overflow != "drop_oldest"):
         again = " where they failed" if request.then else ""
         out = f" with --out {quote(summary.first_out)}" if summary.first_out != summary.out else ""
         yield f"to run them again{again}: wsaios batch replay {summary.id}, then the same command{but}{out}"

@@ -78,3 +78,9 @@ def test_a_batch_that_was_stopped() -> None:
 def test_one_that_was_stopped_before_it_was_accepted() -> None:
     summary = replace(DONE, id=None, finished=False, succeeded=0, ran=0)
     assert next(told_of(summary, IN)) == "in.csv stopped: 0 succeeded, 0 failed, 1,200 to go of 1,200 rows"
+
+
+def test_rows_that_a_queue_gave_up_are_not_said_to_come_back_by_a_replay() -> None:
+    dropping = replace(IN, then=("work:next",), overflow="drop_oldest")
+    assert "replay" not in list(told_of(replace(DONE, cancelled=9), dropping))[-1]
+    assert "replay" in list(told_of(replace(DONE, cancelled=9, failed=1), dropping))[-1]
