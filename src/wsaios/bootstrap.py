@@ -492,8 +492,17 @@ def lanes_of(settings: Settings) -> dict[str, LaneSpec]:
             raise InvalidInput(f"{field}.kind", reason)
         _check_processes(field, lane)
         kept_slots(f"{field}.reserved", lane.reserved, lane.slots)
+        if any(lane.reserved.values()) and _lacks_workers(lane):
+            reason = "needs a worker for each slot, at once; leave out processes.count and wait_s, or raise least"
+            raise InvalidInput(f"{field}.reserved", reason)
         amounts_of(f"{field}.resources", lane.resources)
     return {lane.name: lane for lane in (*given, *settings.lanes)}
+
+
+def _lacks_workers(lane: LaneSpec) -> bool:
+    """Whether a call that has a slot may wait for others to leave a process."""
+    options = lane.processes
+    return (options.least if options.wait_s else options.count or lane.slots) < lane.slots
 
 
 def usable_cpus() -> set[int]:

@@ -518,8 +518,8 @@ class Executor(Shelf, Protocol):
     def lane(self, spec: LaneSpec) -> None:
         """Add a lane, or change how many slots it has."""
 
-    def lane_us(self, lane: str) -> float | None:
-        """How long a call in the lane has held its slot lately; None: none has ended."""
+    def lane_us(self, lane: str, handler: str = "") -> float | None:
+        """How long a call in the lane has held its slot lately, of this handler if one has; None: none has ended."""
 
     def run_us(self, handler: str) -> int:
         """How long a call of the handler has taken lately; 0: none has ended."""

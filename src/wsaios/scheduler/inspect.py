@@ -146,7 +146,7 @@ class Inspector:
         ahead, calls = await self._ahead(view, place, *outlook.rivals(core, lane))
         waits_s: list[float | None] = [outlook.fills_for_s(core, view, now_us)]
         if not limited or core.executor.slots.room(lane, view.shard.grade) <= 0:
-            waits_s.append(outlook.starts_in_s(core, lane, view.shard.grade, calls, now_us))
+            waits_s.append(outlook.starts_in_s(core, lane, view.shard.grade, calls, place, now_us))
         for each in outlook.bottlenecks(core, view, task):
             there = await self._ahead(view, place, each.windows)
             # The core went on while the ledger was read, and for a rate time must not go back.

@@ -1,8 +1,11 @@
 """What the core has in mind of a task in its lane: what keeps it, what goes before it, and when its turn may come."""
 
+from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
-from functools import partial
+from functools import cache, partial
+from itertools import takewhile
 from operator import attrgetter
+from statistics import fmean
 from typing import Final, NamedTuple
 
 from wsaios.kernel.executor import Window
@@ -113,10 +116,10 @@ def where_kept(core: Core, lane: str, grade: int) -> str:
     return f"{said}, where {amount(kept[0], 'free slot')} {'is' if kept[0] == 1 else 'are'} kept for {kept[1]} work"
 
 
-def starts_in_s(core: Core, lane: str, grade: int, ahead: int, now_us: int) -> float | None:
-    """When a task starts that so many calls stand before; None: nobody knows.
+def starts_in_s(core: Core, lane: str, grade: int, ahead: int, place: Place, now_us: int) -> float | None:
+    """When a task in this place starts that so many calls stand before; None: nobody knows.
 
-    A call is taken to hold its slot as long as calls of the lane did lately, or has held it already; slots that are
+    A call is taken to hold its slot as long as calls of its handler did lately, or has held it already; slots that are
     kept for higher classes are not counted, nor those of calls that outlived their attempts.
     """
     slots = core.executor.slots
@@ -130,10 +133,23 @@ def starts_in_s(core: Core, lane: str, grade: int, ahead: int, now_us: int) -> f
     at_hand = max(0, len(busy) + len(late) - slots.slots(lane))
     # Of calls that were handed out ahead it is not known when they began; together they have had the slots.
     crowd = max(1.0, len(busy) / slots.slots(lane))
-    ages = [(now_us - seat.since_us) / (crowd if seat.ahead else 1.0) for seat in busy] or [0.0]
+    held_us = cache(lambda handler: max(1.0, core.executor.lane_us(lane, handler) or 0.0))
+    calls = [(held_us(seat.shard.handler), (now_us - seat.since_us) / (crowd if seat.ahead else 1.0)) for seat in busy]
+    calls = calls or [(held_us(""), 0.0)]
     # One that hangs says little of the others: slots become free at the sum of their rates.
-    rate = sum(1 / max(mean_us, age, 1.0) for age in ages) / len(ages)
-    return (at_hand + ahead + 1) / (rate * usable * 1e6)
+    rate, usual = fmean(1 / max(each) for each in calls), fmean(1 / usual_us for usual_us, _ in calls)
+    before = _calls_before(core, lane, place)
+    before_us = fmean(list(map(held_us, before)), list(before.values())) if before else held_us("")
+    return (at_hand + 1 + ahead * before_us * usual) / (rate * usable * 1e6)
+
+
+def _calls_before(core: Core, lane: str, place: Place) -> dict[str, float]:
+    """How many calls of each handler stand before a place, as far as they are in memory."""
+    found: defaultdict[str, float] = defaultdict(float)
+    for window in rivals(core, lane)[0]:
+        if rows := sum(1 for _ in takewhile(place.__gt__, window)):
+            found[window.shard.handler] += rows / core.executor.handlers[window.shard.handler].batch_size
+    return found
 
 
 def fills_for_s(core: Core, view: TaskView, now_us: int) -> float:

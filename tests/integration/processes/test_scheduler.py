@@ -256,3 +256,10 @@ async def test_what_a_call_printed_and_logged_stays_with_its_task_however_it_end
             await (await served.submit("confide", {"then": then}, timeout_s=timeout_s)).result(timeout_s=LIMIT_S)
     assert failed.value.traceback == f"Output:\nabout to {then}\nINFO confided: so far so good\n"
     assert "so far so good" in caplog.messages
+
+
+@pytest.mark.parametrize("processes", [Processes(count=2), Processes(wait_s=10)])
+def test_slots_cannot_be_kept_where_no_worker_would_be_there_for_them(tmp_path: Path, processes: Processes) -> None:
+    lane = LaneSpec("pool", 4, "process", processes, reserved={"interactive": 1})
+    with pytest.raises(errors.InvalidInput, match=r"reserved: .* a worker for each slot"):
+        Scheduler(f"sqlite:///{tmp_path}/work.db", lanes={"pool": lane})

@@ -6,7 +6,7 @@ from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.engine import AtHand, Ended, Verdict, Yielded
 from wsaios.kernel.events import Reported
 from wsaios.kernel.ids import encode
-from wsaios.kernel.ledger import TaskView
+from wsaios.kernel.ledger import LAST, TaskView
 from wsaios.kernel.limit import amounts
 from wsaios.kernel.stage import Stage
 from wsaios.kernel.task import GRADES, HandlerSpec, LaneSpec, NewTask, Options
@@ -26,7 +26,18 @@ def hall(slots: int, reserved: dict[str, int] | None = None) -> Rig:
 
 
 def guess(rig: Rig, ahead: int, grade: int = DEFAULT) -> float | None:
-    return starts_in_s(rig.core, "default", grade, ahead, rig.now_us)
+    return starts_in_s(rig.core, "default", grade, ahead, LAST, rig.now_us)
+
+
+@pytest.mark.parametrize("before, seconds", [("slow", 10.0), ("quick", 0.1)])
+def test_what_stands_before_it_takes_as_long_as_calls_of_its_own_handler(before: str, seconds: float) -> None:
+    rig = Rig([LaneSpec("default", 1), HandlerSpec("slow", "default"), HandlerSpec("quick", "default")])
+    for handler, took_us in (("slow", SECOND_US), ("quick", SECOND_US // 100)):
+        rig.submit(NewTask(handler, b"{}"))
+        rig.now_us += took_us
+        rig.end()
+    rig.submit(*[NewTask(before, b"{}") for _ in range(10)])
+    assert guess(rig, 9) == pytest.approx(seconds)
 
 
 def test_nobody_knows_before_a_call_has_ended() -> None:

@@ -137,9 +137,9 @@ class TaskExecutor(Shelf):
         facts = Facts(body.priority, body.accepted_us, body.deadline_us, *measured, 0, body.path_us, body.elapsed_us)
         return self.ordering.policy.key(facts)
 
-    def lane_us(self, lane: str) -> float | None:
-        """How long a call in the lane has held its slot lately; None: none has ended."""
-        return self.meter.lane_us(lane)
+    def lane_us(self, lane: str, handler: str = "") -> float | None:
+        """How long a call in the lane has held its slot lately, of this handler if one has; None: none has ended."""
+        return self.meter.lane_us(lane, handler)
 
     def run_us(self, handler: str) -> int:
         """How long a call of the handler has taken lately; 0: none has ended."""

@@ -56,8 +56,11 @@ class Meter:
         """How long the handler takes beside the one that takes longest, 0 … 1."""
         return self.run_us(handler) / self._longest if self._longest else 0.0
 
-    def lane_us(self, lane: str) -> float | None:
-        """How long a call in the lane holds its slot; None: none has ended."""
+    def lane_us(self, lane: str, handler: str = "") -> float | None:
+        """How long a call in the lane holds its slot, one of this handler if that is known; None: none has ended."""
+        own = self._handlers.get(handler)
+        if own is not None and own.lane == lane:
+            return own.held
         paces = [pace for pace in self._handlers.values() if pace.lane == lane]
         count = sum(pace.count for pace in paces)
         return sum(pace.held * pace.count for pace in paces) / count if count else None
