@@ -306,7 +306,9 @@ class LedgerUnavailable(OperatorError):
     @classmethod
     def older(cls, ledger: str, schema: int, known: int) -> Self:
         """An older version wrote it."""
-        reason = f"it has schema {schema}, this version reads {known}; start a scheduler on it once"
+        reason = (
+            f"it has schema {schema}, this version reads {known}; start a scheduler on it once, and stop an older one"
+        )
         return cls(ledger, reason, unmade=True, schema=schema)
 
     @classmethod

@@ -47,6 +47,7 @@ class Standby:
         self._log = log
         self._latest_us: int | None = None
         self._next_s = 0.0
+        self._seen = False
         self._task: asyncio.Task[None] | None = None
         self._ended: asyncio.Future[BaseException] = asyncio.get_running_loop().create_future()
 
@@ -90,7 +91,7 @@ class Standby:
         while True:
             pause_s = LOOK_S
             try:
-                free = (await self._link.ask(self._claim)).free
+                free = await self._free()
                 if free or time.monotonic() >= self._next_s:
                     # Whatever keeps it from knowing, it must take over.
                     await asyncio.gather(self._follow(), return_exceptions=True)
@@ -108,6 +109,19 @@ class Standby:
                 self._log.error("a scheduler on standby cannot take over", reason=reason, again_in_s=_TROUBLE_S)
                 pause_s = _TROUBLE_S
             await asyncio.sleep(pause_s)
+
+    async def _free(self) -> bool:
+        """Whether nobody owns the ledger; of one that an owner must still make or migrate, only trying tells."""
+        try:
+            claim = await self._link.ask(self._claim)
+        except LedgerUnavailable as error:
+            # One that was there and is gone may be about to be restored.
+            if not error.unmade or (self._seen and not error.schema):
+                raise
+            await asyncio.sleep(_AWAY_S)
+            return True
+        self._seen = True
+        return claim.free
 
     async def _follow(self) -> None:
         """What `state` and the like know here is what the owner has written, about a second ago."""

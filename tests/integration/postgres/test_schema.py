@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +13,7 @@ from typer.testing import CliRunner
 
 from tests.conformance.ledger.desk import NOW_US, Desk, outcome, shard, task
 from tests.servers.postgres import PostgresServer
+from wsaios import Scheduler
 from wsaios.cli.root import app
 from wsaios.kernel.errors import LedgerBroken, LedgerTooNew, LedgerUnavailable
 from wsaios.kernel.ledger import Commit
@@ -102,7 +104,8 @@ async def test_programs_are_told_the_same_of_an_older_schema(
     await _sql(ledger, f"DELETE FROM migration WHERE version = {KNOWN}")
     apsw.Connection(str(file)).pragma("user_version", len(migrations("sqlite")) - 1)
     for each, known in ((url, KNOWN), (str(file), len(migrations("sqlite")))):
-        reason = f"it has schema {known - 1}, this version reads {known}; start a scheduler on it once"
+        advice = "start a scheduler on it once, and stop an older one"
+        reason = f"it has schema {known - 1}, this version reads {known}; {advice}"
         assert await asyncio.to_thread(_told, each, verb) == ("LedgerUnavailable", reason)
         (wrong,) = (await asyncio.to_thread(examine, each)).wrong
         assert f"{wrong.what}; {wrong.remedy}".endswith(reason)
@@ -210,3 +213,22 @@ async def test_every_statement_fits_the_schema_and_goes_by_index(postgres: Postg
         assert scanned <= few, f"{name} reads a whole table: {plan}"
     await session.close()
     ledger.close()
+
+
+async def test_a_standby_of_a_newer_version_takes_over_when_the_older_owner_stops(
+    postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, steps = postgres.fresh(), migrations("postgres")
+    monkeypatch.setattr("wsaios.ledger.postgres.schema.migrations", lambda _: steps[:-1])
+    with closing(PostgresLedger(url, lease_s=60)) as older:
+        older.open(1, "the version before")
+        monkeypatch.undo()
+        async with Scheduler(url) as newer:
+            newer.add_handler("one", lambda: 1)
+            with pytest.raises(LedgerUnavailable, match="stop an older one"):
+                await newer.submit("one")
+            older.close()
+            async with asyncio.timeout(30):
+                while newer.on_standby:  # noqa: ASYNC110  # nobody tells
+                    await asyncio.sleep(0.01)
+            assert await (await newer.submit("one")).result(timeout_s=30) == 1
