@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
@@ -26,6 +27,7 @@ from wsaios.planning.leaving import leave_built
 
 _LOOK_S: Final = 1.5
 _FIRST_LOOK_S: Final = 5.0
+_AWAITED_S: Final = 2.0
 _PAUSES_S: Final = (0.1, 2.0)
 _PATIENCE_S: Final = RETRY_S / 2
 _ABANDONED_US: Final = 24 * 3_600_000_000
@@ -49,7 +51,8 @@ class Mailroom:
         self._outbox = Outbox(self._own, RETRY_S, self._alarm.ring)
         parts.service.keyed, parts.service.elsewhere = self._keyed, self._reach
         self._lifecycle = parts.lifecycle
-        self._lifecycle.waits = self._holds = True
+        self._lifecycle.waits = True
+        self._first_look = asyncio.Event()
         self._told: set[int] = set()
         self._open = False
         self._task: asyncio.Task[None] | None = None
@@ -63,13 +66,16 @@ class Mailroom:
     async def open(self) -> None:
         """Take in what waits, and from now on what comes.
 
-        Work starts after the first look, which is not awaited here; also when that fails, or takes too long.
+        Work starts after the first look, also when that fails or takes too long; it is awaited here for a part of that.
         """
         self._open = True
         self._deaf = self._loop.watch.listen(self._ended)
         # Who waited for the owner before this one has missed how its work ended.
         self._bell.press()
         self._task = asyncio.get_running_loop().create_task(self._serve(), name="wsaios-mailroom")
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_AWAITED_S):
+                await self._first_look.wait()
 
     def shut(self) -> None:
         """Take in nothing more; what is left waits for the next owner. Safe to call twice."""
@@ -114,8 +120,8 @@ class Mailroom:
             self._bell.press()
 
     def _looked(self) -> None:
-        if self._holds:
-            self._holds = False
+        if not self._first_look.is_set():
+            self._first_look.set()
             self._lifecycle.go()
 
     async def _serve(self) -> None:

@@ -37,6 +37,7 @@ def door(monkeypatch: pytest.MonkeyPatch) -> Door:
 
     monkeypatch.setattr(Taking, "some", late)
     monkeypatch.setattr(mailroom, "_FIRST_LOOK_S", 3600.0)
+    monkeypatch.setattr(mailroom, "_AWAITED_S", 0.0)
     return made
 
 
@@ -102,6 +103,15 @@ async def test_a_scheduler_that_was_drained_meanwhile_starts_nothing_afterwards(
         assert (await scheduler.status(old.id)).state == "ready"
     assert order == []
     assert await ask(postgres, url, "SELECT 1 FROM fact WHERE key = 'stops'") == []
+
+
+async def test_what_is_submitted_right_after_the_start_begins_with_the_commit_that_accepts_it(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(mailroom, "_AWAITED_S", 60.0)
+    async with noting(url, []) as scheduler:
+        accepted, begun, *_ = await (await scheduler.submit("note")).history()
+        assert (begun.to_state, begun.at) == ("running", accepted.at)
 
 
 async def test_a_standby_that_was_drained_leaves_the_ledger_to_others(
