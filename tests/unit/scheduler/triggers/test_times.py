@@ -324,3 +324,14 @@ def test_a_time_that_was_owed_is_not_lost_when_the_code_declares_other_times(
     alarm.declared = [TriggerSpec("t", now_declared, AT, "allow")]
     alarm.restart(15 * MINUTE_US)
     assert alarm.started() == [{"at": hour_us + minute * MINUTE_US} for minute in minutes]
+
+
+def test_a_time_that_is_moved_later_is_not_made_up_for_in_a_turn_that_was_served() -> None:
+    alarm, (hour_us,) = Alarm(), hours(NOW_US, 1)
+    alarm.until(hour_us)
+    alarm.put(OnCron("10 * * * *"), start=AT)
+    alarm.until(hour_us + 69 * MINUTE_US)
+    alarm.declared = [TriggerSpec("t", OnCron("20 * * * *"), AT, "allow")]
+    alarm.restart(2 * MINUTE_US)
+    alarm.until(hour_us + 90 * MINUTE_US)
+    assert alarm.started() == [{"at": hour_us + minute * MINUTE_US} for minute in (10, 80)]
