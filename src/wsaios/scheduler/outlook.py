@@ -137,10 +137,11 @@ def starts_in_s(core: Core, lane: str, grade: int, ahead: int, place: Place, now
     calls = [(held_us(seat.shard.handler), (now_us - seat.since_us) / (crowd if seat.ahead else 1.0)) for seat in busy]
     calls = calls or [(held_us(""), 0.0)]
     # One that hangs says little of the others: slots become free at the sum of their rates.
-    rate, usual = fmean(1 / max(each) for each in calls), fmean(1 / usual_us for usual_us, _ in calls)
+    rate = fmean(1 / max(each) for each in calls)
     before = _calls_before(core, lane, place)
     before_us = fmean(list(map(held_us, before)), list(before.values())) if before else held_us("")
-    return (at_hand + 1 + ahead * before_us * usual) / (rate * usable * 1e6)
+    later = fmean(1 / max(before_us, age if age > usual_us else 0.0) for usual_us, age in calls)
+    return ((at_hand + 1) / rate + ahead / later) / (usable * 1e6)
 
 
 def _calls_before(core: Core, lane: str, place: Place) -> dict[str, float]:

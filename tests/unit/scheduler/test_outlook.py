@@ -40,6 +40,17 @@ def test_what_stands_before_it_takes_as_long_as_calls_of_its_own_handler(before:
     assert guess(rig, 9) == pytest.approx(seconds)
 
 
+def test_a_quick_call_that_hangs_does_not_slow_down_the_guess_for_other_handlers() -> None:
+    rig = Rig([LaneSpec("default", 2), HandlerSpec("slow", "default"), HandlerSpec("quick", "default")])
+    for handler, took_us in (("slow", 10 * SECOND_US), ("quick", 1000)):
+        rig.submit(NewTask(handler, b"{}"))
+        rig.now_us += took_us
+        rig.end()
+    rig.submit(NewTask("quick", b"{}"), *[NewTask("slow", b"{}") for _ in range(9)])
+    rig.now_us += 5 * SECOND_US
+    assert guess(rig, 8) == pytest.approx(45, rel=0.1)
+
+
 def test_nobody_knows_before_a_call_has_ended() -> None:
     rig = Rig()
     rig.submit(NewTask("echo", b"{}"))
