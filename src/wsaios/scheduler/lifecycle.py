@@ -20,7 +20,8 @@ _LOOK_S: Final = 0.5
 class Lifecycle:
     """One way to start and to stop; both may be called again.
 
-    `waits`: after each `start` no work starts until `go`, for there may be better work than the core knows of.
+    `waits`: after each `start` no work starts until `go`, for there may be better work than the core knows of. Once it
+    is `drained`, `go` does nothing.
     """
 
     def __init__(self, loop: Loop, engine: Engine, reader: CallThread, pruning: Pruning, grace_s: float) -> None:
@@ -29,7 +30,7 @@ class Lifecycle:
         self._reader = reader
         self._pruning = pruning
         self._grace_s = grace_s
-        self._stopped = self._drained = False
+        self._stopped = self.drained = False
         self.waits = False
 
     async def start(self, who: str, first: Sequence[Event] = ()) -> Opening:
@@ -49,12 +50,12 @@ class Lifecycle:
 
     def go(self) -> None:
         """Let work start, unless it was drained or stopped meanwhile."""
-        if not (self._drained or self._stopped):
+        if not (self.drained or self._stopped):
             self._loop.post(Hold(held=False))
 
     async def drain(self) -> None:
         """Start nothing more, and return when what runs has ended, but for calls that await what does not start."""
-        self._drained = True
+        self.drained = True
         self._loop.post(Hold(held=True))
         while self._loop.running():
             over: asyncio.Future[bool] = asyncio.get_running_loop().create_future()

@@ -299,6 +299,8 @@ class Scheduler(Declares, Flows):
         return await (self._ownership if self.standby is None else self.standby).over()
 
     async def _stop(self) -> None:
+        # A takeover that has begun goes on to its end, and must start nothing.
+        self._parts.lifecycle.drained = True
         if self.standby is not None:
             await self.standby.close()
         await self._folders.close()

@@ -131,6 +131,31 @@ async def test_a_standby_that_was_drained_leaves_the_ledger_to_others(
         assert second.on_standby
 
 
+async def test_a_standby_that_is_stopped_while_it_takes_over_starts_nothing(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def late(self: Taking) -> bool:
+        taking_over.set()
+        await stopping.wait()
+        return await some(self)
+
+    async def close(self: Standby) -> None:
+        stopping.set()
+        await closes(self)
+
+    taking_over, stopping, order = asyncio.Event(), asyncio.Event(), list[str]()
+    some, closes = Taking.some, Standby.close
+    monkeypatch.setattr(mailroom, "_AWAITED_S", 60.0)
+    monkeypatch.setattr(mailroom, "_FIRST_LOOK_S", 3600.0)
+    async with Scheduler(url, settings=Settings(serves=False)) as first, noting(url, order):
+        await first.submit("note")
+        monkeypatch.setattr(Taking, "some", late)
+        await first.stop()
+        monkeypatch.setattr(Standby, "close", close)
+        await asyncio.wait_for(taking_over.wait(), 60)
+    assert order == []
+
+
 async def never(_: Taking) -> bool:
     return await asyncio.Event().wait()
 
