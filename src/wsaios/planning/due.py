@@ -41,12 +41,12 @@ def due(cron: Cron, after_us: int, now_us: int, catch_up: CatchUp, limit: int) -
 def through_after_edit(old: Cron, new: Cron, through_us: int, now_us: int) -> int:
     """Up to when the times of an edited expression count as decided, where those of the old one were to `through_us`.
 
-    Up to now, unless the old one owed a time: then up to that one, or to the last new one, if that came earlier and is
-    nearer to it than the next.
+    Up to now, unless the old one owed a time: then up to that one, or to the new one before it, if that is nearer to it
+    than the new one after it.
     """
     owed_us = old.after(through_us)
     if owed_us is None or owed_us > now_us:
         return now_us
-    next_us = new.after(now_us)
+    next_us = new.after(owed_us - 1)
     from_us = through_us if next_us is None else max(through_us, 2 * owed_us - next_us)
-    return min([owed_us, *new.latest(from_us, now_us, 1)]) - 1
+    return min([owed_us, *new.latest(from_us, owed_us, 1)]) - 1

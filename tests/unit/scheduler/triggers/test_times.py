@@ -335,3 +335,13 @@ def test_a_time_that_is_moved_later_is_not_made_up_for_in_a_turn_that_was_served
     alarm.restart(2 * MINUTE_US)
     alarm.until(hour_us + 90 * MINUTE_US)
     assert alarm.started() == [{"at": hour_us + minute * MINUTE_US} for minute in (10, 80)]
+
+
+def test_a_time_that_is_moved_earlier_is_made_up_for_in_every_turn_that_was_owed() -> None:
+    alarm, (hour_us,) = Alarm(), hours(NOW_US, 1)
+    alarm.until(hour_us)
+    alarm.put(OnCron("10 * * * *", catch_up="all"), start=AT)
+    alarm.until(hour_us + 69 * MINUTE_US)
+    alarm.declared = [TriggerSpec("t", OnCron("5 * * * *", catch_up="all"), AT, "allow")]
+    alarm.restart(62 * MINUTE_US)
+    assert alarm.started() == [{"at": hour_us + minute * MINUTE_US} for minute in (10, 65, 125)]
