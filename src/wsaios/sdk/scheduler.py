@@ -252,6 +252,7 @@ class Scheduler(Declares, Flows):
             NotPossible: its event loop is closed; the ledger is released when this process ends.
         """
         self.home.check()
+        await self._end_of_start()
         if self._started:
             self._started = False
             self._stopping = asyncio.ensure_future(self._stop())
@@ -264,10 +265,20 @@ class Scheduler(Declares, Flows):
         Work is still taken in. Calls that await other tasks, which do not start any more, are not waited for. On
         standby it takes over no more.
         """
+        await self._end_of_start()
         if self.standby is not None:
             self.standby.drained = True
         if self._started:
             await self._parts.lifecycle.drain()
+
+    async def _end_of_start(self) -> None:
+        """Wait for a start that is under way; work that it still holds back does not begin."""
+        starting = self._starting
+        if starting is not None and not starting.done():
+            self._parts.lifecycle.drained = True
+            await asyncio.wait((starting,))
+            # One that failed may be tried again.
+            self._parts.lifecycle.drained = not starting.cancelled() and starting.exception() is None
 
     async def _start(self) -> None:
         if self._started:
@@ -345,6 +356,9 @@ class Scheduler(Declares, Flows):
         signals.listen(signal.SIGTERM)
         try:
             await self.start()
+        except asyncio.CancelledError:
+            await self.__aexit__(None, None, None)
+            raise
         except BaseException:
             signals.close()
             raise

@@ -10,7 +10,7 @@ from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler, Settings
 from wsaios.door import mailroom, taking
 from wsaios.door.taking import Taking
-from wsaios.kernel.errors import LedgerUnavailable, Unacknowledged
+from wsaios.kernel.errors import LedgerUnavailable, NotPossible, Unacknowledged
 from wsaios.kernel.events import Submit
 from wsaios.scheduler.intake import Intake
 from wsaios.sdk.handles import Task
@@ -153,6 +153,28 @@ async def test_a_standby_that_is_stopped_while_it_takes_over_starts_nothing(
         await first.stop()
         monkeypatch.setattr(Standby, "close", close)
         await asyncio.wait_for(taking_over.wait(), 60)
+    assert order == []
+
+
+@pytest.mark.parametrize("how", ["stop", "cancel"])
+async def test_a_scheduler_that_is_ended_while_it_starts_begins_nothing_and_lets_go_of_the_ledger(
+    url: str, how: str
+) -> None:
+    await backlog(url)
+    order: list[str] = []
+    scheduler = noting(url, order)
+    entering = asyncio.create_task(scheduler.__aenter__())
+    await asyncio.sleep(0)
+    if how == "stop":
+        await scheduler.stop()
+    else:
+        entering.cancel()
+    await asyncio.wait((entering,))
+    try:
+        with pytest.raises(NotPossible, match="stopped"):
+            await scheduler.start()
+    finally:
+        await scheduler.__aexit__(None, None, None)
     assert order == []
 
 
