@@ -4,6 +4,7 @@ import asyncio
 import os
 import signal
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from types import TracebackType
 from typing import Any, Final, Self, TypeVar, cast
@@ -66,6 +67,7 @@ from wsaios.sdk.runs import (
     recall_handlers,
 )
 from wsaios.sdk.standby import Standby, or_handed_in, or_heard_of
+from wsaios.sdk.starts import Starts
 from wsaios.sdk.workflows import check_arguments
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -121,7 +123,6 @@ class Scheduler(Declares, Flows):
         self._keep_triggers(self._service, self._parts.log)
         self._stands_by = chosen.serves and locate(self.url).remote
         self._started = False
-        self._starting: asyncio.Future[None] | None = None
         self._stopping: asyncio.Future[None] | None = None
         self.home = Home()
         self.standby: Standby | None = None
@@ -138,6 +139,7 @@ class Scheduler(Declares, Flows):
         self._service.triggers.importing = lambda name: make_known(self, self._specs, (name,))
         recall = partial(recall_handlers, self, self._specs, self._service.workflows, self._parts.log)
         self._recalls = Recalls(recall)
+        self._starts = Starts(self._parts.lifecycle)
         self._ownership = Ownership(self.url, self._parts, self._recalls, self._declarations)
         self._folders = Folders(self, self._parts.log)
         self._parts.loop.watch.begun = self._recalls.begun
@@ -239,9 +241,7 @@ class Scheduler(Declares, Flows):
             NotPossible: it was stopped, or its event loop is closed.
         """
         self.home.check()
-        if self._starting is None or self._starting.done():
-            self._starting = asyncio.ensure_future(self._start())
-        await asyncio.shield(self._starting)
+        await self._starts.run(self._start)
 
     async def stop(self) -> None:
         """Start nothing more, wait up to `grace_s` for what runs, put the rest back, release the ledger.
@@ -252,7 +252,9 @@ class Scheduler(Declares, Flows):
             NotPossible: its event loop is closed; the ledger is released when this process ends.
         """
         self.home.check()
-        await self._end_of_start()
+        await self._starts.then(self._stop_once)
+
+    async def _stop_once(self) -> None:
         if self._started:
             self._started = False
             self._stopping = asyncio.ensure_future(self._stop())
@@ -265,20 +267,13 @@ class Scheduler(Declares, Flows):
         Work is still taken in. Calls that await other tasks, which do not start any more, are not waited for. On
         standby it takes over no more.
         """
-        await self._end_of_start()
+        await self._starts.then(self._drain)
+
+    async def _drain(self) -> None:
         if self.standby is not None:
             self.standby.drained = True
         if self._started:
             await self._parts.lifecycle.drain()
-
-    async def _end_of_start(self) -> None:
-        """Wait for a start that is under way; work that it still holds back does not begin."""
-        starting = self._starting
-        if starting is not None and not starting.done():
-            self._parts.lifecycle.drained = True
-            await asyncio.wait((starting,))
-            # One that failed may be tried again.
-            self._parts.lifecycle.drained = not starting.cancelled() and starting.exception() is None
 
     async def _start(self) -> None:
         if self._started:
@@ -357,7 +352,10 @@ class Scheduler(Declares, Flows):
         try:
             await self.start()
         except asyncio.CancelledError:
-            await self.__aexit__(None, None, None)
+            # The start may be stuck, as behind a lock of the database: then the stop follows it alone.
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self.stop(), self._parts.settings.grace_s + 1)
+            self._heed_signals()
             raise
         except BaseException:
             signals.close()
@@ -369,6 +367,9 @@ class Scheduler(Declares, Flows):
     ) -> None:
         """As `stop`. A process that was told to end by SIGTERM ends by it once everything is safe."""
         await self.stop()
+        self._heed_signals()
+
+    def _heed_signals(self) -> None:
         signals, self._signals = self._signals, None
         if signals is not None:
             signals.close()

@@ -14,6 +14,7 @@ from wsaios.kernel.errors import LedgerUnavailable, NotPossible, Unacknowledged
 from wsaios.kernel.events import Submit
 from wsaios.scheduler.intake import Intake
 from wsaios.sdk.handles import Task
+from wsaios.sdk.ownership import Ownership
 from wsaios.sdk.standby import Standby
 
 
@@ -176,6 +177,38 @@ async def test_a_scheduler_that_is_ended_while_it_starts_begins_nothing_and_lets
     finally:
         await scheduler.__aexit__(None, None, None)
     assert order == []
+
+
+@pytest.mark.parametrize("how", ["stop", "cancel"])
+async def test_nobody_must_wait_for_a_start_that_is_stuck_and_the_stop_follows_it_all_the_same(
+    url: str, monkeypatch: pytest.MonkeyPatch, how: str
+) -> None:
+    async def stuck(self: Ownership) -> None:
+        came.set()
+        await goes_on.wait()
+        await take(self)
+
+    async def noted(self: Ownership) -> None:
+        await end(self)
+        ended.set()
+
+    came, goes_on, ended, take, end = asyncio.Event(), asyncio.Event(), asyncio.Event(), Ownership.take, Ownership.end
+    monkeypatch.setattr(Ownership, "take", stuck)
+    monkeypatch.setattr(Ownership, "end", noted)
+    scheduler = Scheduler(url, grace_s=0)
+    entering = asyncio.create_task(scheduler.__aenter__())
+    await came.wait()
+    given_up = asyncio.create_task(scheduler.stop()) if how == "stop" else entering
+    await asyncio.sleep(0)
+    given_up.cancel()
+    try:
+        await asyncio.wait((given_up,), timeout=20)
+        assert given_up.cancelled()
+        goes_on.set()
+        await asyncio.wait_for(ended.wait(), 20)
+    finally:
+        goes_on.set()
+        await scheduler.__aexit__(None, None, None)
 
 
 async def never(_: Taking) -> bool:
