@@ -53,8 +53,8 @@ async def _work(handlers: list[str], lane: str | None, folder: str | None, ledge
     scheduler = Scheduler(ledger, settings=Settings(who="wsaios work"))
     for name in handlers:
         scheduler.add_handler(name, import_function(name, Path.cwd()), lane=lane)
+    await scheduler.start()
     try:
-        await scheduler.start()
         if folder is not None:
             await scheduler.watch_workflows(folder)
         doing = "standing by for" if scheduler.on_standby else "working on"

@@ -40,7 +40,7 @@ class Lifecycle:
             LedgerOwned, LedgerTooNew, LedgerBroken, LedgerUnavailable: nothing runs.
         """
         opening = await self._loop.start(who, first=first)
-        if self.waits:
+        if self.waits or self.drained:
             # Part of the very first step: nothing was awaited since the driver was made.
             self._loop.post(Hold(held=True))
         self._stopped = False
@@ -53,10 +53,15 @@ class Lifecycle:
         if not (self.drained or self._stopped):
             self._loop.post(Hold(held=False))
 
+    def hold(self) -> None:
+        """Start nothing more, also not after a `start` that is under way."""
+        self.drained = True
+        if self._loop.running():
+            self._loop.post(Hold(held=True))
+
     async def drain(self) -> None:
         """Start nothing more, and return when what runs has ended, but for calls that await what does not start."""
-        self.drained = True
-        self._loop.post(Hold(held=True))
+        self.hold()
         while self._loop.running():
             over: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
             self._loop.post(Barrier(over))

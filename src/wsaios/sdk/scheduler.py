@@ -1,13 +1,9 @@
 """The embedded scheduler: one process, one ledger, handlers as functions."""
 
 import asyncio
-import os
-import signal
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
-from types import TracebackType
-from typing import Any, Final, Self, TypeVar, cast
+from typing import Any, Final, TypeVar, cast
 
 import msgspec
 
@@ -45,7 +41,6 @@ from wsaios.planning.calls import ASKS, CALL_DEFAULTS, TRIES, retries, seconds, 
 from wsaios.planning.calls import name as text
 from wsaios.planning.limits import limits_of, of_handler
 from wsaios.planning.workflow.plan import Plan
-from wsaios.scheduler.lifecycle import Signals
 from wsaios.scheduler.service import Limits
 from wsaios.sdk.actions import Actions
 from wsaios.sdk.declares import Declares
@@ -66,15 +61,16 @@ from wsaios.sdk.runs import (
     plan_from,
     recall_handlers,
 )
+from wsaios.sdk.serving import Serves
 from wsaios.sdk.standby import Standby, or_handed_in, or_heard_of
-from wsaios.sdk.starts import Starts
+from wsaios.sdk.starts import Starts, no_second_start
 from wsaios.sdk.workflows import check_arguments
 
 F = TypeVar("F", bound=Callable[..., Any])
 _HANDLER_OPTIONS: Final = (*TRIES, *ASKS, *CALL_DEFAULTS, "preemptible", "running", "rates", "learn")
 
 
-class Scheduler(Declares, Flows):
+class Scheduler(Serves, Declares, Flows):
     """Accepts work durably, runs it here, never loses it.
 
     Use it as ``async with Scheduler("sqlite:///work.db") as scheduler:`` or with `start` and `stop`. One
@@ -104,6 +100,7 @@ class Scheduler(Declares, Flows):
         Raises:
             InvalidInput: names the setting.
         """
+        super().__init__()
         self.url = ledger_url(ledger)
         beside = [lanes, limits, policy, fair_share]
         if settings is not None and (grace_s != GRACE_S or any(each is not None for each in beside)):
@@ -126,7 +123,6 @@ class Scheduler(Declares, Flows):
         self._stopping: asyncio.Future[None] | None = None
         self.home = Home()
         self.standby: Standby | None = None
-        self._signals: Signals | None = None
         self._counting: set[str] = set()
         self._stats = {"ok": 0, "fail": 0}
         self._api = Api(allow_private=allows_private(chosen))
@@ -238,7 +234,7 @@ class Scheduler(Declares, Flows):
             LedgerOwned: another live scheduler has a ledger in a file; names it. It may be tried again.
             Fenced, Exception: it was started and had to end by itself; why.
             LedgerTooNew, LedgerBroken, LedgerUnavailable: as they say.
-            NotPossible: it was stopped, or its event loop is closed.
+            NotPossible: it was stopped or is about to be, or its event loop is closed.
         """
         self.home.check()
         await self._starts.run(self._start)
@@ -251,8 +247,12 @@ class Scheduler(Declares, Flows):
         Raises:
             NotPossible: its event loop is closed; the ledger is released when this process ends.
         """
-        self.home.check()
-        await self._starts.then(self._stop_once)
+        await self._stop_at_home()
+
+    @at_home
+    async def _stop_at_home(self) -> None:
+        self._end_runs()
+        await self._starts.then(self._stop_once, stops=True)
 
     async def _stop_once(self) -> None:
         if self._started:
@@ -267,7 +267,11 @@ class Scheduler(Declares, Flows):
         Work is still taken in. Calls that await other tasks, which do not start any more, are not waited for. On
         standby it takes over no more.
         """
-        await self._starts.then(self._drain)
+        await self._drain_at_home()
+
+    @at_home
+    async def _drain_at_home(self) -> None:
+        await self._starts.then(self._drain, stops=False)
 
     async def _drain(self) -> None:
         if self.standby is not None:
@@ -282,7 +286,7 @@ class Scheduler(Declares, Flows):
                 raise ended
             return
         if self._stopping is not None:
-            raise NotPossible("start", "this scheduler", "stopped", "make a new Scheduler on the same ledger")
+            raise no_second_start("stopped")
         self.home.settle()
         self._parts.loop.watch.listen(self._count_closed, waits=False)
         standby = Standby(self.url, self._ownership, self._parts.log) if self._stands_by else None
@@ -301,7 +305,6 @@ class Scheduler(Declares, Flows):
         check_arguments(plan, self._specs.get)
 
     async def _over(self) -> BaseException:
-        """Return when it has ended by itself and does not begin again, with the reason."""
         return await (self._ownership if self.standby is None else self.standby).over()
 
     async def _stop(self) -> None:
@@ -320,61 +323,6 @@ class Scheduler(Declares, Flows):
     def on_standby(self) -> bool:
         """Whether another scheduler owns the ledger: verbs go to that one, and nothing runs here before it is gone."""
         return self.standby is not None and self.standby.waiting
-
-    async def run(self) -> None:
-        """Start, serve until SIGTERM or SIGINT, stop; a second SIGINT leaves at once, and nothing is lost.
-
-        Raises:
-            Fenced, Exception: why it had to end by itself, for instance because somebody removed the lock file of its
-                ledger and another one took that. Start the process anew.
-        """
-        told = asyncio.Event()
-        signals = Signals(lambda _: told.set(), lambda: os._exit(130))
-        signals.listen(signal.SIGTERM, signal.SIGINT)
-        try:
-            await self.start()
-            over = asyncio.ensure_future(self._over())
-            asked = asyncio.ensure_future(told.wait())
-            await asyncio.wait((over, asked), return_when=asyncio.FIRST_COMPLETED)
-            asked.cancel()
-            if over.done():
-                raise over.result()
-            over.cancel()
-        finally:
-            await self.stop()
-            signals.close()
-
-    async def __aenter__(self) -> Self:
-        """As `start`. SIGTERM then cancels the task that entered, so that the block is left and `stop` runs."""
-        entered = asyncio.current_task()
-        self._signals = signals = Signals(lambda _: _cancel(entered), lambda: os._exit(130))
-        signals.listen(signal.SIGTERM)
-        try:
-            await self.start()
-        except asyncio.CancelledError:
-            # The start may be stuck, as behind a lock of the database: then the stop follows it alone.
-            with suppress(TimeoutError):
-                await asyncio.wait_for(self.stop(), self._parts.settings.grace_s + 1)
-            self._heed_signals()
-            raise
-        except BaseException:
-            signals.close()
-            raise
-        return self
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        """As `stop`. A process that was told to end by SIGTERM ends by it once everything is safe."""
-        await self.stop()
-        self._heed_signals()
-
-    def _heed_signals(self) -> None:
-        signals, self._signals = self._signals, None
-        if signals is not None:
-            signals.close()
-            if signals.heard:
-                os.kill(os.getpid(), signal.SIGTERM)
 
     @at_home
     @or_handed_in
@@ -590,8 +538,3 @@ class Scheduler(Declares, Flows):
 
     async def _act(self, verb: Verb, target: str, reason: str) -> str | int:
         return await self._service.act(verb, scope_of(target), reason)
-
-
-def _cancel(task: "asyncio.Task[Any] | None") -> None:
-    if task is not None:
-        task.cancel()

@@ -3,9 +3,15 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 
+from wsaios.kernel.errors import NotPossible
 from wsaios.scheduler.lifecycle import Lifecycle
 
 Verb = Callable[[], Awaitable[None]]
+
+
+def no_second_start(state: str) -> NotPossible:
+    """What to raise at who starts a scheduler that is stopped, or about to be."""
+    return NotPossible("start", "this scheduler", state, "make a new Scheduler on the same ledger")
 
 
 class Starts:
@@ -14,23 +20,37 @@ class Starts:
     def __init__(self, lifecycle: Lifecycle) -> None:
         self._lifecycle = lifecycle
         self._starting: asyncio.Future[None] | None = None
-        self._following: set[asyncio.Future[None]] = set()
+        self._following: dict[asyncio.Future[None], bool] = {}
+
+    def under_way(self) -> bool:
+        """Whether a start has begun and not ended."""
+        return self._starting is not None and not self._starting.done()
+
+    def check(self) -> None:
+        """Refuse a start that a stop would undo at once.
+
+        Raises:
+            NotPossible: a stop waits for the end of an earlier start.
+        """
+        if any(stops and not following.done() for following, stops in self._following.items()):
+            raise no_second_start("to be stopped as soon as its earlier start has ended")
 
     async def run(self, start: Verb) -> None:
-        """Start, or wait for the start that is under way."""
+        """Start, or wait for the start that is under way. Raises as `check`."""
+        self.check()
         if self._starting is None or self._starting.done():
             self._starting = asyncio.ensure_future(start())
         await asyncio.shield(self._starting)
 
-    async def then(self, end: Verb) -> None:
-        """Stop or drain once no start is under way; work that one still holds back does not begin."""
+    async def then(self, end: Verb, *, stops: bool) -> None:
+        """Stop or drain once no start is under way; no more work begins meanwhile."""
         if self._starting is None or self._starting.done():
             await end()
             return
-        self._lifecycle.drained = True
+        self._lifecycle.hold()
         following = asyncio.ensure_future(self._after(self._starting, end))
-        self._following.add(following)
-        following.add_done_callback(self._following.discard)
+        self._following[following] = stops
+        following.add_done_callback(self._following.pop)
         await asyncio.shield(following)
 
     async def _after(self, starting: "asyncio.Future[None]", end: Verb) -> None:

@@ -1,0 +1,105 @@
+"""However a scheduler is asked to end, and whenever: it does, and who serves with it returns."""
+
+import asyncio
+import signal
+import sys
+from pathlib import Path
+
+import asyncpg
+import pytest
+
+from tests.acceptance.shutdown.running import LIMIT_S, LOOK_S, left_in_order, started, tasks
+from tests.servers.postgres import PostgresServer
+from wsaios import Scheduler, Settings
+from wsaios.kernel.errors import NotPossible
+from wsaios.kernel.states import State
+from wsaios.sdk.ownership import Ownership
+
+PROGRAM = (sys.executable, "-m", "tests.acceptance.shutdown.ending_program")
+
+
+@pytest.fixture(params=["sqlite", "postgres"])
+def url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
+    if request.param == "sqlite":
+        return f"sqlite:///{tmp_path}/work.db"
+    server: PostgresServer = request.getfixturevalue("postgres")
+    return server.fresh()
+
+
+@pytest.mark.parametrize("where", ["here", "thread"])
+async def test_run_returns_when_somebody_else_stops_the_scheduler(url: str, where: str) -> None:
+    scheduler = Scheduler(url)
+    await scheduler.start()
+    running = asyncio.create_task(scheduler.run())
+    await asyncio.sleep(0)
+    if where == "here":
+        await scheduler.stop()
+    else:
+        await asyncio.to_thread(asyncio.run, scheduler.drain())
+        await asyncio.to_thread(asyncio.run, scheduler.stop())
+    await asyncio.wait_for(running, LIMIT_S)
+    async with Scheduler(url) as successor:
+        assert not successor.on_standby
+
+
+async def test_work_that_waits_does_not_begin_after_a_stop_during_the_start(url: str) -> None:
+    async with Scheduler(url, settings=Settings(serves=False)) as first:
+        await first.submit("note")
+    scheduler, notes = Scheduler(url), list[str]()
+
+    @scheduler.handler("note")
+    async def note() -> None:
+        notes.append("begun")
+
+    await asyncio.gather(scheduler.start(), scheduler.stop())
+    assert notes == []
+
+
+@pytest.mark.parametrize("verb", ["start", "run", "__aenter__"])
+async def test_a_start_that_was_given_up_cannot_be_joined(url: str, monkeypatch: pytest.MonkeyPatch, verb: str) -> None:
+    async def stuck(self: Ownership) -> None:
+        await goes_on.wait()
+        await take(self)
+
+    goes_on, take = asyncio.Event(), Ownership.take
+    monkeypatch.setattr(Ownership, "take", stuck)
+    scheduler = Scheduler(url, grace_s=0)
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(scheduler.__aenter__(), 0.01)
+    again = asyncio.create_task(getattr(scheduler, verb)())
+    await asyncio.sleep(0)
+    goes_on.set()
+    try:
+        with pytest.raises(NotPossible, match=r"to be stopped as soon as .* make a new Scheduler"):
+            await asyncio.wait_for(again, LIMIT_S)
+    finally:
+        await scheduler.stop()
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+async def test_a_signal_ends_a_run_whose_start_is_stuck_behind_a_lock(
+    postgres: PostgresServer, tmp_path: Path, number: signal.Signals
+) -> None:
+    ledger = postgres.fresh()
+    async with Scheduler(ledger):
+        pass
+    table = f"{ledger.partition('schema=')[2]}.owner"
+    holder = await asyncpg.connect(postgres.url())
+    try:
+        await holder.execute(f"BEGIN; LOCK TABLE {table}")
+        with started([*PROGRAM, str(tmp_path), ledger, "run", "0"], tmp_path) as stuck:
+            waits = "SELECT 1 FROM pg_locks WHERE NOT granted AND relation = $1::text::regclass"
+            async with asyncio.timeout(LIMIT_S):
+                while not await holder.fetchval(waits, table):  # noqa: ASYNC110  # a lock tells nobody
+                    await asyncio.sleep(LOOK_S)
+            stuck.tell(number)
+            assert (stuck.end(), stuck.errors.read_text("utf-8")) == ("stopped\n", "")
+    finally:
+        await holder.close()
+
+
+def test_a_sigterm_while_the_block_is_left_does_not_cut_the_stop_short(tmp_path: Path) -> None:
+    with started([*PROGRAM, str(tmp_path), f"sqlite:///{tmp_path}/work.db", "block", "600"], tmp_path) as leaving:
+        assert (leaving.process.wait(LIMIT_S), leaving.errors.read_text("utf-8")) == (-signal.SIGTERM, "")
+    assert tasks(tmp_path)["only"][0] == State.SUCCEEDED
+    assert left_in_order(tmp_path)
