@@ -3,13 +3,15 @@
 import sys
 from collections.abc import Coroutine, Generator, Mapping, Sequence
 from contextlib import AbstractContextManager
+from functools import cache
 from typing import Any, Final, overload
 
 import msgspec
 
-from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerUnavailable, UnknownTask
+from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerTooNew, LedgerUnavailable, UnknownTask
 from wsaios.kernel.ids import encode
 from wsaios.ledger.postgres.address import SCHEMA, channel_of, checked_schema
+from wsaios.ledger.statements import migrations
 from wsaios.planning.calls import Calls
 from wsaios.planning.calls import name as text
 from wsaios.planning.leaving import leave
@@ -19,6 +21,7 @@ from wsaios.sdk.outward import plain
 _TYPES: Final = ("text", "bytea", "bytea", "bytea", "text", "bigint", "bigint[]")
 _NOT_THERE: Final = {"3F000", "42883", "42P01"}  # no such schema, function, table
 _HALF: Final = "55000"  # what `refuse_half` of the schema raises
+_LEDGER: Final = "the connection's database"
 _WANTED: Final = (
     "must be a connection of asyncpg or psycopg that has your transaction (one out of a pool: what acquire() of "
     "asyncpg's, or connection() of psycopg's gives)"
@@ -79,10 +82,10 @@ def submit_in(
     defaults apply where none is given.
 
     Raises:
-        InvalidInput, IdempotencyConflict: nothing was submitted, and the transaction may go on.
+        InvalidInput, IdempotencyConflict, LedgerTooNew: nothing was submitted, and the transaction may go on.
         LedgerUnavailable: there is no ledger in that schema, or half a copy of one. The transaction has failed, as
-            after any error of the driver, which is raised as it is. Or the schema was renamed, and no scheduler has
-            started on it since.
+            after any error of the driver, which is raised as it is. Or the schema is older or was renamed, and no
+            scheduler of this version has started on it since; then the transaction may go on.
     """
     submitting = _submit(connection, handler, arguments, schema, options)
     if _is_async(connection):
@@ -110,19 +113,22 @@ async def _submit(
         list(task.depends_on),
     ]
     try:
-        row = await _one_row(connection, schema, given)
+        version, number, known, missing = await _one_row(connection, schema, given)
     except Exception as error:
         state = getattr(error, "sqlstate", None)
         if state == _HALF:
             reason = f"schema {schema!r} is an unfinished copy; finish it first with wsaios ledger copy"
-            raise LedgerUnavailable("the connection's database", reason) from error
+            raise LedgerUnavailable(_LEDGER, reason) from error
         if state in _NOT_THERE:
-            reason = f"schema {schema!r} has no ledger, or an older one; start a scheduler on it once"
-            raise LedgerUnavailable("the connection's database", reason) from error
+            reason = f"schema {schema!r} has no ledger that this version knows; start a scheduler of this version on it"
+            raise LedgerUnavailable(_LEDGER, reason) from error
         raise
-    if row is None:
-        raise LedgerUnavailable.renamed("the connection's database", schema)
-    number, known, missing = row
+    if version > _version():
+        raise LedgerTooNew(_LEDGER, version, _version())
+    if version < _version():
+        raise LedgerUnavailable.older(_LEDGER, version, _version())
+    if number is None and missing is None:
+        raise LedgerUnavailable.renamed(_LEDGER, schema)
     if missing is not None:
         hint = "under REPEATABLE READ or SERIALIZABLE it must have been submitted before this transaction began"
         raise InvalidInput("depends_on", f"{UnknownTask(encode(missing))}; {hint}")
@@ -130,6 +136,12 @@ async def _submit(
     if known is not None and (known.decode() if isinstance(known, bytes) else known) != task.digest:
         raise IdempotencyConflict(task.idempotency_key, encode(number))
     return encode(number)
+
+
+@cache
+def _version() -> int:
+    """The schema that this version writes."""
+    return len(migrations("postgres"))
 
 
 def _is_async(connection: Any) -> bool:
@@ -140,7 +152,7 @@ def _is_async(connection: Any) -> bool:
 
 
 async def _one_row(connection: Any, schema: str, given: Sequence[object]) -> Any:
-    """The row, whatever rows and cursors the connection makes for its owner; None: the schema was renamed."""
+    """The row, whatever rows and cursors the connection makes for its owner; only a version where nothing was tried."""
     # A connection is of a driver that is loaded; one that is not may not even be installed.
     asyncpg, psycopg = sys.modules.get("asyncpg"), sys.modules.get("psycopg")
     if asyncpg is not None and isinstance(connection, asyncpg.Connection):
@@ -160,11 +172,13 @@ async def _one_row(connection: Any, schema: str, given: Sequence[object]) -> Any
 def _query(schema: str, values: list[str]) -> str:
     channel, *leaving = values
     return (
-        "SELECT told.id, told.known, told.missing "  # noqa: S608  # the schema is checked
+        "SELECT found.version, tried.* "  # noqa: S608  # the schema is checked
+        f'FROM (SELECT coalesce(max(version), 0) AS version FROM "{schema}".migration) AS found '
+        "LEFT JOIN LATERAL (SELECT told.id, told.known, told.missing "
         # The id is NULL; it is made of the setting, so that this is there before the row (0008_bell.sql).
         f"FROM (SELECT set_config('wsaios.bell_{schema}', {channel}, true) AS bell FROM pg_catalog.pg_proc "
-        # Without a row here nothing is left: the function would leave it in the schema of its old name.
-        f"""WHERE oid = '"{schema}".intake_leave'::regproc """
+        # Without a row here nothing is left: not for another version, nor in the schema of the function's old name.
+        f"""WHERE found.version = {_version()} AND oid = '"{schema}".intake_leave'::regproc """
         f"""AND proconfig && ARRAY['search_path={schema}', 'search_path="{schema}"']) AS here, """
-        f'"{schema}".intake_leave(nullif(bell, bell)::bigint, {", ".join(leaving)}) AS told'
+        f'"{schema}".intake_leave(nullif(bell, bell)::bigint, {", ".join(leaving)}) AS told) AS tried ON true'
     )

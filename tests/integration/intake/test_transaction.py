@@ -15,8 +15,16 @@ from tests.acceptance.postgres.owners import ask
 from tests.integration.door.owners import Owner
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Client, submit_in
-from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerUnavailable, TaskFailed, UnknownTask
+from wsaios.kernel.errors import (
+    IdempotencyConflict,
+    InvalidInput,
+    LedgerTooNew,
+    LedgerUnavailable,
+    TaskFailed,
+    UnknownTask,
+)
 from wsaios.ledger.postgres.address import channel_of
+from wsaios.ledger.statements import migrations
 
 Opened = tuple[Any, Callable[[str], Awaitable[object]]]
 
@@ -196,6 +204,28 @@ async def test_what_nobody_can_do_is_said(postgres: PostgresServer, schema: str)
             await submit_in(odd, "echo", {})
 
 
+@pytest.mark.parametrize("way", [by_asyncpg, by_psycopg, by_blocking_psycopg])
+@pytest.mark.parametrize("newer", [False, True])
+async def test_a_ledger_of_another_version_is_refused_and_the_transaction_goes_on(
+    postgres: PostgresServer, url: str, schema: str, client: AsyncClient, way: Open, newer: bool
+) -> None:
+    await client.submit("echo", {"value": 0})
+    known = len(migrations("postgres"))
+    other = f"INSERT INTO migration VALUES ({known + 1})" if newer else f"DELETE FROM migration WHERE version = {known}"
+    error, found = (LedgerTooNew, known + 1) if newer else (LedgerUnavailable, known - 1)
+    async with way(postgres.url()) as (connection, execute):
+        # A statement that the driver has prepared must notice as well.
+        for _ in range(10):
+            await submit_in(connection, "echo", {"value": 1}, schema=schema)
+        await ask(postgres, url, other)
+        await execute("BEGIN")
+        with pytest.raises(error, match=f"has schema {found}, this version (knows|reads) {known}"):
+            await submit_in(connection, "echo", {"value": 2}, schema=schema, idempotency_key="k")
+        await execute("SELECT 1")
+        await execute("COMMIT")
+    assert await ask(postgres, url, "SELECT count(*), (SELECT count(*) FROM idempotency) FROM intake") == [(11, 0)]
+
+
 async def test_a_pool_is_refused_for_it_would_commit_elsewhere(
     postgres: PostgresServer, schema: str, owner: Owner
 ) -> None:
@@ -212,7 +242,7 @@ async def test_another_user_of_the_database_may_submit_with_few_rights(
     await master.execute(f"""
         CREATE ROLE clerk LOGIN;
         GRANT USAGE ON SCHEMA {schema} TO clerk;
-        GRANT SELECT ON {schema}.live, {schema}.outcome TO clerk;
+        GRANT SELECT ON {schema}.live, {schema}.outcome, {schema}.migration TO clerk;
         GRANT SELECT, INSERT ON {schema}.intake TO clerk;
         GRANT SELECT, INSERT, UPDATE ON {schema}.idempotency TO clerk;
         GRANT SELECT, UPDATE ON SEQUENCE {schema}.intake_id TO clerk;
