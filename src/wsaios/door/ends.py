@@ -77,14 +77,18 @@ class Ends:
                 self._gone_s = self._seen_s
         return self._owner
 
+    async def standby_there(self) -> bool:
+        """Whether a scheduler lives that takes over when no other one owns the ledger. Raises as `owner`."""
+        return bool((await self.link.rows("standby_there"))[0][0])
+
     @asynccontextmanager
     async def abandoned(self) -> AsyncIterator["asyncio.Future[None]"]:
         """A future that is done when no owner lives, and none comes back in time.
 
-        At once where the last one stopped in good order before this, or there never was one.
+        At once where the last one stopped in good order before this, or there never was one, and none stands by.
         """
         nobody: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        if await self.owner(now=self._owner is None) is None and self._clean:
+        if await self.owner(now=self._owner is None) is None and self._clean and not await self.standby_there():
             nobody.set_result(None)
         self._impatient[nobody] = time.monotonic()
         try:

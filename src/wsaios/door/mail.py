@@ -300,7 +300,7 @@ class Mail:
         while True:
             try:
                 if await self._insist(partial(self._ends.owner, now=True)) is None:
-                    return await self.alone.ask(ask)
+                    return await self._without_owner(ask)
                 return await self._insist(partial(self._talk, ask, self.retry_s, patient=True))
             except (Lost, WsaiosError) as error:
                 wanted = reached(ask, error) if trouble.lost else None
@@ -308,6 +308,20 @@ class Mail:
                     return cast("A", wanted)
                 await trouble.meet(error, again=repeats(ask))
                 ask = sent_again(ask)
+
+    async def _without_owner(self, ask: Ask[A]) -> A:
+        """The answer of whoever holds the ledger for it.
+
+        Raises:
+            NoOwner: only an owner can give it.
+            NotRunning: the same, but one is about to take over: ask again.
+        """
+        try:
+            return await self.alone.ask(ask)
+        except NoOwner as error:
+            if await self._insist(self._ends.standby_there):
+                raise NotRunning from error
+            raise
 
     async def _talk(self, ask: Ask[A], within_s: float, *, patient: bool = False) -> A:
         """The owner's answer; `patient`: an owner that lives and has the question may take longer.

@@ -57,7 +57,7 @@ class Standby:
             await self._ownership.take()
         except LedgerOwned:
             self.waiting = True
-            await asyncio.gather(self._follow(), return_exceptions=True)
+            await asyncio.gather(self._announce(), self._follow(), return_exceptions=True)
         self._task = asyncio.get_running_loop().create_task(self._keep(), name="wsaios-standby")
 
     async def over(self) -> BaseException:
@@ -121,7 +121,15 @@ class Standby:
             await asyncio.sleep(_AWAY_S)
             return True
         self._seen = True
+        await self._announce()
         return claim.free
+
+    async def _announce(self) -> None:
+        """Have clients that find no owner wait for this one; said at every look, for the session may be a new one.
+
+        It is not taken back at a takeover: a client may have found no owner just before.
+        """
+        await self._link.rows("standby_announce", willing=not self.drained)
 
     async def _follow(self) -> None:
         """What `state` and the like know here is what the owner has written, about a second ago."""

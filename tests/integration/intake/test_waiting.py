@@ -8,12 +8,15 @@ from types import SimpleNamespace
 import pytest
 
 from tests.integration.door.owners import Owner
-from wsaios import AsyncClient
+from tests.servers.postgres import PostgresServer
+from wsaios import AsyncClient, Scheduler
 from wsaios.door import ends
 from wsaios.door.ends import Ends
+from wsaios.door.line import Trouble
 from wsaios.kernel.errors import NoOwner
 from wsaios.scheduler.watch import Watch
 from wsaios.sdk.holder import live_owner
+from wsaios.sdk.standby import Standby
 
 
 async def killed(owner: Owner, url: str) -> None:
@@ -59,6 +62,92 @@ async def test_an_owner_that_was_stopped_is_not_waited_for(owner: Owner, url: st
     async with AsyncClient(url, retry_s=3600) as client:
         with pytest.raises(NoOwner):
             await (await client.submit("echo", {})).result()
+
+
+class Slow:
+    """Of a standby: it finds the ledger free only when it `goes_on`."""
+
+    def __init__(self, scheduler: Scheduler) -> None:
+        self.scheduler = scheduler
+        self.goes_on, self.looked = asyncio.Event(), asyncio.Event()
+
+    async def round(self) -> None:
+        """Return when it has looked, and has done all that follows from that."""
+        for _ in range(2):
+            self.looked.clear()
+            await asyncio.wait_for(self.looked.wait(), 60)
+
+
+@pytest.fixture
+async def standby(owner: Owner, url: str, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Slow]:
+    """One whose owner has just stopped in good order."""
+    slow, free = Slow(Scheduler(url)), Standby._free  # noqa: SLF001  # where it decides to take over
+
+    async def late(self: Standby) -> bool:
+        found = await free(self)
+        slow.looked.set()
+        return found and slow.goes_on.is_set()
+
+    monkeypatch.setattr(Standby, "_free", late)
+    slow.scheduler.add_handler("echo", lambda value: value)
+    async with slow.scheduler:
+        owner.stop()
+        yield slow
+
+
+async def test_a_result_is_waited_for_until_a_standby_has_taken_over(
+    standby: Slow, url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    abandoned = Ends.abandoned
+
+    @asynccontextmanager
+    async def telling(self: Ends) -> AsyncIterator["asyncio.Future[None]"]:
+        async with abandoned(self) as nobody:
+            standby.goes_on.set()
+            yield nobody
+
+    monkeypatch.setattr(Ends, "abandoned", telling)
+    async with AsyncClient(url, retry_s=3600) as client:
+        task = await client.submit("echo", {"value": 1})
+        assert await asyncio.wait_for(task.result(), 60) == 1
+
+
+async def test_a_lane_is_paused_when_a_standby_has_taken_over(
+    standby: Slow, url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    meet = Trouble.meet
+
+    async def telling(self: Trouble, error: Exception, *, again: bool = True) -> None:
+        standby.goes_on.set()
+        await meet(self, error, again=again)
+
+    monkeypatch.setattr(Trouble, "meet", telling)
+    async with AsyncClient(url, retry_s=3600) as client:
+        assert await asyncio.wait_for(client.pause("lane:default"), 60) == 1
+
+
+async def refused(url: str, retry_s: float) -> None:
+    async with AsyncClient(url, retry_s=retry_s) as client, asyncio.timeout(60):
+        with pytest.raises(NoOwner):
+            await (await client.submit("echo", {})).result()
+        with pytest.raises(NoOwner):
+            await client.pause("lane:default")
+
+
+async def test_a_standby_that_does_not_come_is_not_waited_for_longer_than_the_client_was_told(
+    standby: Slow, url: str
+) -> None:
+    await refused(url, retry_s=0.1)
+
+
+async def test_a_standby_that_was_drained_is_not_waited_for(standby: Slow, url: str) -> None:
+    await standby.scheduler.drain()
+    await standby.round()
+    await refused(url, retry_s=3600)
+
+
+async def test_a_standby_of_another_ledger_is_not_waited_for(standby: Slow, postgres: PostgresServer) -> None:
+    await refused(postgres.fresh(), retry_s=3600)
 
 
 async def test_an_outage_that_was_seen_long_ago_shortens_no_wait(

@@ -188,6 +188,19 @@ SELECT id FROM batch WHERE id = ANY (:ids::bigint[]) AND NOT unfinished
 UNION ALL
 SELECT id FROM run WHERE id = ANY (:ids::bigint[]) AND state >= 6;
 
+-- name: standby_announce
+-- Say in the name of this session whether its scheduler would take the ledger over; that ends with the session. A name has 63 bytes at most.
+-- willing
+SELECT set_config(
+    'application_name', CASE WHEN :willing::boolean THEN 'wsaios standby ' || hashtext(current_schema()) ELSE 'wsaios intake' END, false
+);
+
+-- name: standby_there
+-- Whether a session says so.
+SELECT EXISTS (
+    SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'wsaios standby ' || hashtext(current_schema())
+);
+
 -- name: backend_since
 -- When this session began: its number is given to another one when it has ended.
 SELECT backend_start FROM pg_stat_activity WHERE pid = pg_backend_pid();
