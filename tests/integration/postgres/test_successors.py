@@ -55,6 +55,24 @@ def test_a_successor_that_stands_still_before_it_has_written_its_name_is_replace
             frozen.execute("SELECT 1")
 
 
+@pytest.mark.parametrize("making", [False, True])
+def test_the_first_one_that_stands_still_before_there_is_a_schema_is_replaced(
+    postgres: PostgresServer, making: bool
+) -> None:
+    url = postgres.fresh()
+    schema = address_of(url).schema
+    with (
+        psycopg.connect(postgres.url(), autocommit=True) as frozen,
+        closing(PostgresLedger(url, lock_wait_s=2)) as second,
+    ):
+        frozen.execute("SELECT pg_advisory_lock(1465073993, hashtext(%s))", [schema])
+        if making:
+            frozen.execute(f"BEGIN; CREATE SCHEMA {schema}")
+        assert second.open(1, "second").epoch == 1
+        with pytest.raises(psycopg.OperationalError):
+            frozen.execute("SELECT 1")
+
+
 def test_an_owner_keeps_its_lease_while_it_reads_arguments(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -8,9 +8,10 @@ SELECT pg_try_advisory_lock(1465073993, hashtext(:schema::text));
 
 -- name: lock_holder
 -- The other session that holds the lock of the owner, as the process that serves it; nothing when none does.
+-- The schema by its name in the path: `current_schema()` is NULL until the first owner has made it.
 SELECT pid FROM pg_locks
 WHERE locktype = 'advisory' AND granted AND objsubid = 2 AND classid = 1465073993
-    AND objid = (hashtext(current_schema())::bigint & 4294967295)::oid AND pid <> pg_backend_pid()
+    AND objid = (hashtext(btrim(current_setting('search_path'), '"'))::bigint & 4294967295)::oid AND pid <> pg_backend_pid()
     AND database = (SELECT oid FROM pg_database WHERE datname = current_database());
 
 -- name: session_busy
