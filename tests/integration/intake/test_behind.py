@@ -14,6 +14,7 @@ from wsaios.door.desk import Desk
 from wsaios.door.questions import ActOn
 from wsaios.door.taking import Taking
 from wsaios.kernel.errors import (
+    IdempotencyConflict,
     InvalidInput,
     LedgerUnavailable,
     NotPossible,
@@ -94,6 +95,45 @@ async def test_who_cancels_a_batch_is_told_of_the_rows_that_have_yet_to_come_in(
         await rest.taken()
         views = [await client.batch_status(batch.id) for batch in (one, other)]
         assert [view.ended for view in views] == [{}, {"cancelled": 9_000}]
+
+
+async def test_rows_that_were_cancelled_in_the_intake_count_as_ended_when_they_have_come_in_and_none_runs(
+    scheduler: Scheduler, client: AsyncClient, rest: Rest
+) -> None:
+    batch = await client.submit_many("later", [{}] * 9_000)
+    ran = list[None]()
+    async with scheduler:
+        assert await client.cancel(batch.id) == 9_000
+        # Who is told that it has finished goes on to read the outcomes of its rows.
+        assert not (await client.batch_status(batch.id)).finished
+        scheduler.add_handler("later", lambda: ran.append(None))
+        rest.goes_on.set()
+        assert (await client.wait(batch.id, timeout_s=60)).ended == {"cancelled": 9_000}
+    assert ran == []
+
+
+async def test_a_scheduler_that_submits_under_a_key_that_is_in_the_intake_gets_that_task(
+    postgres: PostgresServer, url: str, scheduler: Scheduler, client: AsyncClient, rest: Rest
+) -> None:
+    ran = list[int]()
+
+    @scheduler.handler("note")
+    async def note(value: int) -> int:
+        ran.append(value)
+        return value
+
+    await client.submit_many("nobody knows it", [{}] * 6_000)
+    async with scheduler:
+        parent = await client.submit("note", {"value": 0})
+        theirs = await client.submit("note", {"value": 1}, idempotency_key="k", depends_on=parent)
+        assert await ask(postgres, url, f"SELECT 1 FROM intake WHERE first = {theirs.number}")
+        with pytest.raises(IdempotencyConflict, match=theirs.id):
+            await scheduler.submit("note", {"value": 2}, idempotency_key="k")
+        own = await scheduler.submit("note", {"value": 1}, idempotency_key="k", depends_on=parent.id)
+        assert own.id == theirs.id
+        assert [await each.result(timeout_s=60) for each in (own, theirs)] == [1, 1]
+        await rest.taken()
+    assert ran == [0, 1]
 
 
 async def test_a_scheduler_cancels_what_it_has_not_taken_in_as_its_clients_do(
