@@ -10,6 +10,7 @@ from wsaios.ledger.postgres.address import address_of, is_postgres
 
 _SCHEME: Final = "sqlite:///"
 _MEMORY: Final = ":memory:"
+_ENDINGS: Final = ("", "-wal", "-shm", "-journal", ".lock", ".sock")
 _KEYWORDS: Final = re.compile(r"(^|\s)(host|hostaddr|dbname|password|service)\s*=|^postgres(ql)?:")
 _FORMS: Final = "use a path, sqlite:///relative.db, sqlite:////absolute/path.db, sqlite:///:memory: or postgresql://user@host/database"
 
@@ -59,6 +60,11 @@ def locate(path_or_url: str | os.PathLike[str]) -> Location:
     if not text or "\0" in text or text.endswith("/"):
         raise InvalidInput("ledger", f"{given!r} names no file; {_FORMS}")
     return Location(text, followed(text, "ledger"))
+
+
+def files_of(ledger: Path) -> frozenset[Path]:
+    """The file of a ledger and those that are made and removed beside it, whether they are there now or not."""
+    return frozenset(ledger.with_name(ledger.name + end) for end in _ENDINGS)
 
 
 def followed(text: str, where: str) -> Path:

@@ -7,12 +7,12 @@ from typing import Final
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import Batch
 from wsaios.kernel.views import BatchView
+from wsaios.ledger.location import files_of
 from wsaios.sdk.batch_plan import Plan
 from wsaios.sdk.result_files import errors_beside
 
 _HINT: Final = "name another --out, or add --fresh to run anew and replace it"
 _WHOLE: Final = "sealed"
-_OF_A_LEDGER: Final = frozenset({"", "-wal", "-shm", "-journal", ".lock", ".sock"})
 _TOLD: Final = (
     ("digest", "the content of the input"),
     ("map", "--map"),
@@ -53,7 +53,7 @@ def refuse_ledger(plan: Plan, ledger: Path | None) -> None:
     if ledger is None:
         return
     for path in (plan.paths.results, plan.paths.errors):
-        if path.parent == ledger.parent and path.name.removeprefix(ledger.name) in _OF_A_LEDGER:
+        if path in files_of(ledger):
             raise InvalidInput("--out", f"{path} is a file of the ledger; name another --out, or another --ledger")
 
 

@@ -5,7 +5,7 @@ from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.kernel.failpoints import Failpoint, nothing
 from wsaios.ledger.copying import WHO, Copied, Listener
 from wsaios.ledger.copying import copy as copied
-from wsaios.ledger.location import locate
+from wsaios.ledger.location import files_of, locate
 from wsaios.ledger.postgres.address import address_of
 from wsaios.ledger.sqlite.side import SqliteSide
 from wsaios.ledger.transfer import Side
@@ -17,12 +17,15 @@ def copy(source: str, target: str, listener: Listener, failpoint: Failpoint = no
     Both are owned while it lasts: no scheduler may live on either.
 
     Raises:
-        InvalidInput: an address names no ledger, or both the same.
+        InvalidInput: an address names no ledger, or both the same, or one a file of the other.
         LedgerOwned, NotPossible, Fenced, LedgerBroken, LedgerTooNew, LedgerUnavailable: as in `ledger.copying`.
     """
     ends = _side(ledger_url(source), nothing), _side(ledger_url(target), failpoint)
     if _place(source) == _place(target):
         raise InvalidInput("TO", f"{ends[1].name} is FROM itself; name another ledger")
+    first, second = locate(source).path, locate(target).path
+    if first is not None and second is not None and files_of(first) & files_of(second):
+        raise InvalidInput("TO", f"one of {first.name} and {second.name} is a file of the other; name another ledger")
     return copied(*ends, listener, failpoint)
 
 

@@ -288,6 +288,8 @@ def test_what_cannot_be_copied_is_refused_and_leaves_nothing(fresh: Fresh, tmp_p
     for source, target, said in (
         (there, there, "TO: .* is FROM itself"),
         (there, f"sqlite:////{there}", "TO: .* is FROM itself"),
+        (there, f"{there}-journal", "TO: one of .* is a file of the other"),
+        (f"{there}-wal", there, "TO: one of .* is a file of the other"),
         ("sqlite:///:memory:", there, "one in memory"),
         (there, ":memory:", "one in memory"),
         (str(tmp_path / "none"), str(tmp_path / "new"), "no such ledger"),

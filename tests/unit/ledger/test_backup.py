@@ -160,6 +160,14 @@ def test_what_may_not_be_written_is_refused_and_left_alone(
     assert {path.name: path.stat() for path in tmp_path.iterdir() if path.name != "work.db-shm"} == before
 
 
+@pytest.mark.parametrize("name", ["copy.db.partial", "copy.db-wal", "copy.db.lock"])
+def test_a_ledger_under_a_name_that_its_copy_needs_is_left_alone(tmp_path: Path, name: str) -> None:
+    Desk(SqliteLedger(tmp_path / name)).ledger.close()
+    with pytest.raises(InvalidInput, match=f"needs the name '{name}' for itself"):
+        backup(locate(tmp_path / name), str(tmp_path / "copy.db"), nothing)
+    assert SqliteLedger(tmp_path / name).check() == []
+
+
 def test_a_database_of_another_program_is_not_copied(tmp_path: Path) -> None:
     for content in (b"", b"text" * 1000):
         (tmp_path / "other.db").write_bytes(content)

@@ -11,7 +11,7 @@ from typing import Final
 import apsw
 
 from wsaios.kernel.errors import InvalidInput, LedgerBroken
-from wsaios.ledger.location import Location, followed
+from wsaios.ledger.location import Location, files_of, followed
 from wsaios.ledger.sqlite.connection import connect_reader, translated
 from wsaios.ledger.sqlite.schema import APPLICATION_ID, refuse_half
 
@@ -20,7 +20,7 @@ STEP_PAGES: Final = 256
 PAUSE_S: Final = 0.005
 _SYNC_STEPS: Final = 32
 _CACHE_KIB: Final = 2048
-_BESIDE: Final = ("-wal", "-shm", "-journal", ".lock", ".sock")
+_PARTIAL: Final = ".partial"
 _LOGS: Final = ("-wal", "-journal")
 _FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
 
@@ -45,7 +45,7 @@ def backup(location: Location, file: str, advance: Advance) -> int:
             if source.pragma("application_id") != APPLICATION_ID:
                 raise LedgerBroken(location.name, "it is a SQLite database of another program; name another file")
             refuse_half(source, location.name)
-        partial = _beside(target, ".partial")
+        partial = _beside(target, _PARTIAL)
         with _aside(partial, ledger.stat().st_mode & 0o777) as number:
             with translated(str(target)):
                 _copy(source, partial, number, advance)
@@ -60,8 +60,10 @@ def _place(ledger: Path, file: str) -> Path:
     if not file or "\0" in file or "://" in file or file.endswith(os.sep):
         raise InvalidInput("FILE", f"{file!r} names no file; name one that is not there yet, such as work-copy.db")
     target = followed(file, "FILE")
-    if target in {ledger, *(_beside(ledger, end) for end in _BESIDE)}:
+    if target in files_of(ledger):
         raise InvalidInput("FILE", f"{file!r} is the ledger itself, or a file of it; name another one")
+    if ledger in {_beside(target, _PARTIAL), *files_of(target)}:
+        raise InvalidInput("FILE", f"a copy in {file!r} needs the name {ledger.name!r} for itself; name another file")
     if os.path.lexists(target):
         raise _taken(target)
     for log in (_beside(target, end) for end in _LOGS):
