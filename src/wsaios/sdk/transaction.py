@@ -179,6 +179,6 @@ def _query(schema: str, values: list[str]) -> str:
         f"FROM (SELECT set_config('wsaios.bell_{schema}', {channel}, true) AS bell FROM pg_catalog.pg_proc "
         # Without a row here nothing is left: not for another version, nor in the schema of the function's old name.
         f"""WHERE found.version = {_version()} AND oid = '"{schema}".intake_leave'::regproc """
-        f"""AND proconfig && ARRAY['search_path={schema}', 'search_path="{schema}"']) AS here, """
+        f"AND proconfig @> ARRAY['search_path=' || quote_ident('{schema}') || ', pg_temp']) AS here, "
         f'"{schema}".intake_leave(nullif(bell, bell)::bigint, {", ".join(leaving)}) AS told) AS tried ON true'
     )

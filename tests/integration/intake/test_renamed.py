@@ -74,6 +74,17 @@ async def test_a_restored_dump_is_not_taken_for_one(
 ) -> None:
     await client.submit("echo", {})
     # As pg_dump writes it, which the server keeps without quotes.
-    await ask(postgres, url, f"ALTER FUNCTION intake_leave SET search_path TO '{schema_of(url)}'")
+    await ask(postgres, url, f"ALTER FUNCTION intake_leave SET search_path TO '{schema_of(url)}', 'pg_temp'")
     await submit_in(connection, "echo", schema=schema_of(url))
     assert await asyncio.to_thread(contradictions, url) == []
+
+
+async def test_a_name_that_the_server_quotes_is_not_taken_for_one(
+    postgres: PostgresServer, connection: asyncpg.Connection
+) -> None:
+    url = postgres.fresh(schema="order")
+    async with Scheduler(url) as scheduler:
+        scheduler.add_handler("one", lambda: 1)
+        await submit_in(connection, "one", schema="order")
+    assert await asyncio.to_thread(contradictions, url) == []
+    await connection.execute('DROP SCHEMA "order" CASCADE')

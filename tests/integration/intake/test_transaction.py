@@ -332,3 +332,15 @@ async def test_what_a_transaction_sets_afterwards_does_not_fail_its_commit(
         task = await submit_in(connection, "echo", {"value": 1}, schema=schema)
         await execute(then)
     assert await client.result(task, timeout_s=20) == 1
+
+
+@pytest.mark.parametrize("table", ["intake", "intake_id", "idempotency", "live", "outcome", "migration", "copying"])
+async def test_a_temporary_table_is_not_taken_for_one_of_the_ledger(
+    postgres: PostgresServer, url: str, schema: str, client: AsyncClient, table: str
+) -> None:
+    parent = await client.submit("echo", {})
+    async with by_asyncpg(postgres.url()) as (connection, execute):
+        await execute(f"CREATE TEMPORARY TABLE {table} (theirs text)")
+        task = await submit_in(connection, "echo", schema=schema, depends_on=parent.id, idempotency_key="k")
+    assert (await client.status(task)).state == "pending"
+    assert len(await ask(postgres, url, "SELECT 1 FROM idempotency")) == 1

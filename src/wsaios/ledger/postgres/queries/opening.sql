@@ -91,10 +91,10 @@ INSERT INTO migration (version) VALUES (:version::integer);
 -- name: schema_renamed
 -- Functions keep the name that their schema had when they were made. What has them look into this one again; NULL: they all do.
 -- schema
-SELECT string_agg(format('ALTER FUNCTION %s SET search_path FROM CURRENT', pg_proc.oid::regprocedure), '; ')
+SELECT string_agg(format('ALTER FUNCTION %s SET search_path = %I, pg_temp', pg_proc.oid::regprocedure, nspname), '; ')
 FROM pg_proc JOIN pg_namespace ON pg_namespace.oid = pronamespace
 WHERE nspname = :schema::text AND proname IN ('refuse_half', 'intake_ids', 'is_known', 'intake_leave', 'intake_try')
-    AND NOT proconfig && ARRAY['search_path=' || nspname, 'search_path="' || nspname || '"'];
+    AND NOT proconfig @> ARRAY[format('search_path=%I, pg_temp', nspname)];
 
 -- name: owner_now
 -- The owner's row, and how long its lease still is by the clock of this database, in µs; below 0 it is over, NULL: it left.
