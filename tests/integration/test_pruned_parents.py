@@ -1,8 +1,12 @@
 """An idempotency key outlives what its task waited for, whatever the ledger is."""
 
+import asyncio
+from contextlib import suppress
+
 import pytest
 
 from wsaios import AsyncClient, Scheduler, Settings, errors
+from wsaios.scheduler.intake import NOT_YET
 
 
 async def test_a_key_stands_for_its_task_also_when_what_that_waited_for_was_pruned(url: str) -> None:
@@ -19,3 +23,18 @@ async def test_a_key_stands_for_its_task_also_when_what_that_waited_for_was_prun
             assert (await way.submit("one", depends_on=parent.id, idempotency_key="k")).id == child.id
             with pytest.raises(errors.IdempotencyConflict, match=child.id):
                 await way.submit("one", {"number": 2}, depends_on=parent.id, idempotency_key="k")
+
+
+async def test_a_task_that_is_submitted_while_its_parent_is_pruned_is_refused_or_runs(url: str) -> None:
+    scheduler = Scheduler(url, settings=Settings(retention_s=0))
+    scheduler.add_handler("one", lambda: 1)
+    async with scheduler:
+        for turns in range(12):
+            parent = await scheduler.submit("one")
+            await parent.result(timeout_s=10)
+            submitting = asyncio.create_task(scheduler.submit("one", depends_on=parent, delay_s=3600))
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            await scheduler._parts.pruning.round()  # noqa: SLF001  # its rounds come every ten minutes
+            with suppress(errors.InvalidInput):
+                assert (await (await submitting).status()).reason == NOT_YET

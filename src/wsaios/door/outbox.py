@@ -69,7 +69,8 @@ class Outbox:
     async def leave(self, left: Left) -> int:
         """The id of a call that is durable now; those that are left together share a commit.
 
-        While a transaction that is still open has its idempotency key, it waits for that and holds up no other.
+        While a transaction that is still open has its idempotency key, it waits for that and holds up no other; so it
+        does for a step of pruning, if it depends on something.
 
         Raises:
             InvalidInput, IdempotencyConflict: nothing was left.

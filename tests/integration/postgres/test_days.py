@@ -260,7 +260,8 @@ async def test_a_user_who_may_only_read_and_write_rows_works_without_new_days(pl
     schema = address_of(place.url).schema
     await place.connection.execute(
         f"CREATE ROLE only_rows_{schema} LOGIN; GRANT USAGE ON SCHEMA {schema} TO only_rows_{schema};"
-        f"GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA {schema} TO only_rows_{schema}"
+        f"GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA {schema} TO only_rows_{schema};"
+        f"GRANT SELECT, UPDATE ON ALL SEQUENCES IN SCHEMA {schema} TO only_rows_{schema}"
     )
     place.url = place.url.replace("//wsaios@", f"//only_rows_{schema}@")
     place.on(TODAY + 9)

@@ -199,6 +199,7 @@ async def test_every_statement_fits_the_schema_and_goes_by_index(postgres: Postg
         "release",
         "copying",
         "intake_id",
+        "pruned_until",
     }
     for name, (text, parameters) in statements.items():
         whole = name.startswith(("check_", "totals_")) or name in ("facts_all", "copy_counts")

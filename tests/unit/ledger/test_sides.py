@@ -43,6 +43,8 @@ POSTGRES_ONLY = {
     "lock_release",
     "lock_take",
     "owner_now",
+    "pins_take",
+    "pruned_note",
     "reads_begin",
     "reads_end",
     "role_login",

@@ -69,12 +69,14 @@ class Pruner:
         return removed + gone
 
     async def _outcomes(self, before_us: int, limit: int) -> int:
+        pinned = await self._session.value("pins_take")
         chosen = await self._session.rows(
-            "prune_choose", from_us=self._from_us, before_us=before_us, beyond=self._beyond, limit=limit
+            "prune_choose", from_us=self._from_us, before_us=before_us, beyond=self._beyond, pinned=pinned, limit=limit
         )
         # Rows that must stay are passed once a sweep, not at every step of it.
         self._from_us = chosen[-1][2] if len(chosen) == limit else 0
         if chosen:
+            await self._session.value("pruned_note", ended_us=chosen[-1][2])
             ids: Mapping[str, Any] = {"ids": [task for task, _, _ in chosen]}
             for name in OF_ENDED_TASKS:
                 await self._session.change(name, ids)

@@ -17,7 +17,7 @@ ON CONFLICT (first) DO NOTHING;
 
 -- name: intake_leave
 -- Leave tasks that have an idempotency key or parents, one by one, as (id, known, missing); with neither an id nor `missing` another
--- transaction has the key at this moment. Keys are taken in their order, so that two who want the same ones seldom meet twice.
+-- transaction has the key, or prunes, at this moment. Keys are taken in their order, so that two who want the same ones seldom meet twice.
 -- ids, bodies, tenants, keys, digests, windows_us, parents: a JSON array each
 SELECT told.id, told.known, told.missing FROM (
     SELECT * FROM unnest(

@@ -1,14 +1,26 @@
 -- Removing what nobody needs any more, and looking for contradictions.
 
+-- name: pins_take
+-- Until this transaction ends, nobody begins to depend on a task; gives the locks of those who are at it (0010_parents_stay.sql).
+SELECT pins_take();
+
+-- name: pruned_note
+-- Note for old snapshots that a task goes which ended then.
+-- ended_us
+SELECT setval('pruned_until', greatest(last_value, :ended_us::bigint)) FROM pruned_until;
+
 -- name: prune_choose
 -- Outcomes that ended before a time and may go, as (id, shard, ended_us) in the order of their end. Rows of a batch that is kept or
--- not finished stay, and so does a parent whose dependents are still to be told; and so do later days, which go as a whole.
--- from_us, before_us, beyond: an id, limit
+-- not finished stay, and so does a parent whose dependents are still to be told, or in the intake, or on their way there; and so do
+-- later days, which go as a whole. The parents pass through an array so that they are hashed, however many the planner expects.
+-- from_us, before_us, beyond: an id, pinned: what `pins_take` gave, in a statement before this one; limit
 SELECT id, shard, ended_us FROM outcome
 WHERE ended_us >= :from_us::bigint AND ended_us < :before_us::bigint AND id < :beyond::bigint
     AND shard NOT IN (SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id WHERE batch.keep OR batch.unfinished)
     AND NOT EXISTS (SELECT 1 FROM release WHERE release.parent = outcome.id)
     AND NOT EXISTS (SELECT 1 FROM step WHERE step.task = outcome.id AND step.task <> 0)
+    AND pin_of(id) <> ALL (:pinned::integer[])
+    AND id NOT IN (SELECT unnest(ARRAY(SELECT unnest(parents) FROM intake WHERE parents IS NOT NULL)))
 ORDER BY ended_us, id LIMIT :limit::bigint;
 
 -- name: runs_going
