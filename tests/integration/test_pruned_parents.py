@@ -1,4 +1,4 @@
-"""An idempotency key outlives what its task waited for, whatever the ledger is."""
+"""What pruning means for dependencies and idempotency keys, whatever the ledger is."""
 
 import asyncio
 from contextlib import suppress
@@ -38,3 +38,21 @@ async def test_a_task_that_is_submitted_while_its_parent_is_pruned_is_refused_or
             await scheduler._parts.pruning.round()  # noqa: SLF001  # its rounds come every ten minutes
             with suppress(errors.InvalidInput):
                 assert (await (await submitting).status()).reason == NOT_YET
+
+
+async def test_a_key_whose_task_was_pruned_runs_nothing_again_and_the_error_names_pruning(url: str) -> None:
+    runs: list[int] = []
+    scheduler = Scheduler(url, settings=Settings(retention_s=0))
+    scheduler.add_handler("once", lambda: runs.append(1))
+    async with scheduler, AsyncClient(url) as client:
+        first = await scheduler.submit("once", idempotency_key="k")
+        await first.result(timeout_s=10)
+        await scheduler._parts.pruning.round()  # noqa: SLF001  # its rounds come every ten minutes
+        for way in (scheduler, client):
+            again = await way.submit("once", idempotency_key="k")
+            assert again.id == first.id
+            with pytest.raises(errors.UnknownTask, match=f"{first.id}.*pruned"):
+                await again.result(timeout_s=10)
+            with pytest.raises(errors.UnknownTask, match=f"{first.id}.*pruned"):
+                await again.status()
+    assert runs == [1]

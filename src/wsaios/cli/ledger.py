@@ -107,7 +107,10 @@ def prune(
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Remove what ended long ago, but no row of a kept batch; only while no scheduler runs, which does it by itself."""
+    """Remove what ended long ago, but no row of a kept batch; only while no scheduler runs, which does it by itself.
+
+    An idempotency key outlasts a task that is removed: nothing runs again under it, but the result is gone.
+    """
     with told(as_json=as_json):
         from wsaios.kernel.views import amount
         from wsaios.sdk.upkeep import prune as pruned
