@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import logging
 import multiprocessing
 import os
@@ -55,6 +56,15 @@ def bear(mark: str, aside: bool) -> None:
     else:
         fork()
     time.sleep(LONG_S)
+
+
+def bear_in_c() -> int:
+    """Fork as a library in C does, of which Python knows nothing; that process stays until it is killed."""
+    libc = ctypes.PyDLL(None)
+    child: int = libc.fork()
+    while not child:
+        libc.pause()
+    return child
 
 
 def fail(how: str) -> Any:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
+import select
 import signal
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -10,17 +12,20 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.processes import forking
-from tests.integration.processes.test_workers import appeared, gone, lost
+from tests.integration.processes import forking, handlers
+from tests.integration.processes.test_workers import appeared, gone, lane, lost
 from tests.unit.engines.local.running import Running, running
+from wsaios.kernel.engine import Ended
 from wsaios.kernel.task import LaneSpec
 
 
 @asynccontextmanager
 async def workers() -> AsyncIterator[Running]:
     async with running(lanes={"pool": LaneSpec("pool", 1, "process")}, grace_s=0.2) as served:
-        for name in ("pool", "end", "bear"):
+        for name in ("pool", "end", "bear", "bear_in_c"):
             served.handlers.add(name, getattr(forking, name), lane="pool")
+        for name in ("die", "double"):
+            served.handlers.add(name, getattr(handlers, name), lane="pool")
         yield served
 
 
@@ -46,3 +51,42 @@ async def test_a_worker_that_dies_is_missed_although_a_forked_process_lives(tmp_
         await served.until(lambda: bool(lost(served)))
         assert len(lost(served)) == 1
         await gone(child)
+
+
+async def test_a_worker_that_dies_is_missed_although_a_process_lives_that_was_forked_in_c() -> None:
+    async with workers() as served:
+        child = await served.value("bear_in_c")
+        await served.submit(served.work("die", {"how": "segfault"}))
+        await served.until(lambda: bool(lost(served)))
+        assert "died of SIGSEGV" in lost(served)[0].reason
+        await gone(child)
+
+
+async def test_what_a_worker_answered_counts_when_its_death_is_heard_of_first() -> None:
+    async with workers() as served:
+        child = await served.value("bear_in_c")
+        await served.value("double", i=1)
+        (worker,) = lane(served)._workers  # noqa: SLF001  # no other way leaves an answer unread
+        asyncio.get_running_loop().remove_reader(worker._answers)  # noqa: SLF001
+        (ref,) = await served.submit(served.work("double", {"i": 2}))
+        await asyncio.to_thread(select.select, [worker._answers], [], [], 60)  # noqa: SLF001
+        os.kill(worker.body.process.pid, signal.SIGKILL)
+        await gone(child)
+        await served.until(lambda: bool(served.of(Ended, ref)))
+        assert (served.of(Ended, ref)[0].result, lost(served)) == (b"4", [])
+
+
+@pytest.mark.parametrize("lacks", ["Python", "kernel"])
+async def test_a_worker_is_missed_where_processes_cannot_be_watched(
+    lacks: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(_: int) -> int:
+        raise OSError("not implemented")
+
+    monkeypatch.setattr(os, "pidfd_open", refuse)
+    if lacks == "Python":
+        monkeypatch.delattr(os, "pidfd_open")
+    async with workers() as served:
+        await served.submit(served.work("die", {"how": "exit"}))
+        await served.until(lambda: bool(lost(served)))
+        assert await served.value("double", i=1) == 2

@@ -106,6 +106,9 @@ class Worker:
         self._mine = mine
         self._work, self._turns, self._control, self._answers, self._unread, self._tail = mine
         loop.add_reader(self._answers, self.read)
+        self._pulse = _pidfd(self.body.process.pid)
+        if self._pulse is not None:
+            loop.add_reader(self._pulse, self._died)
         self.dead = False
 
     @property
@@ -235,8 +238,15 @@ class Worker:
             self.close()
         self._heard(self, answers)
 
+    def _died(self) -> None:
+        """The process is gone, although one that was forked in C may keep its pipes open; what it answered counts."""
+        self.read()
+        if not self.dead:
+            self.close()
+            self._heard(self, ())
+
     def kill(self) -> None:
-        """End the process now; the pipe will tell when it is gone."""
+        """End the process now; it is heard when it is gone."""
         self.body.kill()
 
     def end_import(self, limit_s: float) -> None:
@@ -254,6 +264,9 @@ class Worker:
         self._unbegun = self._take_turns()
         self.dead, self.last_words = True, left_in(self._tail)
         self._loop.remove_reader(self._answers)
+        if self._pulse is not None:
+            self._loop.remove_reader(self._pulse)
+            os.close(self._pulse)
         if self._writing:
             self._loop.remove_writer(self._work)
         for descriptor in self._mine:
@@ -283,6 +296,14 @@ class Worker:
             self._loop.remove_writer(self._work)
             # It may get more now, and nothing else need happen that would say so.
             self._heard(self, ())
+
+
+def _pidfd(pid: int) -> int | None:
+    """A descriptor that can be read once the process has ended; None where Python or the kernel has no such thing."""
+    try:
+        return os.pidfd_open(pid)
+    except (AttributeError, OSError):
+        return None
 
 
 def _started(spec: LaneSpec, theirs: list[int], max_result_bytes: int, grace_s: float) -> "subprocess.Popen[bytes]":
