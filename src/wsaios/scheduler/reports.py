@@ -263,6 +263,7 @@ class Reports:
                 task.body.losses += 1
                 if task.body.losses >= POISON_LOSSES:
                     reason = f"poison: {task.body.losses} workers died while they held this attempt and nothing else"
+                    reason += f"; the last time, {report.reason}"
                     failure = Failure("Poison", reason).with_output(storable(report.output))
                     book.close(task, State.FAILED, reason, failure=failure, fence=True)
                 else:

@@ -127,6 +127,11 @@ def close(what: str) -> int:
     return os.getpid()
 
 
+def become() -> NoReturn:
+    """Be another program from here on, which has none of the pipes and does not end."""
+    os.execv(sys.executable, [sys.executable, "-c", "import signal; signal.pause()"])  # noqa: S606  # this interpreter
+
+
 def speak(text: str) -> int:
     print(text)
     print(text, file=sys.stderr)

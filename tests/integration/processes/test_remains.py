@@ -18,7 +18,7 @@ from wsaios.kernel.task import Failure, LaneSpec
 @asynccontextmanager
 async def workers() -> AsyncIterator[Running]:
     async with running(lanes={"pool": LaneSpec("pool", 1, "process")}) as served:
-        for name in ("fail", "no_time", "alarm", "log", "close", "speak"):
+        for name in ("fail", "no_time", "alarm", "log", "close", "speak", "become"):
             served.handlers.add(name, getattr(forking, name), lane="pool")
         yield served
 
@@ -80,3 +80,11 @@ async def test_what_a_handler_closes_is_there_for_the_next_one(what: str, monkey
         assert await served.value("speak", text="after it") == worker
     monkeypatch.undo()
     assert (out.getvalue(), err.getvalue()) == ("after it\n", "after it\n")
+
+
+async def test_a_worker_that_lives_on_without_its_pipes_is_said_to_be_killed_for_that() -> None:
+    async with workers() as served:
+        pid = await served.value("speak", text="well")
+        await served.submit(served.work("become"))
+        await served.until(lambda: bool(lost(served)))
+        assert lost(served)[0].reason == f"the worker process {pid} no longer answered on its pipe and was killed"

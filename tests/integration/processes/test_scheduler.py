@@ -98,16 +98,19 @@ async def test_a_row_that_kills_its_worker_is_found_by_halves_and_the_others_suc
             await batch[13].result(timeout_s=LIMIT_S)
 
 
-@pytest.mark.parametrize("how, slots", [("segfault", 50), ("exit", 2), ("kill", 2)])
+@pytest.mark.parametrize(
+    "how, slots, cause",
+    [("segfault", 50, "died of SIGSEGV"), ("exit", 2, "ended with status 3"), ("kill", 2, "for want of memory")],
+)
 async def test_what_kills_three_workers_is_poison_and_no_neighbour_suffers(
-    tmp_path: Path, how: str, slots: int
+    tmp_path: Path, how: str, slots: int, cause: str
 ) -> None:
     mark = tmp_path / "mark"
     async with scheduler(tmp_path, "die", "double", slots=slots) as served:
         await (await served.submit("double", {"i": 0})).result(timeout_s=LIMIT_S)
         bad = await served.submit("die", {"how": how, "mark": str(mark)})
         batch = await served.submit_many("double", ({"i": i} for i in range(300)))
-        with pytest.raises(errors.TaskFailed, match="poison: 3 workers died"):
+        with pytest.raises(errors.TaskFailed, match=f"poison: 3 workers died.*{cause}"):
             await bad.result(timeout_s=LIMIT_S)
         assert (await batch.wait(timeout_s=LIMIT_S)).ended == {"succeeded": 300}
         assert len(mark.read_text("ascii").splitlines()) == 3

@@ -59,12 +59,13 @@ class Stream:
 
 
 class Body:
-    """A started process with its two outputs."""
+    """A started process with its two outputs; `stayed`: it was still there when its time to end was over."""
 
     def __init__(self, process: "subprocess.Popen[bytes]") -> None:
         assert process.stdout is not None  # noqa: S101  # pipes were asked for
         assert process.stderr is not None  # noqa: S101
         self.process = process
+        self.stayed = False
         self._taken = False
         self.streams = [
             Stream(os.dup(process.stdout.fileno()), "stdout"),
@@ -100,6 +101,8 @@ class Body:
         status = self.process.returncode
         if self._taken:
             return f"the worker process {self.process.pid} ended with a status that this program took or ignored"
+        if self.stayed and status == -signal.SIGKILL:
+            return f"the worker process {self.process.pid} no longer answered on its pipe and was killed"
         if status is not None and status < 0:
             name = _signal(-status)
             more = ", perhaps for want of memory" if status == -signal.SIGKILL else ""
@@ -214,6 +217,7 @@ class Attendant:
             for stream in () if self._outlet.full else body.streams:
                 stream.read(self._outlet)
             time.sleep(_LOOK_S)
+        body.stayed = not body.ended()
         body.kill()
         body.reap()
         for stream in body.streams:

@@ -26,6 +26,8 @@ _STALL_S: Final = 0.01
 _WAKE_S: Final = 0.001
 _PATIENCE_S: Final = 0.1
 _START_S: Final = 60.0
+_DYING_S: Final = 1.0
+"""Pipes close a moment before their process has ended: killed at once, nobody could tell what it died of."""
 
 
 class ProcessLane:
@@ -370,7 +372,7 @@ class ProcessLane:
             elif isinstance(answer, (Logged, Event)) and self._attendant is not None:
                 self._attendant.log(answer)
         if worker.dead and worker in self._workers:
-            self._bury(worker, self._grace_s if worker.tired else 0.0)
+            self._bury(worker, self._grace_s if worker.tired else _DYING_S)
         elif self._queue or self._late is not None:
             self._feed()
 
