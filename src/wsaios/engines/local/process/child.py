@@ -307,8 +307,8 @@ class Child:
         os._exit(1)
 
 
-def main(told: list[object]) -> None:
-    """Be a worker that is set up so."""
+def main(told: list[object], path: list[str]) -> None:
+    """Be a worker that is set up so, and that looks for the modules of handlers in `path`."""
     boot = msgspec.convert(told, Boot)
     die_with(boot.parent)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
@@ -321,6 +321,7 @@ def main(told: list[object]) -> None:
     Offspring(boot.pipes)
     _settle(boot)
     faulthandler.enable(all_threads=False)
+    sys.path[:] = path
     try:
         Child(boot).serve()
     except BaseException:  # noqa: BLE001  # what a handler left behind may raise anything, such as by a timer

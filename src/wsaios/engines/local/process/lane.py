@@ -26,6 +26,7 @@ _STALL_S: Final = 0.01
 _WAKE_S: Final = 0.001
 _PATIENCE_S: Final = 0.1
 _START_S: Final = 60.0
+_MOST_FALSE_STARTS: Final = 3
 _DYING_S: Final = 1.0
 """Pipes close a moment before their process has ended: killed at once, nobody could tell what it died of."""
 
@@ -66,6 +67,7 @@ class ProcessLane:
         self._growth: asyncio.TimerHandle | None = None
         self._closed = False
         self._trouble = ""
+        self._false_starts = 0
         self.stuck = 0
 
     @property
@@ -368,6 +370,7 @@ class ProcessLane:
                 self._imported(worker, answer)
             elif type(answer) is Up:
                 worker.up, worker.since_s = True, time.monotonic()
+                self._false_starts = 0
                 self._register.loop.call_soon(self._end_late)
             elif isinstance(answer, (Logged, Event)) and self._attendant is not None:
                 self._attendant.log(answer)
@@ -469,6 +472,8 @@ class ProcessLane:
                 self._finish(run, stopped(run, run.attempts), worker.last_words)
             elif worker.late and place is not None:
                 self._finish(run, failed(run.attempts, "ImportTooLong", worker.late), worker.last_words)
+            elif not worker.up:
+                self._never_up(worker, run)
             else:
                 self._occupied -= 1
                 when = "" if worker.answered else " before it had ended a call"
@@ -477,6 +482,16 @@ class ProcessLane:
                 # A job for which a worker imports is never called: it comes back first, and is given again.
                 self._register.lose(run, worker.body.told() + when, worker.last_words, begun=place is None)
         self._return(runs)
+
+    def _never_up(self, worker: Worker, run: Run) -> None:
+        """It ran no code of the work, which goes to another one, unless it seems that none can come up."""
+        self._false_starts += 1
+        self._trouble = f"{worker.body.told()} before it was up"
+        self._register.warn("a worker process could not be started", lane=self._spec.name, reason=self._trouble)
+        if self._false_starts < _MOST_FALSE_STARTS:
+            self._return([run])
+        else:
+            self._fail(run)
 
     def _fail_all(self) -> None:
         runs, self._queue = self._queue, deque()

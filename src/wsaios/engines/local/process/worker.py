@@ -10,6 +10,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -35,13 +36,23 @@ from wsaios.engines.local.run import Run
 from wsaios.kernel.task import LaneSpec
 
 _READ: Final = 1 << 18
-_BOOT: Final = (
-    # Code of the current folder is none of the program's.
-    "import sys; sys.path[:] = filter(None, sys.path)\n"
-    "import json\n"
-    "with open(int(sys.argv[1]), encoding='ascii') as told: boot, sys.path[:], sys.argv = json.load(told)\n"
-    "from wsaios.engines.local.process.child import main; main(boot)"
-)
+_BOOT: Final = """
+import sys
+sys.path[:] = filter(None, sys.path)
+import json
+from importlib import machinery, util
+with open(int(sys.argv[1]), encoding="ascii") as told:
+    boot, homes, path, sys.argv = json.load(told)
+sys.path += path
+for name, home in homes:
+    if spec := machinery.PathFinder.find_spec(name, [home]):
+        sys.modules[name] = util.module_from_spec(spec)
+        spec.loader.exec_module(sys.modules[name])
+from wsaios.engines.local.process.child import main
+main(boot, path)
+"""
+"""Until a worker is set up, no file of the user stands in for a module that it needs: the interpreter's own path comes
+first, without the current folder, and its two packages are taken from where this process has them."""
 _LATE: Final = (
     "a worker process was killed that was {doing} {what} for {limit_s:g} s; move what waits or computes there out of "
     "the top of the module, into a function that the handler calls, or give the lane more time: Processes(import_s=…)"
@@ -325,7 +336,8 @@ def _started(spec: LaneSpec, theirs: list[int], max_result_bytes: int, grace_s: 
     path = [each or folder for each in places if isinstance(each, str)]
     # As `multiprocessing` does; there is no public name for it.
     flags = subprocess._args_from_interpreter_flags()  # type: ignore[attr-defined]  # noqa: SLF001
-    told = json.dumps([msgspec.to_builtins(boot), path, [str(each) for each in sys.argv]]).encode("ascii")
+    homes = [(name, str(Path(sys.modules[name].__path__[0]).parent)) for name in ("msgspec", "wsaios")]
+    told = json.dumps([msgspec.to_builtins(boot), homes, path, [str(each) for each in sys.argv]]).encode("ascii")
     # Too long for an argument where the program was started with many.
     with os.fdopen(os.memfd_create("wsaios-boot"), "wb") as file:
         file.write(told)
