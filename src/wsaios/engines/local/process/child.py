@@ -94,8 +94,7 @@ class Child:
         self._unforked = Unforked()
         self._tail = Tail(tail)
         self._kept = Kept(self._tail)
-        self._forward = Forward(self._voice.send, self._tail)
-        self._twins = Twins(self._forward)
+        self._twins = Twins()
         self._writer = JsonWriter(boot.max_result_bytes)
         self._functions = Functions()
         self._handlers: dict[int, Introduction | Handler] = {}
@@ -112,7 +111,7 @@ class Child:
 
     def serve(self) -> None:
         """Until the pipe of jobs is closed, or this worker has done enough."""
-        logging.getLogger().addHandler(self._forward)
+        self._twins.install(Forward(self._voice.send, self._tail, self._twins))
         for name, level in self._boot.log_levels.items():
             logging.getLogger(name).setLevel(level)
         threading.Thread(target=self._listen, name="wsaios-orders", daemon=True).start()
@@ -189,11 +188,13 @@ class Child:
             if job.timeout_s is not None:
                 self._voice.send(Begun(job.seq))
             return known
+        self._twins.theirs = set(known.log_handlers)
         try:
-            with self._twins.removed(known.log_handlers), self._unforked:
+            with self._unforked:
                 function = self._functions.find(known.place)
         except BaseException as error:  # noqa: BLE001  # modules are code of the user; SystemExit too ends the attempt alone
             return _unloaded(known.place, error)
+        self._twins.settle()
         self._handlers[job.handler] = Handler(
             known.name,
             function,

@@ -1,11 +1,13 @@
 """The loggers of the scheduler's process and of a worker, which imports the same modules, as one."""
 
 import logging
+import os
 import sys
-from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from collections.abc import Collection
+from typing import Any
 
 from wsaios.engines.local.process.place import MAIN
+from wsaios.engines.local.process.wire import LogHandler
 from wsaios.kernel.text import storable
 
 
@@ -14,14 +16,9 @@ def levels() -> dict[str, int]:
     return {name: each.level for each in _loggers() if each.level or not each.parent for name in _names(each)}
 
 
-def log_handlers() -> list[tuple[str, str]]:
-    """Those of this process: a name that a worker may know the logger by, and that of the class."""
-    return [
-        (storable(name), type(handler).__name__)
-        for each in _loggers()
-        for handler in each.handlers
-        for name in _names(each)
-    ]
+def log_handlers() -> list[LogHandler]:
+    """Those of this process, under each name that a worker may know their logger by."""
+    return [_told(storable(name), handler) for each in _loggers() for handler in each.handlers for name in _names(each)]
 
 
 def name_here(name: str) -> str:
@@ -30,30 +27,88 @@ def name_here(name: str) -> str:
 
 
 class Twins:
-    """In a worker: handlers of `logging` that the scheduler's process has as well, where `forward` takes records."""
+    """In a worker: every record is handed on, and a handler that the scheduler's process has as well is silent for it.
 
-    def __init__(self, forward: logging.Handler) -> None:
+    That is seen to whenever a record is made, for code may set logging up at any time. `theirs` are the `log_handlers`
+    there.
+    """
+
+    def __init__(self) -> None:
+        self.theirs: Collection[LogHandler] = ()
+        self._pid = os.getpid()
+        self._forward: logging.Handler = logging.NullHandler()
+
+    def install(self, forward: logging.Handler) -> None:
+        """From now on `forward` takes records."""
         self._forward = forward
-        # Neither closed nor dropped: a logger that hands nothing on may share one.
-        self._removed: list[logging.Handler] = []
+        make = logging.getLogRecordFactory()
 
-    @contextmanager
-    def removed(self, theirs: Collection[tuple[str, str]]) -> Iterator[None]:
-        """Take away those that are added inside, and are among the `log_handlers` there."""
-        before = [(each, handler) for each in _loggers() for handler in each.handlers]
-        try:
-            yield
-        finally:
-            for each in filter(self._forwarded, _loggers()):
-                for handler in list(each.handlers):
-                    if (each.name, type(handler).__name__) in theirs and (each, handler) not in before:
-                        each.removeHandler(handler)
-                        self._removed.append(handler)
+        def made(*args: Any, **kwargs: Any) -> logging.LogRecord:
+            record = make(*args, **kwargs)
+            self._settle(_way(record))
+            return record
 
-    def _forwarded(self, logger: logging.Logger) -> bool:
-        while logger.propagate and logger.parent is not None:
-            logger = logger.parent
-        return self._forward in logger.handlers
+        logging.setLogRecordFactory(made)
+        self.settle()
+
+    def settle(self) -> None:
+        """See to all loggers now: a module may have put a factory of records in the place of ours."""
+        self._settle(_loggers())
+
+    def writers(self, record: logging.LogRecord) -> list[logging.Handler]:
+        """The handlers of this process that write it."""
+        found = [each for logger in _way(record) for each in logger.handlers if each is not self._forward]
+        found = [each for each in found if not isinstance(each, logging.NullHandler)]
+        return [each for each in found if record.levelno >= each.level and not self.silent(each, record)]
+
+    def silent(self, handler: logging.Handler, record: logging.LogRecord) -> bool:
+        """Whether its twin gets this record; a process that was forked hands nothing on."""
+        way = _way(record)
+        if way[-1] is not logging.root or os.getpid() != self._pid:
+            return False
+        return any(_told(each.name, handler) in self.theirs for each in way if handler in each.handlers)
+
+    def _settle(self, loggers: list[logging.Logger]) -> None:
+        if self._forward not in logging.root.handlers:
+            logging.root.addHandler(self._forward)
+        for handler in [each for logger in loggers for each in logger.handlers if each is not self._forward]:
+            if not any(isinstance(each, _Silencer) for each in handler.filters):
+                # The first: the filters of the user run where the record is written.
+                handler.filters = [_Silencer(self, handler), *handler.filters]
+
+
+class _Silencer(logging.Filter):
+    """Leaves to its twin what that gets. The handler stays: code that finds it gone would add another at each call."""
+
+    def __init__(self, twins: Twins, handler: logging.Handler) -> None:
+        super().__init__()
+        self._twins = twins
+        self._handler = handler
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        """Whether it is written here."""
+        return not self._twins.silent(self._handler, record)
+
+
+def prints(handler: logging.Handler) -> bool:
+    """Whether it writes to the standard output or error."""
+    stream = getattr(handler, "stream", None)
+    named = str(getattr(stream, "name", "")) in {"<stdout>", "<stderr>"}
+    return named or (stream is not None and (stream is sys.stdout or stream is sys.stderr))
+
+
+def _told(logger: str, handler: logging.Handler) -> LogHandler:
+    stream = getattr(handler, "stream", None)
+    file = getattr(handler, "baseFilename", None) or getattr(stream, "name", "")
+    return logger, type(handler).__name__, "-" if prints(handler) else storable(file) if isinstance(file, str) else ""
+
+
+def _way(record: logging.LogRecord) -> list[logging.Logger]:
+    """The loggers whose handlers get it."""
+    way = [logging.getLogger(record.name)]
+    while way[-1].propagate and way[-1].parent is not None:
+        way.append(way[-1].parent)
+    return way
 
 
 def _loggers() -> list[logging.Logger]:

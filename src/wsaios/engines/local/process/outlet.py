@@ -143,7 +143,8 @@ def _size_of(what: Logged | Event) -> int:
 
 def _log(what: Logged) -> None:
     logger = logging.getLogger(name_here(what.logger))
-    if not logger.isEnabledFor(what.level):
+    # Without handlers `logging` prints it as a last resort, which is for what nobody has written.
+    if not logger.isEnabledFor(what.level) or (what.written and not logger.hasHandlers()):
         return
     record = logger.makeRecord(logger.name, what.level, what.path, what.line, what.message, (), None)
     record.exc_text = what.trace

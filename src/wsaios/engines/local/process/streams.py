@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from wsaios.engines.local.failures import shortened
+from wsaios.engines.local.process.loggers import Twins, prints
 from wsaios.engines.local.process.tail import Tail
 from wsaios.engines.local.process.wire import Event, Logged, crosses
 from wsaios.kernel.text import storable
@@ -109,8 +110,9 @@ class Kept:
 class Forward(logging.Handler):
     """Hands records of `logging` on, so that the settings of the scheduler's process apply to them."""
 
-    def __init__(self, send: Send, tail: Tail) -> None:
+    def __init__(self, send: Send, tail: Tail, twins: Twins) -> None:
         super().__init__()
+        self._twins = twins
         self._tail = tail
         self._send = send
 
@@ -124,8 +126,11 @@ class Forward(logging.Handler):
             name, path = storable(record.name), storable(record.pathname)
             extra = {storable(key): _plain(value) for key, value in record.__dict__.items() if key not in _FIELDS}
             line = f"{record.levelname} {name}: {message}\n" + (f"{trace}\n" if trace else "")
-            self._tail.add(line.encode(errors="replace"))
-            self._send(Logged(name, record.levelno, message, path, record.lineno, trace, extra))
+            writers = self._twins.writers(record)
+            # What is printed is kept as that.
+            if not any(map(prints, writers)):
+                self._tail.add(line.encode(errors="replace"))
+            self._send(Logged(name, record.levelno, message, path, record.lineno, trace, extra, bool(writers)))
         except Exception:  # noqa: BLE001  # whatever a record of the user's holds, logging it must not end his handler
             # Nor must a stream that is closed.
             with suppress(Exception):

@@ -16,6 +16,8 @@ TURN: Final = struct.Struct("<Q")
 """The number of a job in the pipe of turns: who reads it has the job, the worker or the lane that wants it back."""
 _encode: Final = msgspec.msgpack.Encoder(enc_hook=repr).encode
 _decode: Final = msgspec.msgpack.Decoder().decode
+LogHandler = tuple[str, str, str]
+"""What tells a handler of `logging` from others: the names of its logger, its class and its file; ``-``: it prints."""
 
 
 class Place(msgspec.Struct, frozen=True, array_like=True):
@@ -59,7 +61,7 @@ class Row(Attempt, array_like=True, gc=False):
 class Introduction(msgspec.Struct, array_like=True):
     """A handler, told before its first job; jobs name it by its number.
 
-    `log_handlers` are those of the scheduler's process, which has its module: names of a logger and of a class.
+    `log_handlers` are those of the scheduler's process, which has its module.
     """
 
     number: int
@@ -69,7 +71,7 @@ class Introduction(msgspec.Struct, array_like=True):
     context: str | None
     required: tuple[str, ...] = ()
     accepts: frozenset[str] | None = None
-    log_handlers: list[tuple[str, str]] = []
+    log_handlers: list[LogHandler] = []
 
 
 class Job(msgspec.Struct, array_like=True, gc=False):
@@ -133,7 +135,10 @@ class Said(msgspec.Struct, array_like=True, tag=2):
 
 
 class Logged(msgspec.Struct, array_like=True, tag=3):
-    """A record of `logging`; `extra` is where and when it was made, and what the caller and filters have added."""
+    """A record of `logging`; `extra` is where and when it was made, and what the caller and filters have added.
+
+    `written`: a handler in the worker has taken it.
+    """
 
     logger: str
     level: int
@@ -142,6 +147,7 @@ class Logged(msgspec.Struct, array_like=True, tag=3):
     line: int
     trace: str | None
     extra: dict[str, Any]
+    written: bool = False
 
 
 class Event(msgspec.Struct, array_like=True, tag=4):
