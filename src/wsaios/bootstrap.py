@@ -7,6 +7,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Any, Final, cast, get_args
 from zoneinfo import ZoneInfo
 
@@ -557,6 +558,8 @@ def _check_processes(field: str, lane: LaneSpec) -> None:
         if getattr(options, name) and not getattr(options, needed):
             raise InvalidInput(f"{field}.{name}", f"has no effect without {needed}; set that as well")
     seconds(f"{field}.import_s", options.import_s, MIN_IMPORT_S, 3600.0)
+    if options.folder is not None and not Path(str(options.folder)).is_absolute():
+        raise InvalidInput(f"{field}.folder", f"must be an absolute path, not {options.folder!r:.80}")
     missing = set(options.cpus) - usable_cpus()
     if missing:
         usable = ", ".join(map(str, sorted(usable_cpus())))

@@ -5,6 +5,7 @@ import sys
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import nullcontext
+from pathlib import Path
 from typing import Any, Final, NoReturn, Protocol, TypeVar
 
 import typer
@@ -22,6 +23,7 @@ from wsaios.sdk.client import AsyncClient
 from wsaios.sdk.handles import Run
 from wsaios.sdk.holder import live_owner
 from wsaios.sdk.names import number_of
+from wsaios.sdk.origin import lanes_from, ledger_from
 from wsaios.sdk.scheduler import Scheduler
 
 T = TypeVar("T")
@@ -54,10 +56,15 @@ Begin = Callable[[Any], Awaitable[Run]]
 """Begins a run, or goes on with one, through a scheduler or a client."""
 
 
-def carried(ledger: str | None, begin: Begin, *, limit: int, as_json: bool, detach: bool = False) -> NoReturn:
-    """Begin a run and follow it to its end; where no scheduler lives, this process is one for so long."""
+def carried(
+    ledger: str | None, origin: Path, begin: Begin, *, limit: int, as_json: bool, detach: bool = False
+) -> NoReturn:
+    """Begin a run and follow it to its end; where no scheduler lives, this process is one for so long.
+
+    `origin` is the folder in which the command was given.
+    """
     with told(as_json=as_json), only_json() if as_json else nullcontext():
-        work = _carried(ledger, begin, limit, as_json=as_json, detach=detach)
+        work = _carried(ledger_from(origin, ledger), origin, begin, limit, as_json=as_json, detach=detach)
         view, lines, shown = run_loop(work)
     if as_json:
         print_json(shown)
@@ -105,7 +112,7 @@ def handle(verbs: Any, run_id: str) -> Run:
 Told = tuple[RunView, list[str], dict[str, Any]]
 
 
-async def _carried(ledger: str | None, begin: Begin, limit: int, *, as_json: bool, detach: bool) -> Told:
+async def _carried(ledger: str, origin: Path, begin: Begin, limit: int, *, as_json: bool, detach: bool) -> Told:
     run_id = ""
 
     async def begun(verbs: Any) -> Run:
@@ -129,7 +136,7 @@ async def _carried(ledger: str | None, begin: Begin, limit: int, *, as_json: boo
                         complain(f"its scheduler is gone; this goes on with it: wsaios workflow run {run_id}")
                     raise
             continue
-        scheduler = Scheduler(ledger, settings=Settings(who=_WHO))
+        scheduler = Scheduler(ledger, settings=Settings(lanes_from(origin), who=_WHO))
         try:
             await scheduler.start()
         except LedgerOwned:

@@ -48,15 +48,17 @@ async def _work(handlers: list[str], lane: str | None, folder: str | None, ledge
     from wsaios.bootstrap import Settings
     from wsaios.ledger.location import locate
     from wsaios.sdk.handler_import import import_function
+    from wsaios.sdk.origin import lanes_from
     from wsaios.sdk.scheduler import Scheduler
 
-    scheduler = Scheduler(ledger, settings=Settings(who="wsaios work"))
+    origin = Path.cwd()
+    scheduler = Scheduler(ledger, settings=Settings(lanes_from(origin), who="wsaios work"))
     for name in handlers:
-        scheduler.add_handler(name, import_function(name, Path.cwd()), lane=lane)
+        scheduler.add_handler(name, import_function(name, origin), lane=lane)
     await scheduler.start()
     try:
         if folder is not None:
-            await scheduler.watch_workflows(folder)
+            await scheduler.watch_workflows(origin / folder)
         doing = "standing by for" if scheduler.on_standby else "working on"
         complain(f"{doing} {locate(scheduler.url).name}; Ctrl-C stops")
         await scheduler.run()

@@ -2,6 +2,7 @@
 
 import json
 from contextlib import nullcontext
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import msgspec
@@ -60,8 +61,9 @@ def _run(asked: Beginning) -> None:
     from wsaios.cli.following import carried, going_on
 
     with told(as_json=asked.as_json), only_json() if asked.as_json else nullcontext():
-        begin = going_on(asked.file) if RUN_ID.fullmatch(asked.file) else _beginning(asked)
-    carried(asked.ledger, begin, limit=_SHOWN, as_json=asked.as_json, detach=asked.detach)
+        origin = Path.cwd()
+        begin = going_on(asked.file) if RUN_ID.fullmatch(asked.file) else _beginning(asked, origin)
+    carried(asked.ledger, origin, begin, limit=_SHOWN, as_json=asked.as_json, detach=asked.detach)
 
 
 runs.command("run")(command_of(_run, Beginning, "run"))
@@ -166,7 +168,7 @@ def retry(
         await verbs.retry(run_id, from_step=start)
         return handle(verbs, run_id)
 
-    carried(ledger, begin, limit=limit, as_json=as_json, detach=detach)
+    carried(ledger, Path.cwd(), begin, limit=limit, as_json=as_json, detach=detach)
 
 
 @runs.command()
@@ -201,9 +203,10 @@ def signal(
             print_lines([f"{run_id}: {said}"])
 
 
-def _beginning(asked: Beginning) -> Any:
+def _beginning(asked: Beginning, origin: Path) -> Any:
     from wsaios.cli.following import going_on
     from wsaios.sdk.holder import live_owner
+    from wsaios.sdk.origin import ledger_from
     from wsaios.sdk.runs import look_up, name_in
     from wsaios.sdk.unfinished import unfinished_run
     from wsaios.sdk.workflows import read_plan
@@ -213,7 +216,8 @@ def _beginning(asked: Beginning) -> Any:
     declared = plan or (_published(asked) if asked.given else None)
     values = dict(_input(declared, each) for each in asked.given or ())
     options = {"priority": asked.priority, "tenant": asked.tenant, "callback": asked.callback}
-    if here and not asked.fresh and (left := unfinished_run(asked.ledger, plan or asked.file, values, asked.tenant)):
+    ledger = ledger_from(origin, asked.ledger)
+    if here and not asked.fresh and (left := unfinished_run(ledger, plan or asked.file, values, asked.tenant)):
         complain(f"{left} was left unfinished, and goes on as it was begun; --fresh begins another one beside it")
         return going_on(left)
 

@@ -127,6 +127,7 @@ class Processes(msgspec.Struct, frozen=True):
     A worker is replaced after `max_tasks` works, or when it has more than `max_mib` MiB of memory after one (0: never).
     `nice` is added to their niceness (0 to 19), `cpus` are the processors that they may use (none: all). One that takes
     longer than `import_s` to import the module of a handler is killed, and the attempt that needs it fails.
+    `folder` is the absolute path of the working folder in which they start; None: that of this process at the time.
     """
 
     count: int | None = None
@@ -140,6 +141,7 @@ class Processes(msgspec.Struct, frozen=True):
     wait_s: float = 0.0
     backlog: int = 0
     utilisation: float = 0.0
+    folder: str | None = None
 
 
 class LaneSpec(msgspec.Struct, frozen=True):

@@ -67,7 +67,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
 class Plan(msgspec.Struct, frozen=True):
     """A batch that can run. `key` is equal for equal input, mapping, handlers and options.
 
-    `specs` are the handlers that a row goes through.
+    `specs` are the handlers that a row goes through; `folder` is where it was asked for.
     """
 
     request: Request
@@ -78,6 +78,7 @@ class Plan(msgspec.Struct, frozen=True):
     handlers: Handlers
     specs: tuple[HandlerSpec, ...]
     key: str
+    folder: Path
 
     def meta(self) -> dict[str, Any]:
         """What the ledger keeps beside the batch, so that people can tell it from others."""
@@ -162,7 +163,7 @@ def prepare(request: Request, folder: Path, on_size: Callable[[int], None], on_b
     intake = Intake(file.source, kind, columns, request.id_column, request.limit, required, accepted)
     on_size(file.size_bytes)
     checked = check(lambda: file.chunks(on_bytes), intake)
-    return Plan(request, file, intake, checked, paths, handlers, specs, _key(request, columns, checked))
+    return Plan(request, file, intake, checked, paths, handlers, specs, _key(request, columns, checked), folder)
 
 
 def _callee(

@@ -5,7 +5,7 @@ import time
 from collections.abc import Iterator, Mapping
 from typing import Final, Literal, Protocol
 
-from wsaios.bootstrap import GRACE_S, Parts, Settings, ledger_url
+from wsaios.bootstrap import GRACE_S, Parts, Settings
 from wsaios.kernel.errors import Interrupted, LedgerBroken, LedgerUnavailable, Unacknowledged
 from wsaios.kernel.events import Hold, Only, Scope
 from wsaios.kernel.ids import IdRange, decode, encode, walk
@@ -16,6 +16,7 @@ from wsaios.sdk.batch_claim import given_up, owns_out, refuse_foreign, refuse_le
 from wsaios.sdk.batch_halts import limits_told, refuse_paused, why_still
 from wsaios.sdk.batch_plan import Plan
 from wsaios.sdk.batch_summary import Summary, summary_of
+from wsaios.sdk.origin import lanes_from, ledger_from
 from wsaios.sdk.result_files import result_files
 
 Phase = Literal["check", "accept", "run", "write"]
@@ -46,7 +47,7 @@ class BatchRun:
     def __init__(self, plan: Plan, listener: Listener, *, ledger: str | None = None, grace_s: float = GRACE_S) -> None:
         self._plan = plan
         self._listener = listener
-        self._url = ledger_url(ledger)
+        self._url = ledger_from(plan.folder, ledger)
         self._began_s = time.monotonic()
         self._work: asyncio.Task[None] | None = None
         self._stopping = False
@@ -67,7 +68,7 @@ class BatchRun:
         refuse_ledger(plan, location.path)
         if not location.remote and (location.path is None or not location.path.exists()):
             refuse_unknown(plan, plan.paths.existing())
-        settings = Settings(grace_s=self._grace_s, retention_s=_NEVER_S, serves=False)
+        settings = Settings(lanes_from(plan.folder), grace_s=self._grace_s, retention_s=_NEVER_S, serves=False)
         self._parts = Parts(self._url, settings, plan.handlers, {spec.name: spec for spec in plan.specs})
         # Nothing of what the ledger holds may start before this batch is known.
         self._parts.loop.post(Hold(held=True))

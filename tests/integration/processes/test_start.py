@@ -77,3 +77,9 @@ async def test_workers_that_die_before_they_are_up_are_not_held_against_the_work
             assert end.failure.kind == "NoWorker"
             assert "ended with status 7 before it was up" in end.failure.message
         assert await served.value("double", i=2) == 4
+
+
+def test_a_folder_for_workers_that_would_move_with_this_process_is_refused() -> None:
+    lane = wsaios.LaneSpec("pool", 1, "process", wsaios.Processes(folder="data"))
+    with pytest.raises(wsaios.errors.InvalidInput, match=r"processes\.folder.*absolute"):
+        wsaios.Scheduler("sqlite:///:memory:", lanes={"pool": lane})

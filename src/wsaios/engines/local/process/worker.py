@@ -350,5 +350,6 @@ def _started(spec: LaneSpec, theirs: list[int], max_result_bytes: int, grace_s: 
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             pass_fds=[*theirs, file.fileno()],
+            cwd=options.folder,
             process_group=0,
         )
