@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -21,25 +21,34 @@ def _columns(names: Sequence[str], rows: Sequence[Sequence[object]]) -> dict[str
     return dict(zip(names, zip(*rows, strict=True), strict=True))
 
 
+def _array(values: Sequence[int | str | None]) -> str:
+    """Numbers, or texts of JSON, as the server reads an array: what JSON makes of them, but for the brackets.
+
+    A text of JSON has no control characters, so quotes and backslashes are all that is escaped, and both do that alike.
+    The driver takes much longer, for it asks of every element whether that is an array itself.
+    """
+    return f"{{{as_json(values)[1:-1]}}}"
+
+
 def _bytes(name: str, payloads: Sequence[Payload | Passed]) -> list[Write]:
-    columns: dict[str, list[Any]] = {
-        "ids": [item.id for item in payloads],
-        "codecs": [item.codec for item in payloads],
+    columns = {
+        "ids": _array([item.id for item in payloads]),
+        "codecs": _array([item.codec for item in payloads]),
         "data": [item.data for item in payloads],
     }
     return [Write(name, columns)]
 
 
-def _tasks(tasks: Sequence[Task]) -> dict[str, list[Any]]:
+def _tasks(tasks: Sequence[Task]) -> dict[str, str]:
     return {
-        "ids": [task.id for task in tasks],
-        "shards": [task.shard for task in tasks],
-        "states": [task.state for task in tasks],
-        "fences": [task.fence for task in tasks],
-        "keys": [task.key for task in tasks],
-        "due_us": [task.due_us for task in tasks],
-        "expires_us": [task.expires_us for task in tasks],
-        "bodies": [as_json(task.body) for task in tasks],
+        "ids": _array([task.id for task in tasks]),
+        "shards": _array([task.shard for task in tasks]),
+        "states": _array([task.state for task in tasks]),
+        "fences": _array([task.fence for task in tasks]),
+        "keys": _array([task.key for task in tasks]),
+        "due_us": _array([task.due_us for task in tasks]),
+        "expires_us": _array([task.expires_us for task in tasks]),
+        "bodies": _array([as_json(task.body) for task in tasks]),
     }
 
 
@@ -121,31 +130,32 @@ def _replayed(batch: Commit) -> list[Write]:
 
 def _updated(batch: Commit) -> list[Write]:
     columns = _tasks(batch.updated)
-    columns["stored_fences"] = [task.stored_fence for task in batch.updated]
+    columns["stored_fences"] = _array([task.stored_fence for task in batch.updated])
     return [Write("tasks_change", columns, len(batch.updated), "a stored fence of a changed task")]
 
 
 def _ended(batch: Commit) -> list[Write]:
     outcomes = batch.ended
     results = {item.id: item.data for item in batch.results}
-    columns: dict[str, list[Any]] = {
-        "ids": [outcome.id for outcome in outcomes],
-        "stored_fences": [outcome.stored_fence for outcome in outcomes],
-        "fences": [outcome.fence for outcome in outcomes],
-        "states": [outcome.state for outcome in outcomes],
-        "shards": [outcome.shard for outcome in outcomes],
-        "ended_us": [outcome.ended_us for outcome in outcomes],
-        "keys": [outcome.key for outcome in outcomes],
-        "expires_us": [outcome.expires_us for outcome in outcomes],
-        "codecs": [outcome.codec for outcome in outcomes],
-        "failures": [None if outcome.failure is None else as_json(outcome.failure) for outcome in outcomes],
-        "bodies": [as_json(outcome.body) for outcome in outcomes],
-        "results": [results.get(outcome.id) for outcome in outcomes],
+    ids = [outcome.id for outcome in outcomes]
+    columns = {
+        "ids": _array(ids),
+        "stored_fences": _array([outcome.stored_fence for outcome in outcomes]),
+        "fences": _array([outcome.fence for outcome in outcomes]),
+        "states": _array([outcome.state for outcome in outcomes]),
+        "shards": _array([outcome.shard for outcome in outcomes]),
+        "ended_us": _array([outcome.ended_us for outcome in outcomes]),
+        "keys": _array([outcome.key for outcome in outcomes]),
+        "expires_us": _array([outcome.expires_us for outcome in outcomes]),
+        "codecs": _array([outcome.codec for outcome in outcomes]),
+        "failures": _array([_failed(outcome.failure) for outcome in outcomes]),
+        "bodies": _array([as_json(outcome.body) for outcome in outcomes]),
+        "results": [results.get(number) for number in ids],
     }
     return [
         Write("outcomes_add", columns, len(outcomes), "a stored fence of a task that ended"),
-        Write("tasks_remove", columns),
-        Write(CHECKPOINTS_REMOVE, columns),
+        Write("tasks_remove", {"ids": ids}),
+        Write(CHECKPOINTS_REMOVE, {"ids": ids}),
     ]
 
 

@@ -1,4 +1,5 @@
 -- One statement for each family of a commit. Rows come as one array a column, so that no statement runs more than once.
+-- An array that is cast from text is written by `_array` of rows.py; it stands only in `unnest`, where it is read once.
 
 -- name: commit_begin
 -- Begin; what two transactions of owners could quarrel over is the owner's row, and the next statement takes it.
@@ -50,7 +51,8 @@ ON CONFLICT (id) DO UPDATE SET
 -- name: outcomes_recall
 -- Remove the outcomes of tasks that are replayed, each under a fence larger than the one it ended with.
 -- ids, shards, fences
-DELETE FROM outcome USING unnest(:ids::bigint[], :shards::bigint[], :fences::bigint[]) AS given (id, shard, fence)
+DELETE FROM outcome USING unnest(:ids::text::bigint[], :shards::text::bigint[], :fences::text::bigint[])
+    AS given (id, shard, fence)
 WHERE outcome.id = given.id AND outcome.shard = given.shard AND outcome.fence < given.fence;
 
 -- name: tasks_add
@@ -58,8 +60,8 @@ WHERE outcome.id = given.id AND outcome.shard = given.shard AND outcome.fence < 
 -- ids, shards, states, fences, keys, due_us, expires_us, bodies
 INSERT INTO live (id, shard, state, fence, key, due_us, expires_us, body)
 SELECT * FROM unnest(
-    :ids::bigint[], :shards::bigint[], :states::smallint[], :fences::bigint[], :keys::bigint[], :due_us::bigint[],
-    :expires_us::bigint[], :bodies::json[]
+    :ids::text::bigint[], :shards::text::bigint[], :states::text::smallint[], :fences::text::bigint[], :keys::text::bigint[],
+    :due_us::text::bigint[], :expires_us::text::bigint[], :bodies::text::json[]
 );
 
 -- name: shards_grow
@@ -71,7 +73,7 @@ WHERE shard.id = given.id;
 -- name: payloads_add
 -- Arguments of new tasks.
 -- ids, codecs, data
-INSERT INTO payload (id, codec, data) SELECT * FROM unnest(:ids::bigint[], :codecs::smallint[], :data::bytea[]);
+INSERT INTO payload (id, codec, data) SELECT * FROM unnest(:ids::text::bigint[], :codecs::text::smallint[], :data::bytea[]);
 
 -- name: tasks_pass
 -- Live tasks go on with another handler, which is another shard; only rows that still have the stored fence.
@@ -84,7 +86,7 @@ WHERE live.id = given.id AND live.fence = given.stored_fence AND live.shard = gi
 -- New arguments of live tasks.
 -- ids, codecs, data
 UPDATE payload SET codec = given.codec, data = given.data
-FROM unnest(:ids::bigint[], :codecs::smallint[], :data::bytea[]) AS given (id, codec, data)
+FROM unnest(:ids::text::bigint[], :codecs::text::smallint[], :data::bytea[]) AS given (id, codec, data)
 WHERE payload.id = given.id;
 
 -- name: tasks_change
@@ -93,8 +95,8 @@ WHERE payload.id = given.id;
 UPDATE live SET
     state = given.state, fence = given.fence, key = given.key, due_us = given.due_us, expires_us = given.expires_us, body = given.body
 FROM unnest(
-    :ids::bigint[], :shards::bigint[], :states::smallint[], :fences::bigint[], :keys::bigint[], :due_us::bigint[],
-    :expires_us::bigint[], :bodies::json[], :stored_fences::bigint[]
+    :ids::text::bigint[], :shards::text::bigint[], :states::text::smallint[], :fences::text::bigint[], :keys::text::bigint[],
+    :due_us::text::bigint[], :expires_us::text::bigint[], :bodies::text::json[], :stored_fences::text::bigint[]
 ) AS given (id, shard, state, fence, key, due_us, expires_us, body, stored_fence)
 WHERE live.id = given.id AND live.fence = given.stored_fence AND live.shard = given.shard;
 
@@ -106,7 +108,7 @@ INSERT INTO history_part (task, part, entries) SELECT * FROM unnest(:tasks::bigi
 -- name: checkpoints_put
 -- The latest checkpoint of running tasks, each once.
 -- ids, codecs, data
-INSERT INTO checkpoint (id, codec, data) SELECT * FROM unnest(:ids::bigint[], :codecs::smallint[], :data::bytea[])
+INSERT INTO checkpoint (id, codec, data) SELECT * FROM unnest(:ids::text::bigint[], :codecs::text::smallint[], :data::bytea[])
 ON CONFLICT (id) DO UPDATE SET codec = excluded.codec, data = excluded.data;
 
 -- name: checkpoints_any
@@ -121,8 +123,9 @@ SELECT
     given.id, given.fence, given.state, given.shard, given.ended_us, given.key, given.expires_us, given.codec, given.failure,
     given.body, given.result
 FROM unnest(
-    :ids::bigint[], :stored_fences::bigint[], :fences::bigint[], :states::smallint[], :shards::bigint[], :ended_us::bigint[],
-    :keys::bigint[], :expires_us::bigint[], :codecs::smallint[], :failures::json[], :bodies::json[], :results::bytea[]
+    :ids::text::bigint[], :stored_fences::text::bigint[], :fences::text::bigint[], :states::text::smallint[],
+    :shards::text::bigint[], :ended_us::text::bigint[], :keys::text::bigint[], :expires_us::text::bigint[],
+    :codecs::text::smallint[], :failures::text::json[], :bodies::text::json[], :results::bytea[]
 ) AS given (id, stored_fence, fence, state, shard, ended_us, key, expires_us, codec, failure, body, result)
 JOIN live ON live.id = given.id AND live.fence = given.stored_fence AND live.shard = given.shard;
 
