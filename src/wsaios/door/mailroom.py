@@ -70,6 +70,7 @@ class Mailroom:
         """
         self._open = True
         self._deaf = self._loop.watch.listen(self._ended)
+        self._loop.watch.completed = self._bell.press
         # Who waited for the owner before this one has missed how its work ended.
         self._bell.press()
         self._task = asyncio.get_running_loop().create_task(self._serve(), name="wsaios-mailroom")

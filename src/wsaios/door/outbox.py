@@ -59,7 +59,7 @@ class Outbox:
         """`written` is called when something new is there to be taken in."""
         self.link = link
         self.retry_s = retry_s
-        self._written = written
+        self.written = written
         self._calls: deque[Call] = deque()
         self._sender: asyncio.Task[None] | None = None
         self._ids = IdRange(0, 0)
@@ -177,7 +177,7 @@ class Outbox:
         try:
             ids = await self.lease(len(calls))
             told = await (self._leave_alone(calls, ids) if calls[0].alone else self._leave_all(calls, ids))
-            self._written()
+            self.written()
         except Exception as error:  # noqa: BLE001  # everyone who waits must hear it, whatever it is
             told = [error] * len(calls)
         for call, each in zip(calls, told, strict=True):

@@ -79,6 +79,7 @@ class Parcel:
 
         if not await self._outbox.insist(write):
             raise Interrupted(self._name, self._rows)
+        self._outbox.written()
         task, ranges = self._like.task, self._ranges()
         batch = Batch(self._batch, BatchState.SEALED, task.handler, task.tenant, 0, rows=self._rows, keep=self._keep)
         batch.ranges, batch.meta = ranges, self._meta

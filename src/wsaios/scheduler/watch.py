@@ -17,7 +17,7 @@ class Watch:
 
     A future that is done with None, and a listener that is told nothing, missed something: ask the ledger again.
     `noticed` is called whenever somebody begins to wait for tasks, `begun` with the versions of runs that triggers
-    began.
+    began, `completed` when batches or runs have ended, which they may without any task.
     """
 
     def __init__(self) -> None:
@@ -25,6 +25,7 @@ class Watch:
         self._batches: dict[int, list[asyncio.Future[Whole | None]]] = {}
         self._listeners: dict[Listener, bool] = {}
         self.noticed: Callable[[], None] = _nothing
+        self.completed: Callable[[], None] = _nothing
         self.begun: Callable[[Sequence[str]], None] = lambda _: None
 
     def waits_for(self, numbers: Iterable[int]) -> bool:
@@ -88,6 +89,8 @@ class Watch:
         """Tell those who wait for batches or runs; and that triggers began runs of these versions."""
         if begun:
             self.begun(begun)
+        if batches:
+            self.completed()
         for batch in batches:
             for future in self._batches.pop(batch.id, ()):
                 if not future.done():

@@ -1,0 +1,61 @@
+"""Owner and client wake one another: neither depends on the looks that it takes by itself, which are off here.
+
+No verb is given its own `timeout_s`: at the end of that it looks a last time.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+
+from wsaios import AsyncClient, Scheduler
+from wsaios.door import bell, ends, mailroom
+
+LIMIT_S = 60
+WAITS = {"name": "waits", "steps": [{"id": "told", "wait_for": {"event": "go"}}]}
+
+
+async def echo(value: int = 0) -> int:
+    return value
+
+
+async def settled() -> None:
+    """Long enough for the last ring to be over, as a rule; if it is not, the test proves less but does not fail."""
+    await asyncio.sleep(4 * bell.GAP_S)
+
+
+@pytest.fixture
+async def scheduler(url: str, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Scheduler]:
+    monkeypatch.setattr(mailroom, "_LOOK_S", 3600.0)
+    monkeypatch.setattr(ends, "_LOOK_S", 3600.0)
+    monkeypatch.setattr(bell, "_ALERT_S", 0.0)
+    async with Scheduler(url) as made:
+        made.add_handler("echo", echo)
+        await settled()
+        yield made
+
+
+@pytest.mark.usefixtures("scheduler")
+@pytest.mark.parametrize("options", [{}, {"idempotency_key": "once"}, {"delay_s": 0.3}])
+async def test_a_task_is_taken_in_and_its_end_is_heard(client: AsyncClient, options: dict[str, Any]) -> None:
+    task = await client.submit("echo", {"value": 7}, **options)
+    assert await asyncio.wait_for(task.result(), LIMIT_S) == 7
+
+
+@pytest.mark.usefixtures("scheduler")
+@pytest.mark.parametrize("rows", [0, 1, 6000])
+async def test_a_batch_is_taken_in_and_its_end_is_heard(client: AsyncClient, rows: int) -> None:
+    batch = await client.submit_many("echo", [{}] * rows)
+    assert (await asyncio.wait_for(batch.wait(), LIMIT_S)).ended.get("succeeded", 0) == rows
+
+
+@pytest.mark.parametrize("how, state", [("signal", "succeeded"), ("cancel", "cancelled")])
+async def test_the_end_of_a_run_is_heard_with_which_no_task_ends(
+    scheduler: Scheduler, client: AsyncClient, how: str, state: str
+) -> None:
+    run = await scheduler.run_workflow(WAITS)
+    ending = asyncio.create_task(client.run_end(run.id))
+    await settled()
+    await (run.signal("go") if how == "signal" else run.cancel())
+    assert (await asyncio.wait_for(ending, LIMIT_S)).state == state
