@@ -28,7 +28,8 @@ def import_function(text: str, folder: Path, option: str = "--handler") -> Calla
     parts = [*name.split("."), *attribute.split(".")]
     if not colon or not all(part.isidentifier() for part in parts):
         raise InvalidInput(option, f"{text!r} {_FORM}")
-    if str(folder) not in sys.path:
+    # Not for a module that is there: it may have left its folder, for one whose files would hide others from workers.
+    if name not in sys.modules and str(folder) not in sys.path:
         sys.path.insert(0, str(folder))
     found: Any = _module(name, text, folder)
     for part in attribute.split("."):

@@ -44,6 +44,13 @@ def test_a_workflow_keeps_its_ledger_and_its_handler_runs_where_it_went(folder: 
     assert done.json["result"] == {"where": data}
 
 
+def test_the_folder_that_a_module_went_to_does_not_hide_it_from_workers(folder: Folder, data: str) -> None:
+    folder.write("data/moves.py", "")
+    folder.write("flow.yaml", FLOW)
+    done = folder.run("workflow", "run", "flow.yaml", "--json")
+    assert (done.status, done.json.get("result")) == (0, {"where": data}), done.out + done.err
+
+
 def test_work_keeps_its_ledger_and_the_folder_that_it_watches(folder: Folder, data: str) -> None:
     (folder.path / "flows").mkdir()
     folder.write("flows/flow.yaml", FLOW)
