@@ -1,5 +1,6 @@
 """However a program sets `logging` up, and whenever: no line is lost, and none is written twice."""
 
+import json
 import subprocess
 import sys
 from pathlib import Path
@@ -83,3 +84,43 @@ def test_a_line_that_an_import_logs_is_written_once_for_each_process(tmp_path: P
 
 def test_a_forked_process_which_can_hand_nothing_on_writes_with_the_handlers_that_it_has(tmp_path: Path) -> None:
     assert written(tmp_path, top=FORCE, call=FORKED)["log"].count("forked") == 2
+
+
+def test_a_thread_logs_while_another_one_sets_logging_up(tmp_path: Path) -> None:
+    beside = """
+import threading
+
+def beside():
+    log.warning("the level is known from here on")
+    other = threading.Thread(target=log.warning, args=("beside",))
+    with logging._lock:  # as dictConfig has it, while it waits for each handler
+        other.start()
+        other.join(20)
+        stuck = other.is_alive()
+    log.warning("stuck: %s", stuck)
+"""
+    assert written(tmp_path, top=beside, call="beside()")["stderr"].count("stuck: False") == 2
+
+
+@pytest.mark.parametrize("logger", ["log", "structlog.get_logger('app')"])
+def test_a_formatter_of_structlog_gets_events_and_exceptions(tmp_path: Path, logger: str) -> None:
+    formats = f"""
+import structlog
+from structlog.processors import JSONRenderer, format_exc_info
+from structlog.stdlib import LoggerFactory, ProcessorFormatter
+
+{FORCE}
+logging.root.handlers[0].formatter = ProcessorFormatter(processors=[format_exc_info, JSONRenderer()])
+structlog.configure([ProcessorFormatter.wrap_for_formatter], logger_factory=LoggerFactory())
+
+def divide():
+    try:
+        1 / 0
+    except ZeroDivisionError:
+        {logger}.exception("went wrong")
+"""
+    left = written(tmp_path, top=formats, call="divide()")
+    events = [json.loads(line) for line in left["log"].splitlines()]
+    assert [each["event"] for each in events] == ["went wrong", "the clue"] * 2
+    assert all("ZeroDivisionError" in each["exception"] for each in events[::2])
+    assert left["stderr"] == ""

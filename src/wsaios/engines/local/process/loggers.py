@@ -105,7 +105,9 @@ def _told(logger: str, handler: logging.Handler) -> LogHandler:
 
 def _way(record: logging.LogRecord) -> list[logging.Logger]:
     """The loggers whose handlers get it."""
-    way = [logging.getLogger(record.name)]
+    # Not `getLogger`: it waits for a lock whose holder may wait for the handler that asks, as `dictConfig` does.
+    first = logging.root.manager.loggerDict.get(record.name)
+    way = [first if isinstance(first, logging.Logger) else logging.root]
     while way[-1].propagate and way[-1].parent is not None:
         way.append(way[-1].parent)
     return way

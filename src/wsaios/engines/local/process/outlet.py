@@ -134,9 +134,13 @@ def _wait_for_reader(stream: TextIO) -> None:
         poll.poll()
 
 
+class RaisedInWorker(Exception):
+    """Stands in a record of `logging` for the exception that a worker logged; its text is the traceback of that."""
+
+
 def _size_of(what: Logged | Event) -> int:
     """About how much memory it takes."""
-    fields = what.extra if isinstance(what, Logged) else what.fields
+    fields = what.extra | (what.fields or {}) if isinstance(what, Logged) else what.fields
     text = len(what.message) + len(what.trace or "") if isinstance(what, Logged) else 0
     return _RECORD + text + sum(len(str(each)) for each in fields.values())
 
@@ -146,10 +150,18 @@ def _log(what: Logged) -> None:
     # Without handlers `logging` prints it as a last resort, which is for what nobody has written.
     if not logger.isEnabledFor(what.level) or (what.written and not logger.hasHandlers()):
         return
-    record = logger.makeRecord(logger.name, what.level, what.path, what.line, what.message, (), None)
-    record.exc_text = what.trace
+    message = what.message if what.fields is None else what.fields
+    record = logger.makeRecord(logger.name, what.level, what.path, what.line, message, (), None)
     record.__dict__.update(what.extra)
-    logger.handle(record)
+    if what.trace is None:
+        logger.handle(record)
+        return
+    # Some formatters look at the text, some at `exc_info`, and some at the exception that is being handled.
+    try:
+        raise RaisedInWorker(what.trace)  # noqa: TRY301  # see above
+    except RaisedInWorker:
+        record.exc_text, record.exc_info = what.trace, sys.exc_info()
+        logger.handle(record)
 
 
 def _tell(what: Event) -> None:

@@ -19,7 +19,6 @@ _MAX_TEXT: Final = 8_000
 _ORIGIN: Final = {"funcName", "process", "created", "msecs"}
 _FIELDS: Final = {"message", "asctime", *logging.LogRecord("", 0, "", 0, "", (), None).__dict__} - _ORIGIN
 """Of a record: those that the scheduler's process makes itself."""
-"""What every record of `logging` has."""
 _BOUND: Final = {"event", "task", "attempt", "handler"}
 """What every event of `Context.logger` has."""
 
@@ -119,9 +118,9 @@ class Forward(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         """One record."""
         try:
-            trace = None
-            if record.exc_info:
-                trace = shortened(logging.Formatter().formatException(record.exc_info), _MAX_TEXT)
+            fields, trace = _fields_of(record), None
+            if raised := record.exc_info or (fields and fields.get("exc_info") and sys.exception() and sys.exc_info()):
+                trace = shortened(logging.Formatter().formatException(raised), _MAX_TEXT)
             message = shortened(record.getMessage(), _MAX_TEXT)
             name, path = storable(record.name), storable(record.pathname)
             extra = {storable(key): _plain(value) for key, value in record.__dict__.items() if key not in _FIELDS}
@@ -130,7 +129,7 @@ class Forward(logging.Handler):
             # What is printed is kept as that.
             if not any(map(prints, writers)):
                 self._tail.add(line.encode(errors="replace"))
-            self._send(Logged(name, record.levelno, message, path, record.lineno, trace, extra, bool(writers)))
+            self._send(Logged(name, record.levelno, message, path, record.lineno, trace, extra, bool(writers), fields))
         except Exception:  # noqa: BLE001  # whatever a record of the user's holds, logging it must not end his handler
             # Nor must a stream that is closed.
             with suppress(Exception):
@@ -150,6 +149,13 @@ def forward_events(send: Send, tail: Tail) -> None:
 
     if not structlog.is_configured():
         structlog.configure([structlog.contextvars.merge_contextvars, structlog.processors.format_exc_info, away])
+
+
+def _fields_of(record: logging.LogRecord) -> dict[str, Any] | None:
+    """Its message, where that is a dict which a formatter is to make a line of."""
+    if not isinstance(record.msg, dict) or record.args:
+        return None
+    return {storable(str(key)): _plain(value) for key, value in record.msg.items()}
 
 
 def _plain(value: object) -> object:

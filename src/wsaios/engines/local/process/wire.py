@@ -137,7 +137,7 @@ class Said(msgspec.Struct, array_like=True, tag=2):
 class Logged(msgspec.Struct, array_like=True, tag=3):
     """A record of `logging`; `extra` is where and when it was made, and what the caller and filters have added.
 
-    `written`: a handler in the worker has taken it.
+    `written`: a handler in the worker has taken it. `fields`: the message was a dict, as structlog makes them.
     """
 
     logger: str
@@ -148,6 +148,7 @@ class Logged(msgspec.Struct, array_like=True, tag=3):
     trace: str | None
     extra: dict[str, Any]
     written: bool = False
+    fields: dict[str, Any] | None = None
 
 
 class Event(msgspec.Struct, array_like=True, tag=4):
