@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from hashlib import blake2b
 from math import isfinite
-from typing import Any, Final, get_args
+from typing import Any, Final, TypeVar, cast, get_args
 
 import msgspec
 
@@ -28,6 +28,7 @@ from wsaios.kernel.task import (
 from wsaios.kernel.text import storable
 from wsaios.planning.callbacks import address
 
+T = TypeVar("T")
 TRIES: Final = (
     "max_attempts",
     "timeout_s",
@@ -188,7 +189,17 @@ def retries(given: Mapping[str, Any]) -> Options:
             found[key] = amounts_of(key, value, TASKS if key == "resources" else REQUESTS)
         else:
             _CHECKS[key](key, value)
+            found[key] = _exact(value)
     return Options(**found)
+
+
+def _exact(value: T) -> T:
+    """A text or number as its own type, for no ledger can write a subclass, such as those of numpy."""
+    if isinstance(value, str):
+        return cast("T", str.__str__(value))
+    if isinstance(value, int | float):
+        return cast("T", int(value) if isinstance(value, int) else float(value))
+    return value
 
 
 def name(field: str, value: object) -> str:
@@ -199,7 +210,7 @@ def name(field: str, value: object) -> str:
     """
     if not isinstance(value, str) or not value or len(value) > NAME_LENGTH or not value.isprintable():
         raise InvalidInput(field, f"must be 1 to {NAME_LENGTH} printable characters, not {value!r:.80}")
-    return value
+    return value if type(value) is str else _exact(value)
 
 
 def reason_of(value: object) -> str:
@@ -210,7 +221,7 @@ def reason_of(value: object) -> str:
     """
     if not isinstance(value, str) or "\0" in value:
         raise InvalidInput("reason", f"must be text without a NUL character, not {value!r:.80}")
-    return storable(value)
+    return storable(_exact(value))
 
 
 def whole(field: str, value: object, low: int, high: int) -> int:
@@ -221,7 +232,7 @@ def whole(field: str, value: object, low: int, high: int) -> int:
     """
     if isinstance(value, bool) or not isinstance(value, int) or not low <= value <= high:
         raise InvalidInput(field, f"must be a whole number from {low} to {high}, not {value!r:.80}")
-    return value
+    return int(value)
 
 
 def seconds(
@@ -249,7 +260,7 @@ def amounts_of(field: str, given: object, counted: str = TASKS) -> Amounts:
         if unit_of(where, unit) == counted:
             raise InvalidInput(where, f"{counted} are counted by themselves; leave it away")
         if seconds(where, amount, 0.0, MOST_AMOUNT, what="number"):
-            found[unit] = float(amount)
+            found[_exact(unit)] = float(amount)
     return amounts(found)
 
 
@@ -295,7 +306,7 @@ def stages_of(handler: str, given: object, field: str = "then") -> tuple[Stage, 
 
 def _stage(field: str, given: object) -> Stage:
     try:
-        stage = Stage(given) if isinstance(given, str) else msgspec.convert(given, Stage, from_attributes=True)
+        stage = Stage(_exact(given)) if isinstance(given, str) else msgspec.convert(given, Stage, from_attributes=True)
     except msgspec.ValidationError as error:
         raise InvalidInput(field, f"must be the name of a handler, or a Stage: {error}") from None
     name(f"{field}.handler", stage.handler)
@@ -372,7 +383,7 @@ def _set_traceparent(new: NewTask, value: object, _: int) -> None:
 
 
 def _set_callback(new: NewTask, value: object, _: int) -> None:
-    new.callback = address("callback", value)
+    new.callback = address("callback", _exact(value))
 
 
 def _set_depends_on(new: NewTask, value: object, _: int) -> None:

@@ -369,3 +369,35 @@ def test_a_method_of_a_class_may_be_registered_twice_for_processes(scheduler: Sc
         scheduler.add_handler("where", Path.cwd, lane="process")
     with pytest.raises(errors.InvalidInput, match="is a handler already"):
         scheduler.add_handler("where", Path.home, lane="process")
+
+
+class Text(str):
+    """As `numpy.str_` is."""
+
+    __slots__ = ()
+
+
+class Whole(int):
+    """A whole number of a library."""
+
+
+class Real(float):
+    """As `numpy.float64` is."""
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"priority": Whole(1)},
+        {"max_attempts": Whole(2)},
+        {"timeout_s": Real(60)},
+        {"tenant": Text("a")},
+        {"delivery": Text("at_most_once")},
+        {"costs": {Text("tokens"): Real(1)}},
+        {"then": [Text("later")]},
+    ],
+)
+async def test_subclasses_of_texts_and_numbers_count_as_those(scheduler: Scheduler, options: dict[str, Any]) -> None:
+    async with scheduler:
+        task = await scheduler.submit(Text("nobody"), **options)
+        assert await task.cancel(Text("enough")) == "cancelled"
