@@ -294,7 +294,7 @@ def looked_up() -> dict[str, dict[str, Any]]:
         "outcomes_remove": {"ids": [number]},
         "payloads_remove": {"ids": [number]},
         "history_remove": {"ids": [number]},
-        "outcomes_recall": {"ids": [number], "shards": [1], "fences": [1]},
+        "outcomes_recall": {"ids": f"{{{number}}}", "shards": "{1}", "fences": "{1}"},
         "ended_after": {"after": number - 1, "upto": number, "states": [6], "limit": 5},
         "unsuccessful_after": {"after": number - 1, "upto": number, "states": [7], "limit": 5},
         "outcomes_between": {"first": number, "last": number, "limit": 5},
