@@ -118,16 +118,18 @@ async def test_an_empty_schema_that_was_made_before_is_taken(postgres: PostgresS
     ledger.close()
 
 
-async def test_an_interrupted_migration_leaves_nothing(
+async def test_an_interrupted_upgrade_leaves_nothing_of_any_of_its_migrations(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     steps = migrations("postgres")
     broken = "CREATE TABLE added (a int); CREATE TABLE added (a int);"
-    monkeypatch.setattr("wsaios.ledger.postgres.schema.migrations", lambda _: [*steps, broken])
     ledger = PostgresLedger(postgres.fresh())
+    ledger.open(1, "the version before")
+    ledger.close()
+    monkeypatch.setattr("wsaios.ledger.postgres.schema.migrations", lambda _: [*steps, "SELECT 1;", broken])
     with pytest.raises(LedgerBroken, match="added"):
         ledger.open(1, "me")
-    with pytest.raises(LedgerUnavailable, match=f"schema {KNOWN}, this version reads {KNOWN + 1}"):
+    with pytest.raises(LedgerUnavailable, match=f"schema {KNOWN}, this version reads {KNOWN + 2}"):
         ledger.reads()
     monkeypatch.setattr("wsaios.ledger.postgres.schema.migrations", lambda _: [*steps, "CREATE TABLE added (a int);"])
     opening = ledger.open(1, "me")

@@ -50,7 +50,7 @@ async def found(session: Session, ledger: str, schema: str) -> int:
 
 
 async def upgrade(session: Session, ledger: str, schema: str, failpoint: Failpoint = nothing) -> None:
-    """Apply the migrations that are missing, each in one transaction. The caller holds the lock of the ledger.
+    """Apply the migrations that are missing, all or none. The caller holds the lock of the ledger.
 
     A schema that was renamed is put right.
 
@@ -59,31 +59,30 @@ async def upgrade(session: Session, ledger: str, schema: str, failpoint: Failpoi
         LedgerUnavailable: somebody uses the tables for long.
     """
     until_s = time.monotonic() + _PATIENCE_S
-    for version in range(await found(session, ledger, schema) + 1, len(migrations("postgres")) + 1):
-        while True:
-            try:
-                await _advance(session, schema, version, failpoint)
-                break
-            except asyncpg.LockNotAvailableError as error:
-                if time.monotonic() > until_s:
-                    reason = (
-                        "its tables must be changed for this version, and a long transaction uses them; end that one"
-                    )
-                    raise LedgerUnavailable(ledger, reason) from error
-            await asyncio.sleep(_PAUSE_S)
+    missing = range(await found(session, ledger, schema) + 1, len(migrations("postgres")) + 1)
+    while missing:
+        try:
+            await _advance(session, schema, missing, failpoint)
+            break
+        except asyncpg.LockNotAvailableError as error:
+            if time.monotonic() > until_s:
+                reason = "its tables must be changed for this version, and a long transaction uses them; end that one"
+                raise LedgerUnavailable(ledger, reason) from error
+        await asyncio.sleep(_PAUSE_S)
     if mend := await session.value("schema_renamed", schema=schema):
         await session.script(mend)
 
 
-async def _advance(session: Session, schema: str, version: int, failpoint: Failpoint) -> None:
-    """Apply one migration, or nothing of it."""
+async def _advance(session: Session, schema: str, versions: range, failpoint: Failpoint) -> None:
+    """Apply these migrations in one transaction: with a part of them neither version could use the ledger."""
     await session.change("commit_begin", {})
     try:
         await session.change("schema_patience", {})
-        if version == 1 and not await session.value("schema_there", schema=schema):
+        if 1 in versions and not await session.value("schema_there", schema=schema):
             await session.change("schema_make", {})
-        await session.script(migrations("postgres")[version - 1])
-        await session.change("schema_advanced", {"version": version})
+        for version in versions:
+            await session.script(migrations("postgres")[version - 1])
+            await session.change("schema_advanced", {"version": version})
         failpoint("open.migrating")
         await session.change("commit_end", {})
     except BaseException:
