@@ -242,17 +242,18 @@ class Scheduler(Serves, Declares, Flows):
     async def stop(self) -> None:
         """Start nothing more, wait up to `grace_s` for what runs, put the rest back, release the ledger.
 
-        It goes on to its end even when who awaits it is cancelled; a second call waits for the same end.
+        It goes on to its end even when who awaits it is cancelled; a second call waits for the same end. A handler
+        of this scheduler only begins it, and is waited for like any other.
 
         Raises:
             NotPossible: its event loop is closed; the ledger is released when this process ends.
         """
-        await self._stop_at_home()
+        await self._stop_at_home(waits=not self._parts.engine.called_this())
 
     @at_home
-    async def _stop_at_home(self) -> None:
+    async def _stop_at_home(self, *, waits: bool) -> None:
         self._end_runs()
-        await self._starts.then(self._stop_once, stops=True)
+        await self._starts.then(self._stop_once, stops=True, waits=waits)
 
     async def _stop_once(self) -> None:
         if self._started:
@@ -265,13 +266,13 @@ class Scheduler(Serves, Declares, Flows):
         """Start nothing more, and return when what runs here has ended; a `stop` after that interrupts nobody.
 
         Work is still taken in. Calls that await other tasks, which do not start any more, are not waited for. On
-        standby it takes over no more.
+        standby it takes over no more. A handler of this scheduler only begins it.
         """
-        await self._drain_at_home()
+        await self._drain_at_home(waits=not self._parts.engine.called_this())
 
     @at_home
-    async def _drain_at_home(self) -> None:
-        await self._starts.then(self._drain, stops=False)
+    async def _drain_at_home(self, *, waits: bool) -> None:
+        await self._starts.then(self._drain, stops=False, waits=waits)
 
     async def _drain(self) -> None:
         if self.standby is not None:

@@ -10,12 +10,14 @@ from typing import Any, Self
 
 from wsaios.bootstrap import Parts
 from wsaios.scheduler.lifecycle import Signals
+from wsaios.sdk.standby import Standby
 from wsaios.sdk.starts import Starts
 
 
 class Serves(ABC):
     """`run` and ``async with``. Mixed into `Scheduler`."""
 
+    standby: Standby | None
     _parts: Parts
     _starts: Starts
 
@@ -39,8 +41,8 @@ class Serves(ABC):
     async def run(self) -> None:
         """Start, serve until SIGTERM, SIGINT or `stop`, stop; a second SIGINT leaves at once, and nothing is lost.
 
-        A start that is stuck by then, as behind a lock of the database, is waited for no longer than `grace_s` and a
-        second.
+        A start or a takeover that is stuck by then, as behind a lock of the database, is waited for no longer than
+        `grace_s` and a second.
 
         Raises:
             Fenced, Exception: why it had to end by itself, for instance because somebody removed the lock file of its
@@ -101,8 +103,8 @@ class Serves(ABC):
             self._inside.cancel()
 
     async def _leave(self) -> None:
-        """Stop; behind a start that is stuck the stop goes on alone."""
-        if self._starts.under_way():
+        """Stop; behind a start or a takeover that is stuck the stop goes on alone."""
+        if self._starts.under_way() or (self.standby is not None and self.standby.taking_over):
             with suppress(TimeoutError):
                 await asyncio.wait_for(self.stop(), self._parts.settings.grace_s + 1)
         else:

@@ -40,7 +40,7 @@ class Standby:
 
         self.client = AsyncClient(url)
         self.client._expect_owner()  # noqa: SLF001  # no verb for users: a client of their own gives up
-        self.waiting = self.drained = False
+        self.waiting = self.taking_over = self.drained = False
         self._link = Link(url)
         self._claim = claim_of
         self._ownership = ownership
@@ -96,8 +96,7 @@ class Standby:
                     # Whatever keeps it from knowing, it must take over.
                     await asyncio.gather(self._follow(), return_exceptions=True)
                 if free and not self.drained:
-                    await _whole(self._ownership.take())
-                    self.waiting = False
+                    await self._take_over()
                     return
             except LedgerOwned:
                 # Another one was faster.
@@ -109,6 +108,14 @@ class Standby:
                 self._log.error("a scheduler on standby cannot take over", reason=reason, again_in_s=_TROUBLE_S)
                 pause_s = _TROUBLE_S
             await asyncio.sleep(pause_s)
+
+    async def _take_over(self) -> None:
+        self.taking_over = True
+        try:
+            await _whole(self._ownership.take())
+        finally:
+            self.taking_over = False
+        self.waiting = False
 
     async def _free(self) -> bool:
         """Whether nobody owns the ledger; of one that an owner must still make or migrate, only trying tells."""

@@ -30,10 +30,10 @@ class Starts:
         """Refuse a start that a stop would undo at once.
 
         Raises:
-            NotPossible: a stop waits for the end of an earlier start.
+            NotPossible: a stop is to follow an earlier start.
         """
         if any(stops and not following.done() for following, stops in self._following.items()):
-            raise no_second_start("to be stopped as soon as its earlier start has ended")
+            raise no_second_start("about to be stopped")
 
     async def run(self, start: Verb) -> None:
         """Start, or wait for the start that is under way. Raises as `check`."""
@@ -42,16 +42,17 @@ class Starts:
             self._starting = asyncio.ensure_future(start())
         await asyncio.shield(self._starting)
 
-    async def then(self, end: Verb, *, stops: bool) -> None:
-        """Stop or drain once no start is under way; no more work begins meanwhile."""
-        if self._starting is None or self._starting.done():
+    async def then(self, end: Verb, *, stops: bool, waits: bool) -> None:
+        """Stop or drain once no start is under way; no more work begins meanwhile. Unless it `waits`, only begin to."""
+        if self._starting is None or (waits and self._starting.done()):
             await end()
             return
         self._lifecycle.hold()
         following = asyncio.ensure_future(self._after(self._starting, end))
         self._following[following] = stops
         following.add_done_callback(self._following.pop)
-        await asyncio.shield(following)
+        if waits:
+            await asyncio.shield(following)
 
     async def _after(self, starting: "asyncio.Future[None]", end: Verb) -> None:
         await asyncio.wait((starting,))

@@ -42,6 +42,67 @@ async def test_run_returns_when_somebody_else_stops_the_scheduler(url: str, wher
         assert not successor.on_standby
 
 
+@pytest.mark.parametrize("verb", ["stop", "drain"])
+@pytest.mark.parametrize("kind", ["coroutine", "thread"])
+async def test_a_handler_that_ends_its_scheduler_is_not_left_for_the_next_one(url: str, verb: str, kind: str) -> None:
+    async def coroutine() -> None:
+        await getattr(scheduler, verb)()
+        loop.call_soon_threadsafe(returned.set)
+
+    def thread() -> None:
+        asyncio.run(coroutine())
+
+    async with Scheduler(url, settings=Settings(serves=False)) as first:
+        ending, behind = await first.submit("end", priority=1), await first.submit("end")
+    loop, returned = asyncio.get_running_loop(), asyncio.Event()
+    scheduler = Scheduler(url, lanes={"default": 1, "thread": 1}, grace_s=LIMIT_S)
+    scheduler.add_handler("end", coroutine if kind == "coroutine" else thread)
+    running = asyncio.create_task(scheduler.run())
+    try:
+        await asyncio.wait_for(returned.wait(), LIMIT_S / 2)
+    finally:
+        await scheduler.stop()
+        await running
+    async with Scheduler(url, settings=Settings(serves=False)) as last:
+        assert [(await last.status(each.id)).state for each in (ending, behind)] == ["succeeded", "ready"]
+
+
+async def test_a_handler_waits_for_the_stop_of_another_scheduler(tmp_path: Path) -> None:
+    async def nested() -> None:
+        for _ in range(2):
+            async with Scheduler(f"sqlite:///{tmp_path}/work.db"):
+                pass
+            assert left_in_order(tmp_path)
+
+    async with Scheduler("sqlite:///:memory:") as scheduler:
+        scheduler.add_handler("nested", nested, max_attempts=1)
+        assert await (await scheduler.submit("nested")).result(LIMIT_S) is None
+
+
+async def test_a_takeover_that_is_stuck_does_not_keep_who_leaves(
+    postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def stuck(self: Ownership) -> None:
+        came.set()
+        await goes_on.wait()
+        await take(self)
+
+    came, goes_on, take, ledger = asyncio.Event(), asyncio.Event(), Ownership.take, postgres.fresh()
+    second = Scheduler(ledger, grace_s=0)
+    async with Scheduler(ledger):
+        await second.start()
+        monkeypatch.setattr(Ownership, "take", stuck)
+    running = asyncio.create_task(second.run())
+    try:
+        await asyncio.wait_for(came.wait(), LIMIT_S)
+        running.cancel()
+        await asyncio.wait((running,), timeout=LIMIT_S)
+        assert running.cancelled()
+    finally:
+        goes_on.set()
+        await second.stop()
+
+
 async def test_work_that_waits_does_not_begin_after_a_stop_during_the_start(url: str) -> None:
     async with Scheduler(url, settings=Settings(serves=False)) as first:
         await first.submit("note")
@@ -70,7 +131,7 @@ async def test_a_start_that_was_given_up_cannot_be_joined(url: str, monkeypatch:
     await asyncio.sleep(0)
     goes_on.set()
     try:
-        with pytest.raises(NotPossible, match=r"to be stopped as soon as .* make a new Scheduler"):
+        with pytest.raises(NotPossible, match="about to be stopped; make a new Scheduler"):
             await asyncio.wait_for(again, LIMIT_S)
     finally:
         await scheduler.stop()

@@ -24,6 +24,9 @@ def utc_us() -> int:
     return time.time_ns() // 1000
 
 
+_WITHIN: Final[contextvars.ContextVar[object]] = contextvars.ContextVar("wsaios_engine", default=None)
+
+
 class LocalEngine:
     """Runs coroutines as tasks of the loop and plain functions in threads or worker processes, in lanes.
 
@@ -57,6 +60,7 @@ class LocalEngine:
         self._grace_s = grace_s
         self._now_us = now_us
         self._warn = warn
+        self._mark = object()
         self._register: Register | None = None
         self._lanes: dict[str, CoroutineLane | ThreadLane | ProcessLane] = {}
 
@@ -65,6 +69,7 @@ class LocalEngine:
         await self.stop()
         self._register = register = Register(asyncio.get_running_loop(), sink, self._warn)
         base = contextvars.copy_context()
+        base.run(_WITHIN.set, self._mark)
         for name, spec in self._specs.items():
             if spec.kind == "async":
                 self._lanes[name] = CoroutineLane(spec, register, self._writer, base, self._grace_s)
@@ -72,6 +77,10 @@ class LocalEngine:
                 self._lanes[name] = ProcessLane(spec, register, self._max_result_bytes, self._grace_s)
             else:
                 self._lanes[name] = ThreadLane(spec, register, self._writer, base, self._max_stuck)
+
+    def called_this(self) -> bool:
+        """Whether the code that asks is a handler of this engine, or was begun by one; from any thread."""
+        return _WITHIN.get() is self._mark
 
     async def submit(self, batch: Sequence[Work]) -> Sequence[Receipt]:
         """Take work, one receipt per item in order; what was seen before is accepted and not run twice."""
