@@ -306,14 +306,14 @@ def stages_of(handler: str, given: object, field: str = "then") -> tuple[Stage, 
 
 def _stage(field: str, given: object) -> Stage:
     try:
-        stage = Stage(_exact(given)) if isinstance(given, str) else msgspec.convert(given, Stage, from_attributes=True)
+        stage = Stage(given) if isinstance(given, str) else msgspec.convert(given, Stage, from_attributes=True)
     except msgspec.ValidationError as error:
         raise InvalidInput(field, f"must be the name of a handler, or a Stage: {error}") from None
-    name(f"{field}.handler", stage.handler)
+    handler = name(f"{field}.handler", stage.handler)
     if stage.overflow not in OVERFLOWS:
         raise InvalidInput(f"{field}.overflow", f"must be one of {', '.join(OVERFLOWS)}, not {stage.overflow!r:.80}")
-    whole(f"{field}.buffer", stage.buffer, 1, MOST_WAITING)
-    return stage
+    buffer = whole(f"{field}.buffer", stage.buffer, 1, MOST_WAITING)
+    return msgspec.structs.replace(stage, handler=handler, buffer=buffer, overflow=_exact(stage.overflow))
 
 
 def patience(field: str, value: object) -> None:

@@ -219,7 +219,7 @@ class Submissions(Steering):
         self._check_lane(template)
         refuse_unsigned(template.callback, signs=self.workflows.signs)
         kept = for_the_whole(template, kept)
-        batch = Batch(0, 0, handler, template.tenant, 0, keep=keep, key=key, meta=kept)
+        batch = Batch(0, 0, template.handler, template.tenant, 0, keep=keep, key=key, meta=kept)
         number = int(await self._staged(self._ask(lambda token: OpenBatch(token, batch)), 0))
         try:
             read = await self._stage(number, template, rows)

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.integration.processes import handlers
-from wsaios import Context, GiveUp, Limits, RetryAfter, Scheduler, Settings, errors
+from wsaios import Context, GiveUp, Limits, RetryAfter, Scheduler, Settings, Stage, errors
 
 SURROGATE = os.fsdecode(b"caf\xe9.txt")
 
@@ -395,9 +395,15 @@ class Real(float):
         {"delivery": Text("at_most_once")},
         {"costs": {Text("tokens"): Real(1)}},
         {"then": [Text("later")]},
+        {"then": [Stage(Text("later"), buffer=Whole(2))]},
     ],
 )
 async def test_subclasses_of_texts_and_numbers_count_as_those(scheduler: Scheduler, options: dict[str, Any]) -> None:
     async with scheduler:
         task = await scheduler.submit(Text("nobody"), **options)
         assert await task.cancel(Text("enough")) == "cancelled"
+
+
+async def test_a_batch_may_name_its_handler_by_a_subclass_of_texts(scheduler: Scheduler) -> None:
+    async with scheduler:
+        assert await (await scheduler.submit_many(Text("nobody"), [{}], tenant=Text("a"))).cancel() == 1
