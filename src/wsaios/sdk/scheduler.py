@@ -252,10 +252,13 @@ class Scheduler(Serves, Declares, Flows):
 
     @at_home
     async def _stop_at_home(self, *, waits: bool) -> None:
-        self._end_runs()
+        if waits:
+            # At once, for the start may be stuck.
+            self._end_runs()
         await self._starts.then(self._stop_once, stops=True, waits=waits)
 
     async def _stop_once(self) -> None:
+        self._end_runs()
         if self._started:
             self._started = False
             self._stopping = asyncio.ensure_future(self._stop())
@@ -266,7 +269,7 @@ class Scheduler(Serves, Declares, Flows):
         """Start nothing more, and return when what runs here has ended; a `stop` after that interrupts nobody.
 
         Work is still taken in. Calls that await other tasks, which do not start any more, are not waited for. On
-        standby it takes over no more. A handler of this scheduler only begins it.
+        standby it takes over no more. A handler of this scheduler only begins it; its `stop` follows the end of it.
         """
         await self._drain_at_home(waits=not self._parts.engine.called_this())
 

@@ -67,6 +67,40 @@ async def test_a_handler_that_ends_its_scheduler_is_not_left_for_the_next_one(ur
         assert [(await last.status(each.id)).state for each in (ending, behind)] == ["succeeded", "ready"]
 
 
+@pytest.mark.parametrize("who", ["the handler", "a task that outlives it"])
+async def test_a_stop_after_a_drain_interrupts_nobody_also_where_a_handler_asked(tmp_path: Path, who: str) -> None:
+    async def slow(call: str) -> None:
+        await asked.wait()
+        await asyncio.sleep(0.2)
+        order.append(call)
+
+    async def leave() -> None:
+        asked.set()
+        await scheduler.drain()
+        await scheduler.stop()
+        order.append("returned")
+
+    async def end(call: str) -> None:
+        del call
+        if who == "the handler":
+            await leave()
+        else:
+            begun.append(asyncio.create_task(leave()))
+
+    asked, order, begun = asyncio.Event(), list[str](), list[asyncio.Task[None]]()
+    scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=0)
+    scheduler.add_handler("slow", slow, delivery="at_most_once")
+    scheduler.add_handler("end", end)
+    await scheduler.start()
+    running = asyncio.create_task(scheduler.run())
+    await scheduler.submit("slow", {"call": "slow"})
+    await scheduler.submit("end", {"call": "end"})
+    await asyncio.wait_for(asyncio.gather(running, asked.wait()), LIMIT_S)
+    await asyncio.gather(*begun)
+    assert order == (["returned", "slow"] if who == "the handler" else ["slow", "returned"])
+    assert {state for state, _ in tasks(tmp_path).values()} == {State.SUCCEEDED}
+
+
 async def test_a_handler_waits_for_the_stop_of_another_scheduler(tmp_path: Path) -> None:
     async def nested() -> None:
         for _ in range(2):

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Literal
 
+from wsaios.engines.local.aside import CALL
 from wsaios.engines.local.coroutine_lane import CoroutineLane
 from wsaios.engines.local.handlers import Handlers
 from wsaios.engines.local.outcomes import failed
@@ -79,8 +80,9 @@ class LocalEngine:
                 self._lanes[name] = ThreadLane(spec, register, self._writer, base, self._max_stuck)
 
     def called_this(self) -> bool:
-        """Whether the code that asks is a handler of this engine, or was begun by one; from any thread."""
-        return _WITHIN.get() is self._mark
+        """Whether the code that asks is part of a call of this engine that has not ended; from any thread."""
+        call = CALL.get()
+        return _WITHIN.get() is self._mark and (call is None or not call[1].closed)
 
     async def submit(self, batch: Sequence[Work]) -> Sequence[Receipt]:
         """Take work, one receipt per item in order; what was seen before is accepted and not run twice."""
