@@ -242,23 +242,20 @@ class Scheduler(Serves, Declares, Flows):
     async def stop(self) -> None:
         """Start nothing more, wait up to `grace_s` for what runs, put the rest back, release the ledger.
 
-        It goes on to its end even when who awaits it is cancelled; a second call waits for the same end. A handler
-        of this scheduler only begins it, and is waited for like any other.
+        It goes on to its end even when who awaits it is cancelled; a second call waits for the same end. Called from a
+        handler of this scheduler that still runs, it only begins, and that handler is waited for like any other.
 
         Raises:
             NotPossible: its event loop is closed; the ledger is released when this process ends.
         """
-        await self._stop_at_home(waits=not self._parts.engine.called_this())
+        await self._stop_at_home(waits=self._parts.engine.calling() is None)
 
     @at_home
     async def _stop_at_home(self, *, waits: bool) -> None:
-        if waits:
-            # At once, for the start may be stuck.
-            self._end_runs()
+        self._end_runs()
         await self._starts.then(self._stop_once, stops=True, waits=waits)
 
     async def _stop_once(self) -> None:
-        self._end_runs()
         if self._started:
             self._started = False
             self._stopping = asyncio.ensure_future(self._stop())
@@ -269,13 +266,20 @@ class Scheduler(Serves, Declares, Flows):
         """Start nothing more, and return when what runs here has ended; a `stop` after that interrupts nobody.
 
         Work is still taken in. Calls that await other tasks, which do not start any more, are not waited for. On
-        standby it takes over no more. A handler of this scheduler only begins it; its `stop` follows the end of it.
+        standby it takes over no more.
+
+        Raises:
+            NotPossible: a handler of this scheduler would wait for its own end.
         """
-        await self._drain_at_home(waits=not self._parts.engine.called_this())
+        call = self._parts.engine.calling()
+        if call is not None and (call.task is asyncio.current_task() or not self.home.here()):
+            hint = "have a task on the scheduler's loop drain it, and do not wait for that one"
+            raise NotPossible("drain", "this scheduler", "running the handler that asks", hint)
+        await self._drain_at_home()
 
     @at_home
-    async def _drain_at_home(self, *, waits: bool) -> None:
-        await self._starts.then(self._drain, stops=False, waits=waits)
+    async def _drain_at_home(self) -> None:
+        await self._starts.then(self._drain, stops=False)
 
     async def _drain(self) -> None:
         if self.standby is not None:

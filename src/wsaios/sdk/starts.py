@@ -42,24 +42,20 @@ class Starts:
             self._starting = asyncio.ensure_future(start())
         await asyncio.shield(self._starting)
 
-    async def then(self, end: Verb, *, stops: bool, waits: bool) -> None:
-        """Stop or drain once no start is under way; no more work begins meanwhile.
-
-        Unless it `waits` it only begins to, behind what was begun before: as if its caller had awaited that.
-        """
+    async def then(self, end: Verb, *, stops: bool, waits: bool = True) -> None:
+        """Stop or drain once no start is under way; no more work begins meanwhile. Unless it `waits`, only begin to."""
         if self._starting is None or (waits and self._starting.done()):
             await end()
             return
         self._lifecycle.hold()
-        before = () if waits else tuple(self._following)
-        following = asyncio.ensure_future(self._after(self._starting, before, end))
+        following = asyncio.ensure_future(self._after(self._starting, end))
         self._following[following] = stops
         following.add_done_callback(self._following.pop)
         if waits:
             await asyncio.shield(following)
 
-    async def _after(self, starting: asyncio.Future[None], before: tuple[asyncio.Future[None], ...], end: Verb) -> None:
-        await asyncio.wait((starting, *before))
+    async def _after(self, starting: asyncio.Future[None], end: Verb) -> None:
+        await asyncio.wait((starting,))
         # One that failed may be tried again.
         self._lifecycle.drained = not starting.cancelled() and starting.exception() is None
         await end()

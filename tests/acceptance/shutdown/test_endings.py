@@ -42,11 +42,12 @@ async def test_run_returns_when_somebody_else_stops_the_scheduler(url: str, wher
         assert not successor.on_standby
 
 
-@pytest.mark.parametrize("verb", ["stop", "drain"])
 @pytest.mark.parametrize("kind", ["coroutine", "thread"])
-async def test_a_handler_that_ends_its_scheduler_is_not_left_for_the_next_one(url: str, verb: str, kind: str) -> None:
+async def test_a_handler_that_ends_its_scheduler_is_not_left_for_the_next_one(url: str, kind: str) -> None:
     async def coroutine() -> None:
-        await getattr(scheduler, verb)()
+        with pytest.raises(NotPossible, match="running the handler that asks"):
+            await scheduler.drain()
+        await scheduler.stop()
         loop.call_soon_threadsafe(returned.set)
 
     def thread() -> None:
@@ -67,37 +68,36 @@ async def test_a_handler_that_ends_its_scheduler_is_not_left_for_the_next_one(ur
         assert [(await last.status(each.id)).state for each in (ending, behind)] == ["succeeded", "ready"]
 
 
-@pytest.mark.parametrize("who", ["the handler", "a task that outlives it"])
-async def test_a_stop_after_a_drain_interrupts_nobody_also_where_a_handler_asked(tmp_path: Path, who: str) -> None:
-    async def slow(call: str) -> None:
+@pytest.mark.parametrize("kind", ["coroutine", "thread"])
+async def test_a_task_that_a_handler_began_waits_for_drain_and_stop(tmp_path: Path, kind: str) -> None:
+    async def slow(call: str) -> str:
         await asked.wait()
         await asyncio.sleep(0.2)
-        order.append(call)
+        return call
 
     async def leave() -> None:
         asked.set()
         await scheduler.drain()
         await scheduler.stop()
-        order.append("returned")
+        left.set_result(left_in_order(tmp_path))
 
-    async def end(call: str) -> None:
-        del call
-        if who == "the handler":
-            await leave()
-        else:
-            begun.append(asyncio.create_task(leave()))
+    def thread(call: str) -> str:
+        asyncio.run_coroutine_threadsafe(leave(), loop)
+        return call
 
-    asked, order, begun = asyncio.Event(), list[str](), list[asyncio.Task[None]]()
-    scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=0)
-    scheduler.add_handler("slow", slow, delivery="at_most_once")
-    scheduler.add_handler("end", end)
-    await scheduler.start()
-    running = asyncio.create_task(scheduler.run())
-    await scheduler.submit("slow", {"call": "slow"})
-    await scheduler.submit("end", {"call": "end"})
-    await asyncio.wait_for(asyncio.gather(running, asked.wait()), LIMIT_S)
-    await asyncio.gather(*begun)
-    assert order == (["returned", "slow"] if who == "the handler" else ["slow", "returned"])
+    async def coroutine(call: str) -> str:
+        thread(call)
+        await asked.wait()
+        return call
+
+    loop, asked = asyncio.get_running_loop(), asyncio.Event()
+    left: asyncio.Future[bool] = loop.create_future()
+    async with Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=0) as scheduler:
+        scheduler.add_handler("slow", slow, delivery="at_most_once")
+        scheduler.add_handler("end", coroutine if kind == "coroutine" else thread)
+        for name in ("slow", "end"):
+            await scheduler.submit(name, {"call": name})
+        assert await asyncio.wait_for(left, LIMIT_S)
     assert {state for state, _ in tasks(tmp_path).values()} == {State.SUCCEEDED}
 
 

@@ -12,7 +12,8 @@ from wsaios.engines.local.handlers import Handlers
 from wsaios.engines.local.outcomes import failed
 from wsaios.engines.local.process.lane import ProcessLane
 from wsaios.engines.local.register import Register, Warn, silent
-from wsaios.engines.local.thread_lane import ThreadLane
+from wsaios.engines.local.run import Run
+from wsaios.engines.local.thread_lane import THREAD_CALL, ThreadLane
 from wsaios.kernel.engine import AttemptRef, Capabilities, Engine, OutcomeSink, Receipt, Resumed, Work
 from wsaios.kernel.json_text import JsonWriter
 from wsaios.kernel.task import LaneSpec
@@ -23,9 +24,6 @@ MAX_RESULT_BYTES: Final = 1 << 20
 def utc_us() -> int:
     """Microseconds UTC of this machine."""
     return time.time_ns() // 1000
-
-
-_WITHIN: Final[contextvars.ContextVar[object]] = contextvars.ContextVar("wsaios_engine", default=None)
 
 
 class LocalEngine:
@@ -61,7 +59,6 @@ class LocalEngine:
         self._grace_s = grace_s
         self._now_us = now_us
         self._warn = warn
-        self._mark = object()
         self._register: Register | None = None
         self._lanes: dict[str, CoroutineLane | ThreadLane | ProcessLane] = {}
 
@@ -70,7 +67,8 @@ class LocalEngine:
         await self.stop()
         self._register = register = Register(asyncio.get_running_loop(), sink, self._warn)
         base = contextvars.copy_context()
-        base.run(_WITHIN.set, self._mark)
+        # A scheduler may be started inside the call of another one.
+        base.run(CALL.set, None)
         for name, spec in self._specs.items():
             if spec.kind == "async":
                 self._lanes[name] = CoroutineLane(spec, register, self._writer, base, self._grace_s)
@@ -79,10 +77,11 @@ class LocalEngine:
             else:
                 self._lanes[name] = ThreadLane(spec, register, self._writer, base, self._max_stuck)
 
-    def called_this(self) -> bool:
-        """Whether the code that asks is part of a call of this engine that has not ended; from any thread."""
+    def calling(self) -> Run | None:
+        """The call of this engine that the code which asks is part of or was begun by, unless that has ended."""
         call = CALL.get()
-        return _WITHIN.get() is self._mark and (call is None or not call[1].closed)
+        run = THREAD_CALL.get() if call is None else call[1]
+        return None if run is None or run.closed or run.lane not in self._lanes.values() else run
 
     async def submit(self, batch: Sequence[Work]) -> Sequence[Receipt]:
         """Take work, one receipt per item in order; what was seen before is accepted and not run twice."""

@@ -5,6 +5,7 @@ import contextvars
 import threading
 import time
 from queue import SimpleQueue
+from typing import Final
 
 from wsaios.engines.local.arguments import Arguments
 from wsaios.engines.local.batch_call import BatchCall
@@ -20,6 +21,8 @@ from wsaios.kernel.task import LaneSpec
 _WAKE_S = 0.001
 _PATIENCE_S = 0.1
 _IDLE_S = 60.0
+THREAD_CALL: Final[contextvars.ContextVar[Run | None]] = contextvars.ContextVar("wsaios_thread_call", default=None)
+"""The call in a thread that this code is part of."""
 
 
 class ThreadLane:
@@ -199,9 +202,11 @@ class ThreadLane:
             del run
 
     def _single(self, run: Run) -> list[Ended]:
+        context = self._base.copy()
+        context.run(THREAD_CALL.set, run)
         try:
             with self._unforked:
-                value = self._base.copy().run(run.handler.function, **self._arguments.of(run))
+                value = context.run(run.handler.function, **self._arguments.of(run))
             return [returned(run.attempts[0], value, self._writer)]
         except BaseException as error:  # noqa: BLE001  # a handler may raise SystemExit; that ends its attempt, not the thread
             return raised(run.attempts, error)
@@ -210,6 +215,7 @@ class ThreadLane:
         call = BatchCall(run, self._writer)
         run.partly = call.over
         context = self._base.copy()
+        context.run(THREAD_CALL.set, run)
         while (ask := call.next()) is not None:
             part, rows = ask
             try:
