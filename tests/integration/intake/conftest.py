@@ -1,5 +1,8 @@
 """A ledger on PostgreSQL, and what stands around it as around one in a file: an owner in another process, a client."""
 
+from collections.abc import AsyncIterator
+
+import asyncpg
 import pytest
 
 from tests.integration.door.conftest import absent, client, owner
@@ -17,3 +20,10 @@ def url(postgres: PostgresServer) -> str:
 def ledger(url: str) -> str:
     """What an owner is told."""
     return url
+
+
+@pytest.fixture
+async def connection(postgres: PostgresServer) -> AsyncIterator[asyncpg.Connection]:
+    made = await asyncpg.connect(postgres.url())
+    yield made
+    await made.close()

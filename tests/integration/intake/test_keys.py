@@ -31,13 +31,6 @@ async def scheduler(url: str) -> AsyncIterator[Scheduler]:
         yield made
 
 
-@pytest.fixture
-async def connection(postgres: PostgresServer) -> AsyncIterator[asyncpg.Connection]:
-    made = await asyncpg.connect(postgres.url())
-    yield made
-    await made.close()
-
-
 async def test_a_key_in_an_open_transaction_holds_up_nobody_but_who_wants_that_key(
     connection: asyncpg.Connection, schema: str, scheduler: Scheduler
 ) -> None:

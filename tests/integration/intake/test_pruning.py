@@ -3,7 +3,6 @@
 import asyncio
 import threading
 import time
-from collections.abc import AsyncIterator
 from contextlib import closing, suppress
 from typing import Any
 
@@ -52,13 +51,6 @@ async def _end(way: Scheduler | AsyncClient, task: str) -> str:
 @pytest.fixture
 def schema(url: str) -> str:
     return url.partition("schema=")[2]
-
-
-@pytest.fixture
-async def connection(postgres: PostgresServer) -> AsyncIterator[asyncpg.Connection]:
-    made = await asyncpg.connect(postgres.url())
-    yield made
-    await made.close()
 
 
 @pytest.fixture

@@ -1,7 +1,6 @@
 """A ledger whose schema was renamed leaves nothing in the one that has its old name."""
 
 import asyncio
-from collections.abc import AsyncIterator
 
 import asyncpg
 import pytest
@@ -18,13 +17,6 @@ SAID = "was renamed.*start a scheduler on it once"
 
 def schema_of(url: str) -> str:
     return url.partition("schema=")[2]
-
-
-@pytest.fixture
-async def connection(postgres: PostgresServer) -> AsyncIterator[asyncpg.Connection]:
-    made = await asyncpg.connect(postgres.url())
-    yield made
-    await made.close()
 
 
 @pytest.fixture
