@@ -18,15 +18,15 @@ class Giver(Protocol):
         """A call begins or ends one await for other tasks."""
 
 
-CALL: Final[ContextVar[tuple[Giver, Run] | None]] = ContextVar("wsaios_call", default=None)
-"""The call that this code is part of, in lanes whose calls may stand aside."""
+CALL: Final[ContextVar[tuple[Giver | None, Run] | None]] = ContextVar("wsaios_call", default=None)
+"""The call that this code is part of, and its lane where calls of that may stand aside."""
 _NOTHING: Final = nullcontext()
 
 
 def standing_aside() -> AbstractContextManager[None]:
     """Around an await for other tasks; outside of such a call it does nothing."""
     call = CALL.get()
-    return _NOTHING if call is None else _aside(*call)
+    return _NOTHING if call is None or call[0] is None else _aside(call[0], call[1])
 
 
 @contextmanager

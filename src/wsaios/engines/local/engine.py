@@ -13,7 +13,7 @@ from wsaios.engines.local.outcomes import failed
 from wsaios.engines.local.process.lane import ProcessLane
 from wsaios.engines.local.register import Register, Warn, silent
 from wsaios.engines.local.run import Run
-from wsaios.engines.local.thread_lane import THREAD_CALL, ThreadLane
+from wsaios.engines.local.thread_lane import ThreadLane
 from wsaios.kernel.engine import AttemptRef, Capabilities, Engine, OutcomeSink, Receipt, Resumed, Work
 from wsaios.kernel.json_text import JsonWriter
 from wsaios.kernel.task import LaneSpec
@@ -67,8 +67,6 @@ class LocalEngine:
         await self.stop()
         self._register = register = Register(asyncio.get_running_loop(), sink, self._warn)
         base = contextvars.copy_context()
-        # A scheduler may be started inside the call of another one.
-        base.run(CALL.set, None)
         for name, spec in self._specs.items():
             if spec.kind == "async":
                 self._lanes[name] = CoroutineLane(spec, register, self._writer, base, self._grace_s)
@@ -79,8 +77,7 @@ class LocalEngine:
 
     def calling(self) -> Run | None:
         """The call of this engine that the code which asks is part of or was begun by, unless that has ended."""
-        call = CALL.get()
-        run = THREAD_CALL.get() if call is None else call[1]
+        _, run = CALL.get() or (None, None)
         return None if run is None or run.closed or run.lane not in self._lanes.values() else run
 
     async def submit(self, batch: Sequence[Work]) -> Sequence[Receipt]:

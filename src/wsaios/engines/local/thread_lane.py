@@ -5,9 +5,9 @@ import contextvars
 import threading
 import time
 from queue import SimpleQueue
-from typing import Final
 
 from wsaios.engines.local.arguments import Arguments
+from wsaios.engines.local.aside import CALL
 from wsaios.engines.local.batch_call import BatchCall
 from wsaios.engines.local.forks import Unforked
 from wsaios.engines.local.outcomes import raised, returned, stopped
@@ -21,8 +21,6 @@ from wsaios.kernel.task import LaneSpec
 _WAKE_S = 0.001
 _PATIENCE_S = 0.1
 _IDLE_S = 60.0
-THREAD_CALL: Final[contextvars.ContextVar[Run | None]] = contextvars.ContextVar("wsaios_thread_call", default=None)
-"""The call in a thread that this code is part of."""
 
 
 class ThreadLane:
@@ -203,7 +201,7 @@ class ThreadLane:
 
     def _single(self, run: Run) -> list[Ended]:
         context = self._base.copy()
-        context.run(THREAD_CALL.set, run)
+        context.run(CALL.set, (None, run))
         try:
             with self._unforked:
                 value = context.run(run.handler.function, **self._arguments.of(run))
@@ -215,7 +213,7 @@ class ThreadLane:
         call = BatchCall(run, self._writer)
         run.partly = call.over
         context = self._base.copy()
-        context.run(THREAD_CALL.set, run)
+        context.run(CALL.set, (None, run))
         while (ask := call.next()) is not None:
             part, rows = ask
             try:
