@@ -4,13 +4,14 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from hashlib import blake2b
 from math import isfinite
-from typing import Any, Final, TypeVar, cast, get_args
+from typing import Any, Final, get_args
 
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode
 from wsaios.kernel.json_text import JsonWriter, without_sets
+from wsaios.kernel.json_value import checked
 from wsaios.kernel.limit import MOST_AMOUNT, REQUESTS, TASKS, UNIT, Amounts, amounts
 from wsaios.kernel.retry import LONGEST_WAIT_S
 from wsaios.kernel.signature import check_names
@@ -28,7 +29,6 @@ from wsaios.kernel.task import (
 from wsaios.kernel.text import storable
 from wsaios.planning.callbacks import address
 
-T = TypeVar("T")
 TRIES: Final = (
     "max_attempts",
     "timeout_s",
@@ -189,17 +189,8 @@ def retries(given: Mapping[str, Any]) -> Options:
             found[key] = amounts_of(key, value, TASKS if key == "resources" else REQUESTS)
         else:
             _CHECKS[key](key, value)
-            found[key] = _exact(value)
+            found[key] = checked(value, key)
     return Options(**found)
-
-
-def _exact(value: T) -> T:
-    """A text or number as its own type, for no ledger can write a subclass, such as those of numpy."""
-    if isinstance(value, str):
-        return cast("T", str.__str__(value))
-    if isinstance(value, int | float):
-        return cast("T", int(value) if isinstance(value, int) else float(value))
-    return value
 
 
 def name(field: str, value: object) -> str:
@@ -210,7 +201,8 @@ def name(field: str, value: object) -> str:
     """
     if not isinstance(value, str) or not value or len(value) > NAME_LENGTH or not value.isprintable():
         raise InvalidInput(field, f"must be 1 to {NAME_LENGTH} printable characters, not {value!r:.80}")
-    return value if type(value) is str else _exact(value)
+    # No ledger can write a subclass, such as the texts of numpy.
+    return str.__str__(value)
 
 
 def reason_of(value: object) -> str:
@@ -221,7 +213,7 @@ def reason_of(value: object) -> str:
     """
     if not isinstance(value, str) or "\0" in value:
         raise InvalidInput("reason", f"must be text without a NUL character, not {value!r:.80}")
-    return storable(_exact(value))
+    return storable(str.__str__(value))
 
 
 def whole(field: str, value: object, low: int, high: int) -> int:
@@ -260,7 +252,7 @@ def amounts_of(field: str, given: object, counted: str = TASKS) -> Amounts:
         if unit_of(where, unit) == counted:
             raise InvalidInput(where, f"{counted} are counted by themselves; leave it away")
         if seconds(where, amount, 0.0, MOST_AMOUNT, what="number"):
-            found[_exact(unit)] = float(amount)
+            found[str.__str__(unit)] = float(amount)
     return amounts(found)
 
 
@@ -313,7 +305,7 @@ def _stage(field: str, given: object) -> Stage:
     if stage.overflow not in OVERFLOWS:
         raise InvalidInput(f"{field}.overflow", f"must be one of {', '.join(OVERFLOWS)}, not {stage.overflow!r:.80}")
     buffer = whole(f"{field}.buffer", stage.buffer, 1, MOST_WAITING)
-    return msgspec.structs.replace(stage, handler=handler, buffer=buffer, overflow=_exact(stage.overflow))
+    return msgspec.structs.replace(stage, handler=handler, buffer=buffer, overflow=checked(stage.overflow, field))
 
 
 def patience(field: str, value: object) -> None:
@@ -383,7 +375,7 @@ def _set_traceparent(new: NewTask, value: object, _: int) -> None:
 
 
 def _set_callback(new: NewTask, value: object, _: int) -> None:
-    new.callback = address("callback", _exact(value))
+    new.callback = str.__str__(address("callback", value))
 
 
 def _set_depends_on(new: NewTask, value: object, _: int) -> None:
