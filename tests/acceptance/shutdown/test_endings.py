@@ -71,15 +71,17 @@ async def test_a_handler_that_ends_its_scheduler_is_not_left_for_the_next_one(ur
 @pytest.mark.parametrize("kind", ["coroutine", "thread"])
 async def test_a_task_that_a_handler_began_waits_for_drain_and_stop(tmp_path: Path, kind: str) -> None:
     async def slow(call: str) -> str:
-        await asked.wait()
-        await asyncio.sleep(0.2)
+        await may_end.wait()
         return call
 
     async def leave() -> None:
-        asked.set()
-        await scheduler.drain()
+        draining = asyncio.create_task(scheduler.drain())
+        await scheduler.flush()
+        waited = not draining.done()
+        may_end.set()
+        await draining
         await scheduler.stop()
-        left.set_result(left_in_order(tmp_path))
+        left.set_result((waited, left_in_order(tmp_path)))
 
     def thread(call: str) -> str:
         asyncio.run_coroutine_threadsafe(leave(), loop)
@@ -87,17 +89,17 @@ async def test_a_task_that_a_handler_began_waits_for_drain_and_stop(tmp_path: Pa
 
     async def coroutine(call: str) -> str:
         thread(call)
-        await asked.wait()
+        await may_end.wait()
         return call
 
-    loop, asked = asyncio.get_running_loop(), asyncio.Event()
-    left: asyncio.Future[bool] = loop.create_future()
+    loop, may_end = asyncio.get_running_loop(), asyncio.Event()
+    left: asyncio.Future[tuple[bool, bool]] = loop.create_future()
     async with Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=0) as scheduler:
         scheduler.add_handler("slow", slow, delivery="at_most_once")
         scheduler.add_handler("end", coroutine if kind == "coroutine" else thread)
         for name in ("slow", "end"):
             await scheduler.submit(name, {"call": name})
-        assert await asyncio.wait_for(left, LIMIT_S)
+        assert await asyncio.wait_for(left, LIMIT_S) == (True, True)
     assert {state for state, _ in tasks(tmp_path).values()} == {State.SUCCEEDED}
 
 

@@ -20,11 +20,6 @@ async def echo(value: int = 0) -> int:
     return value
 
 
-async def settled() -> None:
-    """Long enough for the last ring to be over, as a rule; if it is not, the test proves less but does not fail."""
-    await asyncio.sleep(4 * bell.GAP_S)
-
-
 @pytest.fixture
 async def scheduler(url: str, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Scheduler]:
     monkeypatch.setattr(mailroom, "_LOOK_S", 3600.0)
@@ -32,7 +27,6 @@ async def scheduler(url: str, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[
     monkeypatch.setattr(bell, "_ALERT_S", 0.0)
     async with Scheduler(url) as made:
         made.add_handler("echo", echo)
-        await settled()
         yield made
 
 
@@ -52,10 +46,17 @@ async def test_a_batch_is_taken_in_and_its_end_is_heard(client: AsyncClient, row
 
 @pytest.mark.parametrize("how, state", [("signal", "succeeded"), ("cancel", "cancelled")])
 async def test_the_end_of_a_run_is_heard_with_which_no_task_ends(
-    scheduler: Scheduler, client: AsyncClient, how: str, state: str
+    scheduler: Scheduler, client: AsyncClient, monkeypatch: pytest.MonkeyPatch, how: str, state: str
 ) -> None:
+    def telling(self: ends.Ends) -> object:
+        """It is asked for once the client has found that the run goes on."""
+        waits.set()
+        return abandoned(self)
+
+    waits, abandoned = asyncio.Event(), ends.Ends.abandoned
+    monkeypatch.setattr(ends.Ends, "abandoned", telling)
     run = await scheduler.run_workflow(WAITS)
     ending = asyncio.create_task(client.run_end(run.id))
-    await settled()
+    await asyncio.wait_for(waits.wait(), LIMIT_S)
     await (run.signal("go") if how == "signal" else run.cancel())
     assert (await asyncio.wait_for(ending, LIMIT_S)).state == state
