@@ -1,5 +1,6 @@
 """Statements in files: named, described, and all of them good SQL."""
 
+import hashlib
 from importlib.resources import files
 
 import apsw
@@ -57,6 +58,14 @@ class _Anything(dict[str, object]):
         return None
 
 
-def test_migrations_are_numbered_without_gaps() -> None:
-    assert len(migrations("sqlite")) >= 1
-    assert "CREATE TABLE owner" in migrations("sqlite")[0]
+@pytest.mark.parametrize(
+    ("side", "digests"),
+    [
+        ("sqlite", "e08a7f1f 5a6cc06d efaf50b8 6fcaef16"),
+        ("postgres", "bd4c8fcc 426317dc be8409ea 26a65482 97e7c47c 9c0ea361 bd82ee1e 81b4cea6 358a51b9 bb461ef8"),
+    ],
+    ids=["sqlite", "postgres"],
+)
+def test_a_migration_is_never_changed(side: str, digests: str) -> None:
+    """Ledgers that have had it do not run it again. Write another one, and add its digest here."""
+    assert [hashlib.sha256(text.encode()).hexdigest()[:8] for text in migrations(side)] == digests.split()
