@@ -1,8 +1,6 @@
 """Start and stop of one owner: recover, serve, drain, release."""
 
 import asyncio
-import signal
-import threading
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -11,7 +9,6 @@ from wsaios.kernel.events import Barrier, Event, Hold, Recall
 from wsaios.kernel.ledger import Opening
 from wsaios.scheduler.loop import Loop
 from wsaios.scheduler.maintenance.prune import Pruning
-from wsaios.scheduler.own_signals import give_back, keep
 from wsaios.scheduler.threads import CallThread
 
 _LOOK_S: Final = 0.5
@@ -97,43 +94,3 @@ class Lifecycle:
         closing()
         await self._loop.stop()
         self._reader.stop()
-
-
-class Signals:
-    """SIGTERM and SIGINT for a process that is a scheduler: the first asks to stop, a second SIGINT leaves at once."""
-
-    def __init__(self, ask: Callable[[str], None], leave: Callable[[], None]) -> None:
-        """`ask` gets the name of the first signal."""
-        self._ask = ask
-        self._leave = leave
-        self._loop: asyncio.AbstractEventLoop | None = None
-        self._numbers: list[signal.Signals] = []
-        self.heard = ""
-
-    def listen(self, *numbers: signal.Signals) -> None:
-        """Begin, where this is the main thread; signals that the program handles itself stay with it."""
-        if threading.current_thread() is not threading.main_thread():
-            return
-        self._loop = asyncio.get_running_loop()
-        for number in numbers:
-            before = signal.getsignal(number)
-            if number == signal.SIGINT or before == signal.SIG_DFL:
-                self._loop.add_signal_handler(number, self._hear, number)
-                keep(number, before)
-                self._numbers.append(number)
-
-    def close(self) -> None:
-        """Give the signals back."""
-        loop, self._loop = self._loop, None
-        for number in self._numbers:
-            if loop is not None and not loop.is_closed():
-                loop.remove_signal_handler(number)
-            give_back(number)
-        self._numbers.clear()
-
-    def _hear(self, number: signal.Signals) -> None:
-        if not self.heard:
-            self.heard = number.name
-            self._ask(number.name)
-        elif number == signal.SIGINT:
-            self._leave()

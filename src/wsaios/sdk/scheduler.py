@@ -1,6 +1,7 @@
 """The embedded scheduler: one process, one ledger, handlers as functions."""
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, TypeVar, cast
@@ -67,6 +68,8 @@ from wsaios.sdk.starts import Starts, no_second_start
 from wsaios.sdk.workflows import check_arguments
 
 F = TypeVar("F", bound=Callable[..., Any])
+_MOMENT_S: Final = 1.0
+"""A call that goes on for longer after a task of its own asked for a stop or a drain is taken to wait for that."""
 _HANDLER_OPTIONS: Final = (*TRIES, *ASKS, *CALL_DEFAULTS, "preemptible", "running", "rates", "learn")
 
 
@@ -243,12 +246,29 @@ class Scheduler(Serves, Declares, Flows):
         """Start nothing more, wait up to `grace_s` for what runs, put the rest back, release the ledger.
 
         It goes on to its end even when who awaits it is cancelled; a second call waits for the same end. Called from a
-        handler of this scheduler that still runs, it only begins, and that handler is waited for like any other.
+        handler of this scheduler it only begins, and that handler is waited for like any other. The same holds for a
+        task that a handler began, unless the handler ends within a second (or half of `grace_s`).
 
         Raises:
             NotPossible: its event loop is closed; the ledger is released when this process ends.
         """
-        await self._stop_at_home(waits=self._parts.engine.calling() is None)
+        if self._parts.engine.calling() is not None:
+            self._stopped_from_within = True
+            await self._stop_at_home(waits=False)
+            if await self._in_a_call(min(_MOMENT_S, self._parts.settings.grace_s / 2)):
+                return
+        await self._stop_at_home(waits=True)
+
+    async def _in_a_call(self, patience_s: float) -> bool:
+        """Whether a call of a handler waits for the code that asks, as far as can be told in that time."""
+        call = self._parts.engine.calling()
+        if call is None:
+            return False
+        if call.task is not asyncio.current_task() and self.home.here():
+            until_s = time.monotonic() + patience_s
+            while not call.closed and time.monotonic() < until_s:  # noqa: ASYNC110  # too rare for a future in each call
+                await asyncio.sleep(0.005)
+        return not call.closed
 
     @at_home
     async def _stop_at_home(self, *, waits: bool) -> None:
@@ -269,11 +289,11 @@ class Scheduler(Serves, Declares, Flows):
         standby it takes over no more.
 
         Raises:
-            NotPossible: a handler of this scheduler would wait for its own end.
+            NotPossible: a handler of this scheduler asks, or a task that it began while it goes on for a second more:
+                it would wait for its own end.
         """
-        call = self._parts.engine.calling()
-        if call is not None and (call.task is asyncio.current_task() or not self.home.here()):
-            hint = "have a task on the scheduler's loop drain it, and do not wait for that one"
+        if await self._in_a_call(_MOMENT_S):
+            hint = "call stop(), or set an event on which the program drains it"
             raise NotPossible("drain", "this scheduler", "running the handler that asks", hint)
         await self._drain_at_home()
 

@@ -1,17 +1,24 @@
 """A scheduler that is started and stopped for its program: by `run` or by a block, and by signals."""
 
 import asyncio
-import os
 import signal
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from contextlib import suppress
+from contextvars import ContextVar
 from types import TracebackType
-from typing import Any, Self
+from typing import Any, Final, Self
 
 from wsaios.bootstrap import Parts
-from wsaios.scheduler.lifecycle import Signals
+from wsaios.engines.local.aside import CALL
+from wsaios.sdk.signals import Signals, end_by_sigterm
 from wsaios.sdk.standby import Standby
 from wsaios.sdk.starts import Starts
+
+_BLOCK: Final[ContextVar[Signals | None]] = ContextVar("wsaios_block", default=None)
+"""The signals of the outermost block that this code is in, or was begun in."""
+_SERVING: Final[dict[Signals, tuple[asyncio.AbstractEventLoop, "Serves"]]] = {}
+"""Every `run` and every block that is not over."""
 
 
 class Serves(ABC):
@@ -25,6 +32,7 @@ class Serves(ABC):
         self._runs: set[asyncio.Event] = set()
         self._signals: Signals | None = None
         self._inside: asyncio.Task[Any] | None = None
+        self._stopped_from_within = False
 
     @abstractmethod
     async def start(self) -> None:
@@ -49,12 +57,15 @@ class Serves(ABC):
                 ledger and another one took that. Start the process anew.
             LedgerOwned, NotPossible: as `start`.
         """
+        if self._stopped_from_within:
+            # A handler has been quicker than this call.
+            await self.stop()
+            return
         self._starts.check()
         told = asyncio.Event()
-        signals = Signals(lambda _: told.set(), lambda: os._exit(130))
-        signals.listen(signal.SIGTERM, signal.SIGINT)
+        signals = self._begin(told.set, signal.SIGTERM, signal.SIGINT)
         self._runs.add(told)
-        serving, asked = asyncio.ensure_future(self._serve()), asyncio.ensure_future(told.wait())
+        serving, asked = asyncio.ensure_future(self._serve(told)), asyncio.ensure_future(told.wait())
         try:
             await asyncio.wait((serving, asked), return_when=asyncio.FIRST_COMPLETED)
             if serving.done():
@@ -66,39 +77,52 @@ class Serves(ABC):
             try:
                 await self._leave()
             finally:
-                signals.close()
+                _end(signals)
 
     async def __aenter__(self) -> Self:
-        """As `start`. SIGTERM then cancels the task that entered, so that the block is left and `stop` runs."""
+        """As `start`. SIGTERM then cancels the task that entered, so that the block is left and `stop` runs.
+
+        A block within another one, or within a handler, leaves the signal to that. `stop` does not end the block.
+        """
         self._starts.check()
         self._inside = asyncio.current_task()
-        self._signals = signals = Signals(self._end_block, lambda: os._exit(130))
-        signals.listen(signal.SIGTERM)
+        if _nested():
+            self._signals = signals = self._begin(self._end_block)
+        else:
+            self._signals = signals = self._begin(self._end_block, signal.SIGTERM)
+            _BLOCK.set(signals)
         try:
             await self.start()
         except asyncio.CancelledError:
             await self._leave_block()
             raise
         except BaseException:
-            signals.close()
+            _end(signals)
             raise
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """As `stop`. A process that was told to end by SIGTERM ends by it once everything is safe."""
+        """As `stop`. A process that was told to end by SIGTERM ends by it once all of its schedulers are stopped."""
         await self._leave_block()
 
-    async def _serve(self) -> None:
-        await self.start()
-        raise await self._over()
+    async def _serve(self, told: asyncio.Event) -> None:
+        if not told.is_set():
+            await self.start()
+            raise await self._over()
+
+    def _begin(self, ask: Callable[[], None], *numbers: signal.Signals) -> Signals:
+        signals = Signals(ask)
+        signals.listen(*numbers)
+        _SERVING[signals] = (asyncio.get_running_loop(), self)
+        return signals
 
     def _end_runs(self) -> None:
         for told in self._runs:
             told.set()
 
-    def _end_block(self, _: str) -> None:
+    def _end_block(self) -> None:
         if self._inside is not None:
             self._inside.cancel()
 
@@ -115,8 +139,24 @@ class Serves(ABC):
         signals, self._signals, self._inside = self._signals, None, None
         try:
             await self._leave()
+            if signals is not None and signals.heard:
+                here = asyncio.get_running_loop()
+                others = [each for loop, each in list(_SERVING.values()) if loop is here]
+                await asyncio.gather(*map(Serves._leave, others), return_exceptions=True)
         finally:
             if signals is not None:
-                signals.close()
+                _end(signals)
                 if signals.heard:
-                    os.kill(os.getpid(), signal.SIGTERM)
+                    end_by_sigterm()
+
+
+def _nested() -> bool:
+    """Whether this code is within a block or a handler of this loop; a forked process inherits both variables."""
+    loop, outer, call = asyncio.get_running_loop(), _BLOCK.get(), CALL.get()
+    task = None if call is None else call[1].task
+    return (outer is not None and outer.listens_on(loop)) or (task is not None and task.get_loop() is loop)
+
+
+def _end(signals: Signals) -> None:
+    del _SERVING[signals]
+    signals.close()

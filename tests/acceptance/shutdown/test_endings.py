@@ -42,7 +42,7 @@ async def test_run_returns_when_somebody_else_stops_the_scheduler(url: str, wher
         assert not successor.on_standby
 
 
-@pytest.mark.parametrize("kind", ["coroutine", "thread"])
+@pytest.mark.parametrize("kind", ["coroutine", "gather", "thread", "batched", "handed_over"])
 async def test_a_handler_that_ends_its_scheduler_is_not_left_for_the_next_one(url: str, kind: str) -> None:
     async def coroutine() -> None:
         with pytest.raises(NotPossible, match="running the handler that asks"):
@@ -50,14 +50,23 @@ async def test_a_handler_that_ends_its_scheduler_is_not_left_for_the_next_one(ur
         await scheduler.stop()
         loop.call_soon_threadsafe(returned.set)
 
+    async def gather() -> None:
+        await asyncio.gather(coroutine())
+
     def thread() -> None:
         asyncio.run(coroutine())
+
+    def batched(rows: list[dict[str, object]]) -> list[None]:
+        return [asyncio.run(coroutine()) for _ in rows]
+
+    def handed_over() -> None:
+        asyncio.run_coroutine_threadsafe(coroutine(), loop).result(LIMIT_S)
 
     async with Scheduler(url, settings=Settings(serves=False)) as first:
         ending, behind = await first.submit("end", priority=1), await first.submit("end")
     loop, returned = asyncio.get_running_loop(), asyncio.Event()
     scheduler = Scheduler(url, lanes={"default": 1, "thread": 1}, grace_s=LIMIT_S)
-    scheduler.add_handler("end", coroutine if kind == "coroutine" else thread)
+    scheduler.add_handler("end", locals()[kind], batch_size=1 if kind == "batched" else None)
     running = asyncio.create_task(scheduler.run())
     try:
         await asyncio.wait_for(returned.wait(), LIMIT_S / 2)
@@ -68,39 +77,57 @@ async def test_a_handler_that_ends_its_scheduler_is_not_left_for_the_next_one(ur
         assert [(await last.status(each.id)).state for each in (ending, behind)] == ["succeeded", "ready"]
 
 
+@pytest.mark.parametrize("verb", ["drain", "stop"])
 @pytest.mark.parametrize("kind", ["coroutine", "thread"])
-async def test_a_task_that_a_handler_began_waits_for_drain_and_stop(tmp_path: Path, kind: str) -> None:
+async def test_a_task_that_a_handler_began_as_it_ended_waits_as_any_other(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, verb: str
+) -> None:
     async def slow(call: str) -> str:
         await may_end.wait()
         return call
 
     async def leave() -> None:
-        draining = asyncio.create_task(scheduler.drain())
+        ending = asyncio.create_task(getattr(scheduler, verb)())
         await scheduler.flush()
-        waited = not draining.done()
+        waited = not ending.done()
         may_end.set()
-        await draining
-        await scheduler.stop()
-        left.set_result((waited, left_in_order(tmp_path)))
+        await ending
+        left.set_result((waited, {state for state, _ in tasks(tmp_path).values()}))
 
     def thread(call: str) -> str:
         asyncio.run_coroutine_threadsafe(leave(), loop)
-        return call
+        return asyncio.run_coroutine_threadsafe(slow(call), loop).result(LIMIT_S)
 
     async def coroutine(call: str) -> str:
-        thread(call)
-        await may_end.wait()
-        return call
+        asyncio.run_coroutine_threadsafe(leave(), loop)
+        return await slow(call)
 
+    monkeypatch.setattr("wsaios.sdk.scheduler._MOMENT_S", LIMIT_S)
     loop, may_end = asyncio.get_running_loop(), asyncio.Event()
-    left: asyncio.Future[tuple[bool, bool]] = loop.create_future()
-    async with Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=0) as scheduler:
+    left: asyncio.Future[tuple[bool, set[State]]] = loop.create_future()
+    async with Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=LIMIT_S) as scheduler:
         scheduler.add_handler("slow", slow, delivery="at_most_once")
         scheduler.add_handler("end", coroutine if kind == "coroutine" else thread)
         for name in ("slow", "end"):
             await scheduler.submit(name, {"call": name})
-        assert await asyncio.wait_for(left, LIMIT_S) == (True, True)
-    assert {state for state, _ in tasks(tmp_path).values()} == {State.SUCCEEDED}
+        assert await asyncio.wait_for(left, LIMIT_S) == (True, {State.SUCCEEDED})
+
+
+@pytest.mark.parametrize("turns", range(4))
+async def test_run_returns_however_soon_a_handler_stops_the_scheduler(tmp_path: Path, turns: int) -> None:
+    async def end() -> None:
+        begun.set()
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        await scheduler.stop()
+
+    begun = asyncio.Event()
+    async with asyncio.timeout(LIMIT_S), Scheduler(f"sqlite:///{tmp_path}/work.db") as scheduler:
+        scheduler.add_handler("end", end)
+        await scheduler.submit("end", delay_s=0.1)
+        await begun.wait()
+        await scheduler.run()
+        assert left_in_order(tmp_path)
 
 
 async def test_a_handler_waits_for_the_stop_of_another_scheduler(tmp_path: Path) -> None:
@@ -199,4 +226,27 @@ def test_a_sigterm_while_the_block_is_left_does_not_cut_the_stop_short(tmp_path:
     with started([*PROGRAM, str(tmp_path), f"sqlite:///{tmp_path}/work.db", "block", "600"], tmp_path) as leaving:
         assert (leaving.process.wait(LIMIT_S), leaving.errors.read_text("utf-8")) == (-signal.SIGTERM, "")
     assert tasks(tmp_path)["only"][0] == State.SUCCEEDED
+    assert left_in_order(tmp_path)
+
+
+@pytest.mark.parametrize(
+    "ways, number, status",
+    [
+        ("run run", signal.SIGTERM, 0),
+        ("run run", signal.SIGINT, 0),
+        ("block block", signal.SIGTERM, -signal.SIGTERM),
+        ("block run", signal.SIGTERM, -signal.SIGTERM),
+        ("run block", signal.SIGTERM, -signal.SIGTERM),
+        ("run handler", signal.SIGTERM, 0),
+        ("block handler", signal.SIGTERM, -signal.SIGTERM),
+        ("block task", signal.SIGTERM, -signal.SIGTERM),
+    ],
+)
+def test_a_signal_stops_every_scheduler_of_the_process(
+    tmp_path: Path, ways: str, number: signal.Signals, status: int
+) -> None:
+    program = [sys.executable, "-m", "tests.acceptance.shutdown.two_program", str(tmp_path), number.name, *ways.split()]
+    with started(program, tmp_path) as both:
+        assert (both.process.wait(LIMIT_S), both.errors.read_text("utf-8")) == (status, "")
+    assert [state for state, _ in tasks(tmp_path).values()] == [State.SUCCEEDED] * (1 + ways.endswith("handler"))
     assert left_in_order(tmp_path)
