@@ -24,8 +24,9 @@ from wsaios.scheduler.threads import CallThread
 from wsaios.scheduler.watch import Watch
 
 _REBUILD_WAITS_S: Final = (0.0, 0.1, 0.5, 1.0, 2.0, 5.0)
-_LONGEST_WAIT_S: Final = 2.0
-_TOLD_EVERY: Final = 30
+_LONGEST_WAIT_S: Final = 0.5
+"""Between two tries to open the ledger again: well within a lease, or another one would take it."""
+_TOLD_EVERY: Final = 120
 _MOST_FAILURES: Final = 5
 _FETCH: Final = -1
 _STANDING: Final = (HandlerKnown, LaneKnown, Hold, Only)
@@ -501,7 +502,7 @@ class Loop:
         last: LedgerUnavailable | None = None
         # A ledger that opens and then takes no commit is given longer and longer, too.
         first_s = _REBUILD_WAITS_S[min(self._failures, len(_REBUILD_WAITS_S)) - 1]
-        for count, wait_s in enumerate(chain((first_s, *_REBUILD_WAITS_S[1:]), repeat(_LONGEST_WAIT_S))):
+        for count, wait_s in enumerate(chain((first_s, *_REBUILD_WAITS_S[1:2]), repeat(_LONGEST_WAIT_S))):
             if last is not None and self._stopping:
                 break
             await asyncio.sleep(wait_s)

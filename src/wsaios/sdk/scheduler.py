@@ -317,7 +317,8 @@ class Scheduler(Serves, Declares, Flows):
             raise no_second_start("stopped")
         self.home.settle()
         self._parts.loop.watch.listen(self._count_closed, waits=False)
-        standby = Standby(self.url, self._ownership, self._parts.log) if self._stands_by else None
+        lease_s = self._parts.settings.lease_s
+        standby = Standby(self.url, self._ownership, self._parts.log, lease_s) if self._stands_by else None
         try:
             await (self._ownership.take() if standby is None else standby.begin())
         except BaseException:

@@ -1,6 +1,7 @@
 """A scheduler beside a live one on the same ledger: it hands work in, and takes over when the other one is gone."""
 
 import asyncio
+import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from functools import wraps
@@ -33,7 +34,7 @@ class Standby:
     `drained` would start nothing, and leaves the ledger to others.
     """
 
-    def __init__(self, url: str, ownership: Ownership, log: Log) -> None:
+    def __init__(self, url: str, ownership: Ownership, log: Log, lease_s: float) -> None:
         # The driver is an extra; whoever stands by has imported it.
         from wsaios.ledger.postgres.link import Link  # noqa: PLC0415  # see above
         from wsaios.ledger.postgres.ownership import claim_of  # noqa: PLC0415  # see above
@@ -48,6 +49,8 @@ class Standby:
         self._latest_us: int | None = None
         self._next_s = 0.0
         self._seen = False
+        self._lease_s = lease_s
+        self._cut_off_s = -math.inf
         self._task: asyncio.Task[None] | None = None
         self._ended: asyncio.Future[BaseException] = asyncio.get_running_loop().create_future()
 
@@ -124,12 +127,14 @@ class Standby:
         except LedgerUnavailable as error:
             # One that was there and is gone may be about to be restored.
             if not error.unmade or (self._seen and not error.schema):
+                self._cut_off_s = time.monotonic()
                 raise
             await asyncio.sleep(_AWAY_S)
             return True
         self._seen = True
         await self._announce()
-        return claim.free
+        # What kept this one from the server may have kept the owner from renewing its lease.
+        return claim.free and not (claim.lapsed and time.monotonic() - self._cut_off_s < self._lease_s)
 
     async def _announce(self) -> None:
         """Have clients that find no owner wait for this one; said at every look, for the session may be a new one.

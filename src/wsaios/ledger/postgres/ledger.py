@@ -22,7 +22,7 @@ from wsaios.ledger.postgres.bridge import Bridge
 from wsaios.ledger.postgres.commit import CommitWriter, hold, undo
 from wsaios.ledger.postgres.days import make_ahead
 from wsaios.ledger.postgres.errors import DRIVER_ERRORS, translated
-from wsaios.ledger.postgres.ownership import Gate
+from wsaios.ledger.postgres.ownership import LEASE_S, Gate
 from wsaios.ledger.postgres.reads import PostgresReads
 from wsaios.ledger.postgres.rows import MAKERS
 from wsaios.ledger.postgres.schema import refuse_half, require, upgrade
@@ -57,7 +57,7 @@ class PostgresLedger:
     """
 
     def __init__(
-        self, url: str, *, failpoint: Failpoint = nothing, lock_wait_s: float = 5.0, lease_s: float = 5.0
+        self, url: str, *, failpoint: Failpoint = nothing, lock_wait_s: float = 5.0, lease_s: float = LEASE_S
     ) -> None:
         """`lock_wait_s` is how long `open` waits for a client's commit, `lease_s` how long an owner may be silent.
 
@@ -230,7 +230,7 @@ class PostgresLedger:
         """Connect, take the lock, bring the schema up to date, raise the epoch and read what an owner needs."""
         session = await Session.open(self._address, self._sql, "owner")
         try:
-            await Gate(self.name, self._address.schema, session).enter(self._lock_wait_s)
+            await Gate(self.name, self._address.schema, session).enter(self._lock_wait_s, self.lease_s)
             self._failpoint("open.locked")
             await upgrade(session, self.name, self._address.schema, self._failpoint)
             await refuse_half(session, self.name)

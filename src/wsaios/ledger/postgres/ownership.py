@@ -6,6 +6,7 @@ session. What makes either safe is neither, but the epoch that every commit chec
 """
 
 import asyncio
+import math
 import time
 from collections.abc import Collection
 from typing import Any, Final, NamedTuple
@@ -17,6 +18,7 @@ from wsaios.ledger.ownership import Holder
 from wsaios.ledger.postgres.schema import tables_in
 from wsaios.ledger.postgres.session import Session
 
+LEASE_S: Final = 5.0
 _POLL_S: Final = 0.02
 _WRITING_S: Final = 0.2
 _GRACE_S: Final = 0.5
@@ -40,6 +42,11 @@ class Claim(NamedTuple):
         """Whether nobody owns the ledger any more, if nobody has the lock."""
         return self.left_us is None or self.left_us < 0 or self.gone
 
+    @property
+    def lapsed(self) -> bool:
+        """Whether it is free for nothing but its lease: its owner may live."""
+        return self.left_us is not None and self.left_us < 0 and not self.gone
+
 
 async def claim_of(session: Session) -> Claim:
     """What the owner's row of a ledger says.
@@ -54,18 +61,18 @@ async def claim_of(session: Session) -> Claim:
     holder = Holder(kind, who, host, pid, boot_id, started, since_us)
     gone, late = holder.gone(), left_us is not None and left_us < 0
     locked = await session.value("lock_holder") if gone or late else None
-    if late and not gone and locked is not None and await _as_login(session, "session_busy", locked):
+    if late and not gone and locked is not None and await _as_login(session, "session_busy", pid=locked):
         # It waits for a lock, a slow disk or a slow way: it is not silent, and another one would wait there too.
         left_us = 0
     # A container may have the name of this machine and processes of its own.
     return Claim(named, holder, left_us, gone and locked is None, clean)
 
 
-async def _as_login(session: Session, name: str, pid: int) -> Any:
-    """What a statement about another session says to the login itself, whatever role that was given."""
+async def _as_login(session: Session, name: str, **given: int) -> Any:
+    """What a statement about other sessions says to the login itself, whatever role that was given."""
     await session.change("role_login", {})
     try:
-        return await session.value(name, pid=pid)
+        return await session.value(name, **given)
     finally:
         if not session.closed():
             await session.change("role_usual", {})
@@ -80,8 +87,10 @@ class Gate:
         self._schema = schema
         self._session = session
 
-    async def enter(self, wait_s: float) -> None:
+    async def enter(self, wait_s: float, lease_s: float = LEASE_S) -> None:
         """Take the lock; a client that holds it for its one commit is waited for, and so is the end of a lease.
+
+        No lease can be renewed while the server is away, so its owner has `lease_s` anew when the server is back.
 
         Raises:
             LedgerOwned: an owner holds it, or a client for longer than `wait_s`.
@@ -91,6 +100,11 @@ class Gate:
         while True:
             locked = await self._session.value("lock_take", schema=self._schema)
             claim = await self.claim()
+            if locked and claim is not None and claim.lapsed:
+                back_s = await _as_login(self._session, "server_back_for", since_us=claim.holder.since_us)
+                if back_s is not None and back_s < lease_s:
+                    claim = claim._replace(left_us=int((lease_s - back_s) * 1e6))
+                    until_s = math.inf
             if locked and (claim is None or claim.free):
                 return
             waited_s = time.monotonic() - began
@@ -144,13 +158,13 @@ class Gate:
             # Whoever took the lock is about to write its name, unless it stands still.
             if waited_s >= max(_WRITING_S, wait_s):
                 pid = await self._holding()
-                if pid is None or await _as_login(self._session, "session_busy", pid):
+                if pid is None or await _as_login(self._session, "session_busy", pid=pid):
                     raise LedgerOwned(self._ledger, "a process that does not say its name")
                 await self._break(pid)
         elif claim.left_us < 0:
             pid = await self._holding()
             # A session that is at work may be that of a successor, who is about to write its name.
-            if pid is not None and (waited_s >= wait_s or not await _as_login(self._session, "session_busy", pid)):
+            if pid is not None and (waited_s >= wait_s or not await _as_login(self._session, "session_busy", pid=pid)):
                 await self._break(pid)
         elif (claim.holder.kind == "owner" and not claim.holder.gone()) or waited_s >= wait_s:
             raise LedgerOwned(self._ledger, claim.holder.described())
@@ -161,7 +175,7 @@ class Gate:
 
     async def _break(self, pid: int) -> None:
         try:
-            await _as_login(self._session, "lock_break", pid)
+            await _as_login(self._session, "lock_break", pid=pid)
         except asyncpg.InsufficientPrivilegeError as error:
             reason = (
                 f"the lease of its owner is over, but its session (process {pid} of the server) belongs to another "

@@ -1,0 +1,136 @@
+"""A lease that ran out while nobody could renew it does not cost its owner the ledger."""
+
+import asyncio
+import os
+import signal
+from collections.abc import Callable
+from contextlib import closing
+from typing import Any
+
+import psycopg
+import pytest
+
+from tests.conformance.ledger.desk import Desk, shard
+from tests.integration.embedded.conftest import Gate
+from tests.servers.fault_proxy import Fault, FaultProxy
+from tests.servers.postgres import PostgresServer
+from wsaios import Scheduler, Settings
+from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
+from wsaios.ledger.postgres.address import address_of
+from wsaios.ledger.postgres.ledger import PostgresLedger
+from wsaios.ledger.postgres.session import Session
+
+LIMIT_S = 60.0
+
+
+@pytest.fixture
+def asked(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The names of the statements that were answered, of all sessions."""
+    names, rows = list[str](), Session.rows
+
+    async def noted(self: Session, name: str, **given: Any) -> list[Any]:
+        found = await rows(self, name, **given)
+        names.append(name)
+        return found
+
+    monkeypatch.setattr(Session, "rows", noted)
+    return names
+
+
+async def until(holds: Callable[[], object]) -> None:
+    async with asyncio.timeout(LIMIT_S):
+        while not holds():  # noqa: ASYNC110  # other threads and processes tell nobody
+            await asyncio.sleep(0.02)
+
+
+def lease_ended(server: PostgresServer, url: str) -> bool:
+    """End the lease and the session of the owner; False: the server does not answer."""
+    try:
+        with psycopg.connect(server.url(), autocommit=True) as connection:
+            connection.execute(f"UPDATE {address_of(url).schema}.owner SET lease_until_us = 1")
+            connection.execute(
+                "SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity WHERE application_name = 'wsaios owner'"
+            )
+    except psycopg.OperationalError:
+        return False
+    return True
+
+
+async def restarted(server: PostgresServer, how: str) -> None:
+    if how == "restart":
+        server.stop()
+        server.start()
+        return
+    # The death of one process has the server end all others and recover, under the same first process.
+    with psycopg.connect(server.url()) as victim, psycopg.connect(server.url()) as witness:
+        os.kill(victim.info.backend_pid, signal.SIGKILL)
+        victim.close()
+        with pytest.raises(psycopg.OperationalError):
+            witness.execute("SELECT pg_sleep(%s)", [LIMIT_S])
+
+
+@pytest.mark.parametrize("how", ["restart", "recovery"])
+async def test_an_owner_has_a_lease_to_come_back_when_the_server_has(
+    durable_postgres: PostgresServer, asked: list[str], how: str
+) -> None:
+    url = durable_postgres.fresh()
+    with closing(PostgresLedger(url)) as first, closing(PostgresLedger(url, lease_s=LIMIT_S)) as second:
+        desk = Desk(first)
+        desk.write(shards=[shard(1)])
+        await restarted(durable_postgres, how)
+        await until(lambda: lease_ended(durable_postgres, url))
+        with pytest.raises(LedgerUnavailable):
+            desk.write(shards=[shard(2)])
+        asked.clear()
+        taking = asyncio.ensure_future(asyncio.to_thread(second.open, 1, "second"))
+        await until(lambda: taking.done() or asked.count("lock_take") > 3)
+        assert desk.reopen().epoch == 2
+        with pytest.raises(LedgerOwned):
+            await taking
+
+
+async def test_an_owner_that_does_not_come_back_is_replaced_then(durable_postgres: PostgresServer) -> None:
+    url = durable_postgres.fresh()
+    with closing(PostgresLedger(url)) as first, closing(PostgresLedger(url, lease_s=1)) as second:
+        Desk(first)
+        await restarted(durable_postgres, "restart")
+        assert lease_ended(durable_postgres, url)
+        assert second.open(1, "second").epoch == 2
+
+
+async def test_a_standby_that_was_cut_off_too_gives_the_owner_a_lease(
+    postgres: PostgresServer, asked: list[str]
+) -> None:
+    url, proxy = postgres.fresh(), FaultProxy(lambda: postgres.port)
+    proxy.start()
+    try:
+        with closing(PostgresLedger(url, lease_s=LIMIT_S)) as first:
+            Desk(first)
+            far = url.replace(f":{postgres.port}/", f":{proxy.port}/")
+            async with Scheduler(far, settings=Settings(lease_s=LIMIT_S)) as second:
+                proxy.set(Fault(cut=True))
+                proxy.cut()
+                before = proxy.accepted
+                await until(lambda: proxy.accepted > before + 1)
+                assert lease_ended(postgres, url)
+                asked.clear()
+                proxy.heal()
+                await until(lambda: not second.on_standby or asked.count("standby_announce") > 3)
+                assert second.on_standby
+    finally:
+        proxy.stop()
+
+
+async def test_what_runs_goes_on_over_an_outage_that_is_longer_than_the_lease(durable_postgres: PostgresServer) -> None:
+    url, gate = durable_postgres.fresh(), Gate()
+    first, second = Scheduler(url), Scheduler(url)
+    first.add_handler("gate", gate)
+    async with first, second:
+        task = await first.submit("gate", {"name": "once"}, delivery="at_most_once")
+        await gate.seen(1)
+        await asyncio.to_thread(durable_postgres.stop)
+        await asyncio.sleep(Settings().lease_s)
+        await asyncio.to_thread(durable_postgres.start)
+        gate.open()
+        await task.result(timeout_s=LIMIT_S)
+        assert (first.on_standby, second.on_standby, gate.came) == (False, True, ["once"])
