@@ -13,6 +13,7 @@ from wsaios.kernel.intake import LANE_OF, Kind, Leaving
 from wsaios.kernel.task import Batch, NewTask, lane_of
 from wsaios.ledger.postgres.leaving import batch_of, calls_of, leavings_of, tasks_like
 from wsaios.ledger.postgres.link import Link
+from wsaios.planning.lanes import check_kind
 from wsaios.planning.leaving import arrive
 from wsaios.scheduler.loop import Loop
 
@@ -250,12 +251,14 @@ class Taking:
 
     def _arrived(self, leaving: Leaving) -> tuple[list[NewTask], dict[int, str]]:
         core = self._loop.core
-        handlers = core.executor.handlers if core is not None else {}
+        handlers, lanes = ({}, {}) if core is None else (core.executor.handlers, core.executor.kinds)
         tasks, refused = [], {}
         for number, left in calls_of(leaving):
             new = left.task
             try:
-                new = arrive(left, handlers.get(new.handler), self._max_payload_bytes, leaving.at_us)
+                spec = handlers.get(new.handler)
+                new = arrive(left, spec, self._max_payload_bytes, leaving.at_us)
+                check_kind(new.lane, spec, lanes)
             except InvalidInput as error:
                 refused[number] = str(error)
             except msgspec.DecodeError as error:

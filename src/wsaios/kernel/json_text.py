@@ -131,7 +131,8 @@ def _not_encodable(value: object) -> str | None:
     except Exception:  # noqa: BLE001  # whatever stops the encoder is a fault of this value
         kind = type(value)
         name = kind.__qualname__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__qualname__}"
-        return f"is of type {name}, which JSON cannot carry; use str, int, float, bool, None, list or dict"
+        remedy = "give its .tolist()" if hasattr(kind, "tolist") else "use str, int, float, bool, None, list or dict"
+        return f"is of type {name}, which JSON cannot carry; {remedy}"
     return None
 
 

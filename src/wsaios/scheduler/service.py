@@ -52,6 +52,7 @@ from wsaios.kernel.trigger import Languages
 from wsaios.kernel.views import BatchView
 from wsaios.planning.callbacks import for_the_whole, refuse_unsigned
 from wsaios.planning.calls import Calls, reason_of, with_defaults
+from wsaios.planning.lanes import check_kind
 from wsaios.scheduler.ends import Ends
 from wsaios.scheduler.fresh import Fresh
 from wsaios.scheduler.inspect import Inspector, Read, batch_view
@@ -75,7 +76,6 @@ _GIVEN_UP: Final = (UnknownBatch, NotPossible)
 _LOST: Final = (*_GIVEN_UP, Unacknowledged)
 _NEAR: Final = 100 << 22  # ids of a tenth of a second
 _TURN_S: Final = 0.005
-_RUNS: Final = {"async": "coroutines", "thread": "plain functions", "process": "functions that worker processes import"}
 _FINAL: Final = "a batch takes no {}; give it to single tasks"
 
 
@@ -297,13 +297,7 @@ class Submissions(Steering):
             return
         if new.lane not in lanes:
             raise UnknownLane(new.lane, list(lanes))
-        spec = self._spec(new.handler)
-        if spec is not None and spec.kind not in {None, lanes[new.lane]}:
-            fitting = ", ".join(name for name, kind in lanes.items() if kind == spec.kind)
-            runs = _RUNS[lanes[new.lane]]
-            raise InvalidInput(
-                "lane", f"lane {new.lane!r} runs {runs}, which handler {new.handler!r} is not; it fits {fitting}"
-            )
+        check_kind(new.lane, self._spec(new.handler), lanes)
 
     def _spec(self, handler: str) -> HandlerSpec | None:
         # A core hears of a new handler with its next step only, and one that is being rebuilt has heard of nothing yet.

@@ -24,7 +24,11 @@ _HALF: Final = "55000"  # what `refuse_half` of the schema raises
 _LEDGER: Final = "the connection's database"
 _WANTED: Final = (
     "must be a connection of asyncpg or psycopg that has your transaction (one out of a pool: what acquire() of "
-    "asyncpg's, or connection() of psycopg's gives)"
+    "asyncpg's, or connection() of psycopg's gives; of SQLAlchemy: the driver_connection of its raw connection)"
+)
+_NONE_OPEN: Final = (
+    "no transaction is open on it, so no rollback would take the task back; begin one (SQLAlchemy on asyncpg does that "
+    "with its first statement: flush or execute first), or submit with a wsaios.Client"
 )
 
 
@@ -82,7 +86,8 @@ def submit_in(
     defaults apply where none is given.
 
     Raises:
-        InvalidInput, IdempotencyConflict, LedgerTooNew: nothing was submitted, and the transaction may go on.
+        InvalidInput, IdempotencyConflict, LedgerTooNew: nothing was submitted, and the transaction may go on. The first
+            also where none is open, and the connection would commit at once.
         LedgerUnavailable: there is no ledger in that schema, or half a copy of one. The transaction has failed, as
             after any error of the driver, which is raised as it is. Or the schema is older or was renamed, and no
             scheduler of this version has started on it since; then the transaction may go on.
@@ -156,17 +161,22 @@ async def _one_row(connection: Any, schema: str, given: Sequence[object]) -> Any
     # A connection is of a driver that is loaded; one that is not may not even be installed.
     asyncpg, psycopg = sys.modules.get("asyncpg"), sys.modules.get("psycopg")
     if asyncpg is not None and isinstance(connection, asyncpg.Connection):
+        if not connection.is_in_transaction():
+            raise InvalidInput("connection", _NONE_OPEN)
         query = _query(schema, [f"${place}::{kind}" for place, kind in enumerate(_TYPES, 1)])
         return await connection.fetchrow(query, *given, record_class=asyncpg.Record)
+    if psycopg is None or not isinstance(connection, psycopg.Connection | psycopg.AsyncConnection):
+        kind = type(connection)
+        raise InvalidInput("connection", f"{_WANTED}, not {kind.__module__}.{kind.__name__}")
+    if connection.autocommit and connection.info.transaction_status == psycopg.pq.TransactionStatus.IDLE:
+        raise InvalidInput("connection", _NONE_OPEN)
     query = _query(schema, [f"%s::{kind}" for kind in _TYPES])
-    if psycopg is not None and isinstance(connection, psycopg.AsyncConnection):
+    if isinstance(connection, psycopg.AsyncConnection):
         async with psycopg.AsyncCursor(connection, row_factory=psycopg.rows.tuple_row) as cursor:
             await cursor.execute(query, given)
             return await cursor.fetchone()
-    if psycopg is not None and isinstance(connection, psycopg.Connection):
-        with psycopg.Cursor(connection, row_factory=psycopg.rows.tuple_row) as cursor:
-            return cursor.execute(query, given).fetchone()
-    raise InvalidInput("connection", f"{_WANTED}, not {type(connection).__name__}")
+    with psycopg.Cursor(connection, row_factory=psycopg.rows.tuple_row) as cursor:
+        return cursor.execute(query, given).fetchone()
 
 
 def _query(schema: str, values: list[str]) -> str:

@@ -22,8 +22,9 @@ from tests.architecture.modules import ROOT
 from tests.conformance.ledger.desk import shard, task
 from tests.integration.copying.content import FIRST, TABLES, desk_at, fill, raw
 from tests.integration.copying.victim import AT_THE_END, ONCE, REPEATED, Deaf
+from tests.integration.intake.committing import committed
 from tests.servers.postgres import PostgresServer
-from wsaios import Client, Scheduler, submit_in
+from wsaios import Client, Scheduler
 from wsaios.cli.root import app
 from wsaios.kernel.errors import InvalidInput, LedgerBroken, LedgerOwned, LedgerUnavailable, NotPossible
 from wsaios.ledger.copying import Copied
@@ -152,7 +153,7 @@ async def test_half_a_copy_takes_in_nothing_from_a_transaction_of_a_user(
     connection = await asyncpg.connect(postgres.url())
     for options in ({}, {"idempotency_key": "k"}):
         with pytest.raises(LedgerUnavailable, match="is an unfinished copy; finish it first"):
-            await submit_in(connection, "any", {}, schema=schema, **options)
+            await committed(connection, "any", {}, schema=schema, **options)
     await connection.close()
     await asyncio.to_thread(copy, source, target)
 

@@ -6,8 +6,9 @@ import asyncpg
 import pytest
 
 from tests.acceptance.postgres.owners import ask
+from tests.integration.intake.committing import committed
 from tests.servers.postgres import PostgresServer
-from wsaios import AsyncClient, Scheduler, submit_in
+from wsaios import AsyncClient, Scheduler
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.sdk.health import contradictions
 
@@ -38,7 +39,7 @@ async def test_it_is_refused_to_all_but_a_scheduler(
         with pytest.raises(LedgerUnavailable, match=SAID):
             await client.submit("echo", {}, idempotency_key="k")
     with pytest.raises(LedgerUnavailable, match=SAID):
-        await submit_in(connection, "echo", schema=schema_of(renamed))
+        await committed(connection, "echo", schema=schema_of(renamed))
     with pytest.raises(LedgerUnavailable, match=SAID):
         await asyncio.to_thread(contradictions, renamed)
     for each in (url, renamed):
@@ -52,7 +53,7 @@ async def test_a_scheduler_puts_it_right(
         scheduler.add_handler("one", lambda: 1)
         ids = [(await scheduler.submit("one", idempotency_key="a")).id]
         ids.append((await client.submit("one", idempotency_key="b")).id)
-        ids.append(await submit_in(connection, "one", schema=schema_of(renamed)))
+        ids.append(await committed(connection, "one", schema=schema_of(renamed)))
         assert await ask(postgres, url, "SELECT 1 FROM intake") == []
         assert [await client.result(each, timeout_s=60) for each in ids] == [1, 1, 1]
     assert await asyncio.to_thread(contradictions, renamed) == []
@@ -67,7 +68,7 @@ async def test_a_restored_dump_is_not_taken_for_one(
     await client.submit("echo", {})
     # As pg_dump writes it, which the server keeps without quotes.
     await ask(postgres, url, f"ALTER FUNCTION intake_leave SET search_path TO '{schema_of(url)}', 'pg_temp'")
-    await submit_in(connection, "echo", schema=schema_of(url))
+    await committed(connection, "echo", schema=schema_of(url))
     assert await asyncio.to_thread(contradictions, url) == []
 
 
@@ -77,6 +78,6 @@ async def test_a_name_that_the_server_quotes_is_not_taken_for_one(
     url = postgres.fresh(schema="order")
     async with Scheduler(url) as scheduler:
         scheduler.add_handler("one", lambda: 1)
-        await submit_in(connection, "one", schema="order")
+        await committed(connection, "one", schema="order")
     assert await asyncio.to_thread(contradictions, url) == []
     await connection.execute('DROP SCHEMA "order" CASCADE')

@@ -140,6 +140,13 @@ async def test_what_a_scheduler_cannot_accept_fails_and_says_why(owner: Owner, c
     assert (await waits.why()).detail == "no handler 'nobody' is registered in the scheduler's process"
 
 
+async def test_a_lane_of_another_kind_is_refused_when_the_task_is_taken_in(owner: Owner, client: AsyncClient) -> None:
+    task = await client.submit("shout", {"text": "a"}, lane="process")
+    with pytest.raises(TaskFailed, match="lane 'process' runs functions that worker processes import, which") as caught:
+        await task.result(timeout_s=20)
+    assert caught.value.kind == "InvalidInput"
+
+
 async def test_what_a_client_refuses_leaves_nothing(postgres: PostgresServer, url: str, client: AsyncClient) -> None:
     first = await client.submit("echo", {"value": 1}, idempotency_key="k")
     refused: list[tuple[type[Exception], str, dict[str, object]]] = [

@@ -13,6 +13,7 @@ from psycopg.rows import dict_row, scalar_row
 
 from tests.acceptance.postgres.owners import ask
 from tests.integration.door.owners import Owner
+from tests.integration.intake.committing import committed
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Client, submit_in
 from wsaios.kernel.errors import (
@@ -144,7 +145,7 @@ async def test_a_task_exists_when_its_transaction_commits_and_not_before(
         await execute("ROLLBACK")
         with pytest.raises(UnknownTask):
             await client.status(gone)
-        again = await submit_in(connection, "echo", {"value": 2}, schema=schema, idempotency_key="k")
+        again = await committed(connection, "echo", {"value": 2}, schema=schema, idempotency_key="k")
         assert again != gone
         assert await client.result(again, timeout_s=20) == 2
 
@@ -163,6 +164,15 @@ def test_blocking_code_submits_without_an_event_loop(postgres: PostgresServer, u
             gone = submit_in(other, "echo", {"value": 3}, schema=schema)
         with pytest.raises(UnknownTask):
             client.status(gone)
+
+
+@pytest.mark.parametrize("way", WAYS)
+async def test_a_connection_without_a_transaction_is_refused_for_no_rollback_would_take_the_task_back(
+    postgres: PostgresServer, schema: str, owner: Owner, way: Open
+) -> None:
+    async with way(postgres.url()) as (connection, _):
+        with pytest.raises(InvalidInput, match="no transaction is open on it"):
+            await submit_in(connection, "echo", {"value": 1}, schema=schema)
 
 
 def test_what_is_no_connection_is_refused_without_an_event_loop() -> None:
@@ -195,9 +205,9 @@ async def test_what_is_refused_leaves_the_transaction_as_it_was(
 async def test_what_nobody_can_do_is_said(postgres: PostgresServer, schema: str) -> None:
     connection = await asyncpg.connect(postgres.url())
     with pytest.raises(LedgerUnavailable, match="has no ledger"):
-        await submit_in(connection, "echo", {}, schema=schema)
+        await committed(connection, "echo", {}, schema=schema)
     with pytest.raises(InvalidInput, match="lower-case"):
-        await submit_in(connection, "echo", {}, schema='x"; DROP TABLE live')
+        await committed(connection, "echo", {}, schema='x"; DROP TABLE live')
     await connection.close()
     for odd in (None, 7, "postgresql://me@host/work"):
         with pytest.raises(InvalidInput, match="must be a connection of asyncpg or psycopg"):
@@ -216,7 +226,7 @@ async def test_a_ledger_of_another_version_is_refused_and_the_transaction_goes_o
     async with way(postgres.url()) as (connection, execute):
         # A statement that the driver has prepared must notice as well.
         for _ in range(10):
-            await submit_in(connection, "echo", {"value": 1}, schema=schema)
+            await committed(connection, "echo", {"value": 1}, schema=schema)
         await ask(postgres, url, other)
         await execute("BEGIN")
         with pytest.raises(error, match=f"has schema {found}, this version (knows|reads) {known}"):
@@ -230,7 +240,7 @@ async def test_a_pool_is_refused_for_it_would_commit_elsewhere(
     postgres: PostgresServer, schema: str, owner: Owner
 ) -> None:
     async with asyncpg.create_pool(postgres.url(), min_size=1, max_size=2) as pool:
-        with pytest.raises(InvalidInput, match=r"out of a pool: what acquire\(\).*, not Pool"):
+        with pytest.raises(InvalidInput, match=r"out of a pool: what acquire\(\).*, not asyncpg.pool.Pool"):
             await submit_in(pool, "echo", {"value": 1}, schema=schema)
     assert await ask(postgres, f"x?schema={schema}", "SELECT * FROM intake") == []
 
@@ -248,8 +258,8 @@ async def test_another_user_of_the_database_may_submit_with_few_rights(
         GRANT SELECT, UPDATE ON SEQUENCE {schema}.intake_id TO clerk;
     """)
     clerk = await asyncpg.connect(postgres.url(user="clerk"))
-    first = await submit_in(clerk, "echo", {"value": 1}, schema=schema, idempotency_key="k")
-    task = await submit_in(clerk, "echo", {"value": 2}, schema=schema, depends_on=first)
+    first = await committed(clerk, "echo", {"value": 1}, schema=schema, idempotency_key="k")
+    task = await committed(clerk, "echo", {"value": 2}, schema=schema, depends_on=first)
     assert await client.result(task, timeout_s=20) == 2
     await clerk.close()
     await master.execute("DROP OWNED BY clerk; DROP ROLE clerk")
@@ -260,7 +270,7 @@ async def test_a_scheduler_refuses_late_what_it_cannot_run(
     postgres: PostgresServer, schema: str, owner: Owner, client: AsyncClient
 ) -> None:
     connection = await asyncpg.connect(postgres.url())
-    task = await submit_in(connection, "shout", {}, schema=schema)
+    task = await committed(connection, "shout", {}, schema=schema)
     await connection.close()
     with pytest.raises(TaskFailed, match="needs 'text'"):
         await client.result(task, timeout_s=20)
@@ -270,7 +280,7 @@ async def test_ids_are_given_once_whoever_asks(postgres: PostgresServer, schema:
     tasks = [(await client.submit("echo", {"value": 0})).id]
     connections = [await asyncpg.connect(postgres.url()) for _ in range(4)]
     for _ in range(25):
-        tasks += [await submit_in(connection, "echo", {"value": 1}, schema=schema) for connection in connections]
+        tasks += [await committed(connection, "echo", {"value": 1}, schema=schema) for connection in connections]
         tasks += [(await client.submit("echo", {"value": 2})).id]
     assert len(set(tasks)) == len(tasks)
     rows = await ask(postgres, f"x?schema={schema}", "SELECT first, last FROM intake ORDER BY first")
@@ -316,10 +326,10 @@ async def test_of_transactions_that_commit_together_few_notify(
         await execute("BEGIN")
         await submit_in(connection, "echo", {"value": 0}, schema=schema)
         await execute("ROLLBACK")
-        await submit_in(connection, "echo", {"value": 0}, schema=schema)
+        await committed(connection, "echo", {"value": 0}, schema=schema)
         assert await asyncio.wait_for(heard.get(), 20) == ""
         for value in range(100):
-            await submit_in(connection, "echo", {"value": value}, schema=schema)
+            await committed(connection, "echo", {"value": value}, schema=schema)
         took = await connection.fetchval("SELECT clock_timestamp()") - begun
     assert heard.qsize() <= 20 * took.total_seconds()
 
@@ -341,6 +351,6 @@ async def test_a_temporary_table_is_not_taken_for_one_of_the_ledger(
     parent = await client.submit("echo", {})
     async with by_asyncpg(postgres.url()) as (connection, execute):
         await execute(f"CREATE TEMPORARY TABLE {table} (theirs text)")
-        task = await submit_in(connection, "echo", schema=schema, depends_on=parent.id, idempotency_key="k")
+        task = await committed(connection, "echo", schema=schema, depends_on=parent.id, idempotency_key="k")
     assert (await client.status(task)).state == "pending"
     assert len(await ask(postgres, url, "SELECT 1 FROM idempotency")) == 1

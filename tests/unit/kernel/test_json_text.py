@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import datetime as dt
 import math
+from array import array
 from collections import OrderedDict
 from typing import Any
 
@@ -140,3 +141,7 @@ def test_the_limit_counts_bytes_and_names_both_sizes() -> None:
     assert failure.kind == "ResultTooLarge"
     assert "12 bytes" in failure.message
     assert "limit is 10" in failure.message
+
+
+def test_what_can_become_a_list_is_told_how() -> None:
+    assert refused({"mean": array("d", [1.0])}).endswith("which JSON cannot carry; give its .tolist()")
