@@ -16,7 +16,7 @@ The errors come from five blocks a third, so this is a t of 8 degrees of freedom
 """
 HOUR_S: Final = 3_600.0
 
-Word = Literal["flat", "grows", "told"]
+Word = Literal["flat", "unclear", "grows", "told"]
 
 
 class Quantity(msgspec.Struct, frozen=True):
@@ -56,9 +56,9 @@ class Trend(msgspec.Struct, frozen=True):
 def trend(quantity: Quantity, times_s: Sequence[float], values: Sequence[float]) -> Trend:
     """Compare the last third of a run with its middle third; the first third may warm up.
 
-    It grows when the change is both larger than what is allowed and too certain to be noise. Samples that follow each
-    other are alike, so that their scatter says too little of the noise: each third is cut into five blocks, and the
-    scatter of the medians of the blocks counts.
+    It grows when the change is both larger than what is allowed and too certain to be noise; where it is only larger,
+    it is unclear. Samples that follow each other are alike, so that their scatter says too little of the noise: each
+    third is cut into five blocks, and the scatter of the medians of the blocks counts.
     """
     middle, last = _third(times_s, values, 1), _third(times_s, values, 2)
     before, after = median(middle), median(last)
@@ -67,8 +67,9 @@ def trend(quantity: Quantity, times_s: Sequence[float], values: Sequence[float])
     worse = -change if quantity.falls else change
     allowed = max(quantity.share * abs(before), quantity.least)
     noise = math.sqrt(_error(_blocks(middle)) + _error(_blocks(last)))
-    grows = worse > allowed and worse > CERTAIN * noise
-    word: Word = ("grows" if grows else "flat") if quantity.judged else "told"
+    word: Word = "told"
+    if quantity.judged:
+        word = "flat" if worse <= allowed else "grows" if worse > CERTAIN * noise else "unclear"
     per_hour = change * HOUR_S / apart_s if apart_s else 0.0
     return Trend(quantity.key, quantity.says, quantity.unit, before, after, worse, allowed, noise, per_hour, word)
 

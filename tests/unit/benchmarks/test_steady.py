@@ -38,6 +38,11 @@ def test_flat_noise_is_flat(seed: int) -> None:
     assert trend(MEMORY, SECONDS, [100.0 + each for each in slow_noise(seed, 1.0)]).verdict == "flat"
 
 
+def test_more_than_what_is_allowed_is_not_called_flat_for_its_noise() -> None:
+    outbreak = [100.0 + 200.0 * (at > 0.85 * SECONDS[-1]) for at in SECONDS]
+    assert trend(MEMORY, SECONDS, outbreak).verdict == "unclear"
+
+
 def test_a_saw_tooth_is_flat_and_one_that_climbs_is_not() -> None:
     teeth = [float(number * 37 % 500) for number in range(len(SECONDS))]
     tuples = Quantity("dead", "dead tuples", "", share=0.1, least=50.0)
