@@ -32,7 +32,8 @@ class Alarm:
         """Return when it is time to look again, after `longest_s` at the latest (None: there is no latest)."""
         now_s = time.monotonic()
         again_s = min(max(_AGAIN_S[0], now_s - self._woken_s), _AGAIN_S[1])
-        if now_s < self._alert_s:
+        # A look that began in that time may have missed what rang no bell for its sake, however long it took.
+        if self._woken_s < self._alert_s:
             longest_s = again_s
         # wait_for() of Python 3.11 forgets that its task was cancelled when what it waits for comes at the same time.
         with suppress(TimeoutError):

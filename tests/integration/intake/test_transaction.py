@@ -334,6 +334,25 @@ async def test_of_transactions_that_commit_together_few_notify(
     assert heard.qsize() <= 20 * took.total_seconds()
 
 
+async def test_clients_together_notify_no_more_than_one_does(
+    postgres: PostgresServer, url: str, schema: str, owner: Owner
+) -> None:
+    async def submit_some() -> None:
+        async with AsyncClient(url) as client:
+            for value in range(20):
+                await client.submit("echo", {"value": value})
+                await asyncio.sleep(0.05)
+
+    heard = list[str]()
+    async with by_asyncpg(postgres.url()) as (connection, _):
+        await connection.add_listener(channel_of(schema, "in"), lambda *told: heard.append(told[-1]))
+        begun = await connection.fetchval("SELECT clock_timestamp()")
+        await asyncio.gather(*(submit_some() for _ in range(8)))
+        took = await connection.fetchval("SELECT clock_timestamp()") - begun
+    # Those who look at the same instant both ring.
+    assert 0 < len(heard) <= 2 * 20 * took.total_seconds()
+
+
 @pytest.mark.parametrize("then", ["RESET ALL", "SET TRANSACTION READ ONLY"])
 async def test_what_a_transaction_sets_afterwards_does_not_fail_its_commit(
     postgres: PostgresServer, schema: str, owner: Owner, client: AsyncClient, then: str

@@ -220,6 +220,17 @@ SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = :pid::integer AND backen
 -- channel
 SELECT pg_notify(:channel::text, '');
 
+-- name: notify_owner
+-- Wake the owner, unless anybody did so within 50 ms: it still looks by itself then (0008_bell.sql). Who may not know that, wakes it.
+-- channel
+SELECT pg_notify(:channel::text, '')
+FROM (SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint AS us) AS now
+WHERE CASE
+    WHEN NOT (has_sequence_privilege('intake_rung', 'SELECT') AND has_sequence_privilege('intake_rung', 'UPDATE')) THEN true
+    WHEN abs(now.us - coalesce(pg_sequence_last_value('intake_rung'), 0)) < 50000 THEN false
+    ELSE setval('intake_rung', now.us) > 0
+END;
+
 -- name: intake_of
 -- The row that may hold this id, if it is ready: as `intake_waiting`.
 -- id
