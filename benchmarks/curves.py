@@ -23,12 +23,12 @@ text{font:11px system-ui,sans-serif;fill:var(--soft)}.title{font-weight:600;font
 .name{font-weight:600;font-size:12px;fill:var(--ink)}.page{fill:var(--page)}.grid{stroke:var(--grid)}
 polyline{fill:none;stroke-width:2;stroke-linejoin:round}polyline.flat{stroke:var(--good)}
 polyline.grows{stroke:var(--bad)}polyline.told{stroke:var(--told)}circle.flat{fill:var(--good)}circle.grows{fill:var(--bad)}
-circle.told{fill:var(--told)}text.grows{fill:var(--bad)}
+polyline.unclear{stroke:var(--told)}circle.told,circle.unclear{fill:var(--told)}text.grows{fill:var(--bad)}
 """
 
 
 class Chart(msgspec.Struct, frozen=True):
-    """One curve over one axis, which begins at 0 upwards; `kind` is ``flat``, ``grows`` or ``told`` and colours it."""
+    """One curve over one axis, which begins at 0 upwards; `kind` is a verdict of `steady.Word` and colours it."""
 
     name: str
     unit: str
