@@ -45,7 +45,7 @@ from wsaios.scheduler.core import Core
 from wsaios.scheduler.inspect import Read
 from wsaios.scheduler.lifecycle import Lifecycle
 from wsaios.scheduler.loop import Log, Loop
-from wsaios.scheduler.maintenance.prune import RETENTION_S, Pruning
+from wsaios.scheduler.maintenance.prune import MAX_RETENTION_S, Pruning
 from wsaios.scheduler.notices import Notices
 from wsaios.scheduler.reorder import ORDER
 from wsaios.scheduler.service import Limits, Service
@@ -83,8 +83,9 @@ class Settings(msgspec.Struct, frozen=True):
     """How a scheduler is set up; `lanes` are added to, or replace, the lanes ``default``,
     ``thread`` and ``process`` (a slot for each processor, and short calls at hand beyond them).
 
-    `retention_s` is how long finished work is kept. `http_allow_private`: actions of type ``api``, steps with ``http``
-    and callbacks may call addresses that are not public; WSAIOS_HTTP_ALLOW_PRIVATE=1 allows it, too.
+    `retention_s` is how long finished work is kept; None: as the last one said who named it for this ledger, else 7
+    days. `http_allow_private`: actions of type ``api``, steps with ``http`` and callbacks may call addresses that are
+    not public; WSAIOS_HTTP_ALLOW_PRIVATE=1 allows it, too.
     `only_client`: it decides nothing, and only takes work in; with `carries` runs of workflows go on as far as nothing
     must start for it. `who` is what others are told of this process.
 
@@ -100,7 +101,7 @@ class Settings(msgspec.Struct, frozen=True):
     lanes: tuple[LaneSpec, ...] = ()
     limits: Limits = Limits()
     grace_s: float = GRACE_S
-    retention_s: float = RETENTION_S
+    retention_s: float | None = None
     policy: str | AnyPolicy | None = None
     fair_share: bool | FairShare | None = None
     only_client: bool = False
@@ -176,9 +177,12 @@ class Lazy:
         self._reads: Reads | None = None
 
     def __getattr__(self, name: str) -> Any:
-        if self._reads is None:
-            self._reads = self._ledger.reads()
-        return getattr(self._reads, name)
+        def asked(*arguments: object) -> Any:
+            if self._reads is None:
+                self._reads = self._ledger.reads()
+            return getattr(self._reads, name)(*arguments)
+
+        return asked
 
     def renew(self) -> None:
         """The ledger was closed, and what it gave out with it."""
@@ -309,7 +313,7 @@ class Parts:
         self.callback_keys = callback_keys(settings)
         # Who only takes work in need not have the secret: the scheduler that runs it signs.
         self.service.workflows.signs = settings.only_client or bool(self.callback_keys)
-        self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log, settings.retention_s)
+        self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log)
         self.lifecycle = Lifecycle(self.loop, self.engine, reader, self.pruning, settings.grace_s)
         self._language = Cel(CEL_STEPS, CEL_PIECE_STEPS)
         self._rng = random.Random()  # noqa: S311  # jitter, no secret
@@ -380,6 +384,7 @@ class Parts:
         if not self.settings.only_client:
             core.wanted_limits = unlike(self.settings.bounds, opening.facts)
             core.wanted_triggers = self._declared
+            core.wanted_facts = self.pruning.keep_for(self.settings.retention_s, opening.facts)
         return core
 
     def _watcher_failed(self, error: BaseException) -> None:
@@ -464,6 +469,8 @@ def _check(settings: Settings) -> None:
         raise InvalidInput("limits", f"must be Limits(…), not {settings.limits!r:.80}")
     for field in msgspec.structs.fields(Limits):
         whole(f"limits.{field.name}", getattr(settings.limits, field.name), 1, MAX_LIMIT)
+    if settings.retention_s is not None:
+        seconds("retention_s", settings.retention_s, 0.0, MAX_RETENTION_S)
     seconds("lease_s", settings.lease_s, MIN_LEASE_S, 3600.0)
     ordering_of(Ordering(), settings.policy, fair_share=settings.fair_share)
     limits_of(settings.bounds)

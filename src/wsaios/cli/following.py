@@ -4,7 +4,7 @@ import asyncio
 import sys
 import time
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from pathlib import Path
 from typing import Any, Final, NoReturn, Protocol, TypeVar
 
@@ -17,7 +17,7 @@ from wsaios.cli.output import only_json, print_json, print_lines
 from wsaios.cli.run_views import path_lines, run_fields, run_json, step_json, step_lines
 from wsaios.cli.streams import complain
 from wsaios.door.line import RETRY_S
-from wsaios.kernel.errors import LedgerOwned, NoOwner
+from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable, NoOwner
 from wsaios.kernel.views import RunView, StepView
 from wsaios.sdk.client import AsyncClient
 from wsaios.sdk.handles import Run
@@ -190,8 +190,10 @@ async def _followed(verbs: Verbs, run_id: str, limit: int, *, quiet: bool) -> To
     try:
         if not quiet and sys.stderr.isatty():
             await _drawn(verbs, run_id, end)
-        elif (await verbs.run_status(run_id)).state == "paused":
-            complain(f"{run_id} is paused; this lets it go on: wsaios workflow resume {run_id}")
+        else:
+            with suppress(LedgerUnavailable):
+                if (await verbs.run_status(run_id)).state == "paused":
+                    complain(f"{run_id} is paused; this lets it go on: wsaios workflow resume {run_id}")
         view = await end
     finally:
         end.cancel()
@@ -213,9 +215,14 @@ async def _drawn(verbs: Verbs, run_id: str, end: "asyncio.Future[RunView]") -> N
     with Live(console=console, auto_refresh=False, transient=True) as live:
         while not end.done():
             began = time.monotonic()
-            view, steps = await verbs.run_status(run_id), await verbs.run_steps(run_id)
-            room = max(5, min(_LIVE_STEPS, console.height - 12))
-            lines = [*run_fields(view, steps), "", *step_lines(view, _telling(steps, room), room)]
+            try:
+                view, steps = await verbs.run_status(run_id), await verbs.run_steps(run_id)
+            except LedgerUnavailable as error:
+                # The run goes on meanwhile; whether there is any hope is for `end` to say.
+                lines = [f"waiting for the ledger: {error.reason}"]
+            else:
+                room = max(5, min(_LIVE_STEPS, console.height - 12))
+                lines = [*run_fields(view, steps), "", *step_lines(view, _telling(steps, room), room)]
             live.update(Text("\n".join(lines), no_wrap=True, overflow="ellipsis"), refresh=True)
             pause_s = max(_FRAME_S, _SHARE * (time.monotonic() - began))
             await asyncio.wait((end,), timeout=pause_s)

@@ -5,8 +5,8 @@ The scheduler, when one lives, is asked through a table what only it knows.
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from secrets import token_hex
 from typing import Any, Final, TypeVar, cast
@@ -193,7 +193,7 @@ class Mail:
         """
         places, desk = Places(ranges), self._desk
         with self._afar:
-            async with self._ends.heard():
+            async with self._insisting(self._ends.heard):
                 handle = await desk.ask(FollowOpen(ranges))
                 try:
                     while places.left:
@@ -261,7 +261,7 @@ class Mail:
                 return await self._insist(lambda: self._results.awaited(ask.task))
             return await self._insist(lambda: self._desk.ask(ask))
 
-        async with self._ends.heard():
+        async with self._insisting(self._ends.heard):
             if patient or self.expects_owner:
                 return cast("A", await work())
             return cast("A", await self._attended(work, lambda: "not everything that was asked for has ended"))
@@ -278,7 +278,7 @@ class Mail:
             await asyncio.wait((task,), timeout=None if self.expects_owner else _AT_ONCE_S)
             if task.done():
                 return task.result()
-            async with self._ends.abandoned() as nobody:
+            async with self._insisting(self._ends.abandoned) as nobody:
                 await asyncio.wait((task, nobody), return_when=asyncio.FIRST_COMPLETED)
             if not task.done():
                 raise NoOwner(self.name, what())
@@ -408,6 +408,12 @@ class Mail:
                 if time.monotonic() > until_s or error.unmade or not self._link.doubtful:
                     raise
             await asyncio.sleep(_AT_ONCE_S)
+
+    @asynccontextmanager
+    async def _insisting(self, block: Callable[[], AbstractAsyncContextManager[T]]) -> AsyncIterator[T]:
+        """The same for entering a block."""
+        async with AsyncExitStack() as stack:
+            yield await self._insist(lambda: stack.enter_async_context(block()))
 
     async def _made(self, work: Callable[[], Awaitable[T]]) -> T:
         """What the work brings, on a ledger that is made for it when there is none."""

@@ -99,6 +99,7 @@ class Core:
         self.wanted: Ordering | None = None
         self.wanted_limits: list[Limit] = []
         self.wanted_triggers: Sequence[TriggerSpec] = ()
+        self.wanted_facts: list[tuple[str, str, Any]] = []
         self._settled = False
         self.heritage = Heritage()
         self._handle: dict[type, Callable[[Any], None]] = {
@@ -155,6 +156,9 @@ class Core:
         if self.wanted_limits:
             self.bounds.set(self.wanted_limits)
             self.wanted_limits = []
+        if self.wanted_facts:
+            book.commit.facts += self.wanted_facts
+            self.wanted_facts = []
         if answer is not None:
             self._hear(answer)
         self.runs.sifting.run()

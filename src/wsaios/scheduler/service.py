@@ -58,6 +58,7 @@ from wsaios.scheduler.fresh import Fresh
 from wsaios.scheduler.inspect import Inspector, Read, batch_view
 from wsaios.scheduler.last_look import in_time
 from wsaios.scheduler.loop import Loop
+from wsaios.scheduler.patience import patiently
 from wsaios.scheduler.places import Places
 from wsaios.scheduler.steering import Steering
 from wsaios.scheduler.triggering import TriggerService
@@ -489,7 +490,7 @@ class Service(Submissions):
             core = self._loop.core
             tasks = {} if core is None else core.book.tasks
             doubtful = [number for number in asked[place : place + _PAGE] if number not in tasks]
-            _, missing = await self._read(self._reads.ends, doubtful) if doubtful else ((), ())
+            _, missing = await patiently(self._loop, self._read, self._reads.ends, doubtful) if doubtful else ((), ())
             if missing:
                 raise UnknownTask(encode(missing[0]))
 
@@ -498,7 +499,7 @@ class Service(Submissions):
         for part in (IdRange(*item) for item in ranges):
             first = part.first
             while part.length:
-                page = await self._read(self._reads.outcomes, first, part.last, _OUTCOMES)
+                page = await patiently(self._loop, self._read, self._reads.outcomes, first, part.last, _OUTCOMES)
                 for outcome, result in page:
                     if part.place_of(outcome.id) is not None:
                         yield outcome, result
@@ -537,10 +538,8 @@ class Service(Submissions):
             first = span[0]
             while True:
                 try:
-                    page = await self._read(self._reads.ended_ids, first, span[1], _PAGE)
+                    page = await patiently(self._loop, self._read, self._reads.ended_ids, first, span[1], _PAGE)
                 except LedgerUnavailable as error:
-                    if self._loop.running():
-                        raise
                     raise self._loop.not_running() from error
                 for item in page:
                     yield item

@@ -28,6 +28,7 @@ from wsaios.planning.workflow.inputs import bound, chosen
 from wsaios.planning.workflow.plan import Plan, plan_of
 from wsaios.scheduler.last_look import in_time
 from wsaios.scheduler.loop import Loop
+from wsaios.scheduler.patience import patiently
 from wsaios.scheduler.recall import state_of
 from wsaios.scheduler.steps import NoLanguage
 from wsaios.scheduler.versions import Post, Versions
@@ -165,6 +166,9 @@ class Workflows:
         if view.state != RunState.SUCCEEDED.word:
             failure = view.failure or Failure("", "")
             raise RunFailed(view.id, view.state, failure.kind, failure.message)
+        return await patiently(self._loop, self._output, number)
+
+    async def _output(self, number: int) -> JsonValue:
         run = await self._run(number)
         if run.output is not None:
             said: JsonValue = msgspec.json.decode(run.output)

@@ -2,8 +2,8 @@
 
 import asyncio
 import time
-from collections.abc import Iterator, Mapping
-from typing import Final, Literal, Protocol
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from typing import Final, Literal, Protocol, TypeVar
 
 from wsaios.bootstrap import GRACE_S, Parts, Settings
 from wsaios.kernel.errors import Interrupted, LedgerBroken, LedgerUnavailable, Unacknowledged
@@ -12,6 +12,7 @@ from wsaios.kernel.ids import IdRange, decode, encode, walk
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState
 from wsaios.ledger.location import locate
+from wsaios.scheduler.patience import patiently
 from wsaios.sdk.batch_claim import given_up, owns_out, refuse_foreign, refuse_ledger, refuse_unknown
 from wsaios.sdk.batch_halts import limits_told, refuse_paused, why_still
 from wsaios.sdk.batch_plan import Plan
@@ -20,11 +21,11 @@ from wsaios.sdk.origin import lanes_from, ledger_from
 from wsaios.sdk.result_files import result_files
 
 Phase = Literal["check", "accept", "run", "write"]
+T = TypeVar("T")
 TICK_S: Final = 0.1
 STILL_S: Final = 10.0
 _TOLD_EVERY: Final = 1000
 _BATCHES_KNOWN: Final = 10_000
-_NEVER_S: Final = 1e10
 _GIVEN_UP: Final = "replaced by a fresh run"
 
 
@@ -68,7 +69,7 @@ class BatchRun:
         refuse_ledger(plan, location.path)
         if not location.remote and (location.path is None or not location.path.exists()):
             refuse_unknown(plan, plan.paths.existing())
-        settings = Settings(lanes_from(plan.folder), grace_s=self._grace_s, retention_s=_NEVER_S, serves=False)
+        settings = Settings(lanes_from(plan.folder), grace_s=self._grace_s, serves=False)
         self._parts = Parts(self._url, settings, plan.handlers, {spec.name: spec for spec in plan.specs})
         # Nothing of what the ledger holds may start before this batch is known.
         self._parts.loop.post(Hold(held=True))
@@ -168,20 +169,28 @@ class BatchRun:
         done, since_s, patience_s = -1, time.monotonic(), STILL_S
         try:
             while not finished.done():
-                view = await parts.service.inspector.batch(batch.id)
+                view = await self._read(parts.service.inspector.batch, batch.id)
                 listener.advance(view.done, view.done - view.ended.get(State.SUCCEEDED.word, 0))
                 if view.done != done:
                     done, since_s, patience_s = view.done, time.monotonic(), STILL_S
                 elif time.monotonic() - since_s > patience_s:
-                    if why := await why_still(parts, batch):
+                    if why := await self._read(why_still, parts, batch):
                         listener.note(why)
                     since_s, patience_s = time.monotonic(), 2 * patience_s
                 await asyncio.wait([finished], timeout=TICK_S)
             await finished
         finally:
             finished.cancel()
-        self._batch = over = await parts.service.batch(batch.id)
+        self._batch = over = await self._read(parts.service.batch, batch.id)
         listener.advance(over.rows, over.rows - over.ended.get(State.SUCCEEDED, 0))
+
+    async def _read(self, read: Callable[..., Awaitable[T]], *arguments: object) -> T:
+        """What runs goes on while the ledger is away, and a look at it must not end that."""
+        try:
+            return await read(*arguments)
+        except LedgerUnavailable as error:
+            self._listener.note(f"waiting for the ledger: {error.reason}")
+        return await patiently(self._parts.loop, read, *arguments)
 
     async def _write(self, batch: Batch) -> None:
         plan, parts = self._plan, self._parts

@@ -167,4 +167,6 @@ class SimLedger:
         if not self._who:
             raise LedgerUnavailable(self.name, "it is not open; call open() first")
         if not self._sound:
-            raise LedgerUnavailable(self.name, "a commit failed; nothing can be written before reopen()")
+            raise LedgerUnavailable(
+                self.name, "a commit before this one failed; nothing is written until the ledger is reopened"
+            )

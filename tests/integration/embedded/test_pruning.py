@@ -1,5 +1,7 @@
 """Finished work goes after its retention time, unless its batch is kept."""
 
+import asyncio
+
 import pytest
 
 from wsaios import Scheduler, Settings, errors
@@ -27,3 +29,27 @@ async def test_finished_work_is_pruned_after_its_retention_and_kept_batches_stay
         with pytest.raises(errors.UnknownBatch):
             await passing.status()
         assert (await kept.status()).finished
+
+
+async def test_a_program_that_lives_for_a_moment_prunes_too(url: str) -> None:
+    async with Scheduler(url) as first:
+        first.add_handler("one", lambda: 1)
+        task = await first.submit("one")
+        await task.result(timeout_s=10)
+    async with asyncio.timeout(30), Scheduler(url, settings=Settings(retention_s=0)) as second:
+        with pytest.raises(errors.UnknownTask):  # noqa: PT012  # until it is gone
+            while (await second.status(task.id)).state == "succeeded":  # noqa: ASYNC110  # pruning tells nobody
+                await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize("serves", [False, True])
+async def test_who_names_no_retention_keeps_to_that_of_the_ledger(url: str, serves: bool) -> None:
+    async with Scheduler(url, settings=Settings(retention_s=0, serves=serves)) as first:
+        await first.flush()
+    async with Scheduler(url) as second:
+        second.add_handler("one", lambda: 1)
+        task = await second.submit("one")
+        await task.result(timeout_s=10)
+        await second._parts.pruning.round()  # noqa: SLF001  # its rounds come every ten minutes
+        with pytest.raises(errors.UnknownTask):
+            await task.status()

@@ -5,6 +5,7 @@ import os
 import signal
 from collections.abc import Callable
 from contextlib import closing
+from itertools import count
 from typing import Any
 
 import psycopg
@@ -14,10 +15,12 @@ from tests.conformance.ledger.desk import Desk, shard
 from tests.integration.embedded.conftest import Gate
 from tests.servers.fault_proxy import Fault, FaultProxy
 from tests.servers.postgres import PostgresServer
-from wsaios import Scheduler, Settings
+from wsaios import AsyncClient, Scheduler, Settings, Workflow
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
+from wsaios.kernel.ledger import Answer, Question
 from wsaios.ledger.postgres.address import address_of
 from wsaios.ledger.postgres.ledger import PostgresLedger
+from wsaios.ledger.postgres.reads import PostgresReads
 from wsaios.ledger.postgres.session import Session
 
 LIMIT_S = 60.0
@@ -134,3 +137,40 @@ async def test_what_runs_goes_on_over_an_outage_that_is_longer_than_the_lease(du
         gate.open()
         await task.result(timeout_s=LIMIT_S)
         assert (first.on_standby, second.on_standby, gate.came) == (False, True, ["once"])
+
+
+async def test_waits_that_begin_in_an_outage_sit_it_out(durable_postgres: PostgresServer) -> None:
+    async def followed(verbs: Scheduler | AsyncClient) -> int:
+        return len([task async for task in verbs.as_completed(batch)])
+
+    url, gate = durable_postgres.fresh(), Gate()
+    async with Scheduler(url) as scheduler, AsyncClient(url, retry_s=LIMIT_S) as client:
+        scheduler.add_handler("gate", gate)
+        batch = await scheduler.submit_many("gate", [{"name": "a"}, {"name": "b"}])
+        await gate.seen(2)
+        await client.batch_status(batch.id)
+        await asyncio.to_thread(durable_postgres.stop)
+        waits = asyncio.gather(followed(scheduler), followed(client))
+        with pytest.raises(LedgerUnavailable):
+            await scheduler.batch_status(batch.id)
+        await asyncio.to_thread(durable_postgres.start)
+        gate.open()
+        assert list(await asyncio.wait_for(waits, LIMIT_S)) == [2, 2]
+
+
+async def test_the_result_of_a_run_is_read_again_when_its_session_was_ended(
+    postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def second_fails(self: PostgresReads, question: Question) -> Answer:
+        if next(looks) == 1:
+            raise LedgerUnavailable("the ledger", "the connection to the server is lost")
+        return asked(self, question)
+
+    looks, asked, flow = count(), PostgresReads.asked, Workflow("one")
+    flow.step("only", handler="one")
+    async with Scheduler(postgres.fresh()) as scheduler:
+        scheduler.add_handler("one", lambda: 1)
+        run = await scheduler.run_workflow(flow)
+        assert await run.result(LIMIT_S) == {"only": 1}
+        monkeypatch.setattr(PostgresReads, "asked", second_fails)
+        assert await run.result() == {"only": 1}

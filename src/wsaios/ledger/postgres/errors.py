@@ -39,7 +39,7 @@ _MEANINGS: Final[tuple[Meaning, ...]] = (
         "the driver cannot connect with these options; check the URL and the variables PG… of the environment",
     ),
     (asyncpg.TooManyConnectionsError, LedgerUnavailable, "the server has no connection left; raise max_connections"),
-    (asyncpg.DiskFullError, LedgerUnavailable, "the server's disk is full; make room and start again"),
+    (asyncpg.DiskFullError, LedgerUnavailable, "the server's disk is full; make room"),
     (
         asyncpg.ReadOnlySQLTransactionError,
         LedgerUnavailable,

@@ -332,7 +332,9 @@ class PostgresLedger:
         if self._owned is None:
             raise LedgerUnavailable(self.name, "it is not open; call open() first")
         if not self._owned.sound:
-            raise LedgerUnavailable(self.name, "a commit failed; nothing can be written before reopen()")
+            raise LedgerUnavailable(
+                self.name, "a commit before this one failed; nothing is written until the ledger is reopened"
+            )
         return self._owned
 
 

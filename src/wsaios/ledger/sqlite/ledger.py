@@ -322,5 +322,7 @@ class SqliteLedger:
         if self._session is None:
             raise LedgerUnavailable(self.name, "it is not open; call open() first")
         if not self._session.sound:
-            raise LedgerUnavailable(self.name, "a commit failed; nothing can be written before reopen()")
+            raise LedgerUnavailable(
+                self.name, "a commit before this one failed; nothing is written until the ledger is reopened"
+            )
         return self._session

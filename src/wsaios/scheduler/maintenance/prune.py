@@ -1,32 +1,45 @@
 """Takes finished work out of the ledger after its retention time, in small steps."""
 
 import asyncio
-from typing import Final
+from collections.abc import Iterable
+from typing import Any, Final
 
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.ledger import Ledger
 from wsaios.kernel.ports import Clock
 from wsaios.scheduler.loop import Log, Loop
 
+Fact = tuple[str, str, Any]
 RETENTION_S: Final = 7 * 86_400.0
+MAX_RETENTION_S: Final = 1e10
+_FACT: Final = ("retention", "seconds")
 _EVERY_S: Final = 600.0
 _ROWS: Final = 1000
 _PAUSE_S: Final = 0.05
 
 
 class Pruning:
-    """Every ten minutes, a thousand rows at a time with a pause between, so that commits are not held up."""
+    """At the start and every ten minutes: a thousand rows at a time, with pauses, so that commits are not held up."""
 
-    def __init__(self, loop: Loop, ledger: Ledger, clock: Clock, log: Log, retention_s: float = RETENTION_S) -> None:
+    def __init__(self, loop: Loop, ledger: Ledger, clock: Clock, log: Log) -> None:
         self._loop = loop
         self._ledger = ledger
         self._clock = clock
         self._log = log
-        self._retention_us = int(retention_s * 1e6)
+        self._retention_us: int | None = None
         self._task: asyncio.Task[None] | None = None
 
+    def keep_for(self, wanted_s: float | None, facts: Iterable[Fact]) -> list[Fact]:
+        """Keep work for so long, or else as the facts of the ledger say; returns what is to be written there.
+
+        Nothing is pruned before this is said.
+        """
+        stored_s = next((value for component, key, value in facts if (component, key) == _FACT), RETENTION_S)
+        self._retention_us = int((stored_s if wanted_s is None else wanted_s) * 1e6)
+        return [] if wanted_s in {None, stored_s} else [(*_FACT, wanted_s)]
+
     def start(self) -> None:
-        """Begin; the first round is after the first interval."""
+        """Begin, with a round: many programs do not live for ten minutes."""
         self._task = asyncio.get_running_loop().create_task(self._run(), name="wsaios-prune")
 
     async def stop(self) -> None:
@@ -39,7 +52,7 @@ class Pruning:
     async def round(self) -> int:
         """Prune everything that is over now; returns how many rows went."""
         total, gone = 0, _ROWS
-        while gone >= _ROWS and self._loop.running():
+        while gone >= _ROWS and self._loop.running() and self._retention_us is not None:
             before_us = self._clock.now_us() - self._retention_us
             gone = await self._loop.upkeep(self._prune, before_us)
             total += gone
@@ -54,8 +67,9 @@ class Pruning:
 
     async def _run(self) -> None:
         while True:
-            await asyncio.sleep(_EVERY_S)
             try:
                 await self.round()
             except WsaiosError as error:
-                self._log.warning("pruning failed; it is tried again later", reason=str(error))
+                if self._loop.running():
+                    self._log.warning("pruning failed; it is tried again later", reason=str(error))
+            await asyncio.sleep(_EVERY_S)
