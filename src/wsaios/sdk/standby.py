@@ -1,7 +1,6 @@
 """A scheduler beside a live one on the same ledger: it hands work in, and takes over when the other one is gone."""
 
 import asyncio
-import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from functools import wraps
@@ -22,6 +21,7 @@ T = TypeVar("T")
 S = TypeVar("S", bound="CanStandBy")
 LOOK_S: Final = 0.2
 _AWAY_S: Final = 1.0
+_GAP_S: Final = 2.0
 _FOLLOW_S: Final = 1.0
 _TROUBLE_S: Final = 5.0
 _ONCE: Final = frozenset({"submit_many"})
@@ -50,7 +50,7 @@ class Standby:
         self._next_s = 0.0
         self._seen = False
         self._lease_s = lease_s
-        self._cut_off_s = -math.inf
+        self._looked_s, self._spared_until_s, self._lapsed = 0.0, 0.0, False
         self._task: asyncio.Task[None] | None = None
         self._ended: asyncio.Future[BaseException] = asyncio.get_running_loop().create_future()
 
@@ -91,6 +91,7 @@ class Standby:
                 self._log.error("not all that ran here was ended", reason=f"{type(error).__name__}: {error}")
 
     async def _watch(self) -> None:
+        self._looked_s = time.monotonic()
         while True:
             pause_s = LOOK_S
             try:
@@ -127,14 +128,21 @@ class Standby:
         except LedgerUnavailable as error:
             # One that was there and is gone may be about to be restored.
             if not error.unmade or (self._seen and not error.schema):
-                self._cut_off_s = time.monotonic()
                 raise
             await asyncio.sleep(_AWAY_S)
             return True
         self._seen = True
+        spared = self._spares(lapsed=claim.lapsed)
         await self._announce()
-        # What kept this one from the server may have kept the owner from renewing its lease.
-        return claim.free and not (claim.lapsed and time.monotonic() - self._cut_off_s < self._lease_s)
+        return claim.free and not spared
+
+    def _spares(self, *, lapsed: bool) -> bool:
+        """What kept this one from looking may have kept the owner from renewing its lease: it gets one more, once."""
+        now_s = time.monotonic()
+        if now_s - self._looked_s > _GAP_S and not self._lapsed:
+            self._spared_until_s = now_s + self._lease_s
+        self._looked_s, self._lapsed = now_s, lapsed
+        return lapsed and now_s < self._spared_until_s
 
     async def _announce(self) -> None:
         """Have clients that find no owner wait for this one; said at every look, for the session may be a new one.

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import time
 from collections.abc import Callable
 from contextlib import closing
 from itertools import count
@@ -24,6 +25,7 @@ from wsaios.ledger.postgres.reads import PostgresReads
 from wsaios.ledger.postgres.session import Session
 
 LIMIT_S = 60.0
+GAP_S = 2.1
 
 
 @pytest.fixture
@@ -101,8 +103,9 @@ async def test_an_owner_that_does_not_come_back_is_replaced_then(durable_postgre
         assert second.open(1, "second").epoch == 2
 
 
+@pytest.mark.parametrize("how", ["refused", "held_up"])
 async def test_a_standby_that_was_cut_off_too_gives_the_owner_a_lease(
-    postgres: PostgresServer, asked: list[str]
+    postgres: PostgresServer, asked: list[str], how: str
 ) -> None:
     url, proxy = postgres.fresh(), FaultProxy(lambda: postgres.port)
     proxy.start()
@@ -111,10 +114,13 @@ async def test_a_standby_that_was_cut_off_too_gives_the_owner_a_lease(
             Desk(first)
             far = url.replace(f":{postgres.port}/", f":{proxy.port}/")
             async with Scheduler(far, settings=Settings(lease_s=LIMIT_S)) as second:
-                proxy.set(Fault(cut=True))
-                proxy.cut()
-                before = proxy.accepted
-                await until(lambda: proxy.accepted > before + 1)
+                await until(lambda: asked.count("standby_announce") > 2)
+                if how == "refused":
+                    proxy.set(Fault(cut=True))
+                    proxy.cut()
+                    await asyncio.sleep(GAP_S)
+                else:
+                    time.sleep(GAP_S)  # to the standby, as a way that is silent and then speaks again
                 assert lease_ended(postgres, url)
                 asked.clear()
                 proxy.heal()
@@ -133,7 +139,7 @@ async def test_what_runs_goes_on_over_an_outage_that_is_longer_than_the_lease(du
         await gate.seen(1)
         await asyncio.to_thread(durable_postgres.stop)
         await asyncio.sleep(Settings().lease_s)
-        await asyncio.to_thread(durable_postgres.start)
+        durable_postgres.start()
         gate.open()
         await task.result(timeout_s=LIMIT_S)
         assert (first.on_standby, second.on_standby, gate.came) == (False, True, ["once"])
@@ -153,7 +159,7 @@ async def test_waits_that_begin_in_an_outage_sit_it_out(durable_postgres: Postgr
         waits = asyncio.gather(followed(scheduler), followed(client))
         with pytest.raises(LedgerUnavailable):
             await scheduler.batch_status(batch.id)
-        await asyncio.to_thread(durable_postgres.start)
+        durable_postgres.start()
         gate.open()
         assert list(await asyncio.wait_for(waits, LIMIT_S)) == [2, 2]
 

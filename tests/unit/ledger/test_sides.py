@@ -55,7 +55,7 @@ POSTGRES_ONLY = {
     "schema_renamed",
     "schema_there",
     "schema_version",
-    "server_back_for",
+    "server_was_away",
     "session_busy",
     "lease_witness",
     "tables_there",

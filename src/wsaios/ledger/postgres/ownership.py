@@ -6,7 +6,6 @@ session. What makes either safe is neither, but the epoch that every commit chec
 """
 
 import asyncio
-import math
 import time
 from collections.abc import Collection
 from typing import Any, Final, NamedTuple
@@ -61,18 +60,18 @@ async def claim_of(session: Session) -> Claim:
     holder = Holder(kind, who, host, pid, boot_id, started, since_us)
     gone, late = holder.gone(), left_us is not None and left_us < 0
     locked = await session.value("lock_holder") if gone or late else None
-    if late and not gone and locked is not None and await _as_login(session, "session_busy", pid=locked):
+    if late and not gone and locked is not None and await _as_login(session, "session_busy", locked):
         # It waits for a lock, a slow disk or a slow way: it is not silent, and another one would wait there too.
         left_us = 0
     # A container may have the name of this machine and processes of its own.
     return Claim(named, holder, left_us, gone and locked is None, clean)
 
 
-async def _as_login(session: Session, name: str, **given: int) -> Any:
-    """What a statement about other sessions says to the login itself, whatever role that was given."""
+async def _as_login(session: Session, name: str, pid: int) -> Any:
+    """What a statement about another session says to the login itself, whatever role that was given."""
     await session.change("role_login", {})
     try:
-        return await session.value(name, **given)
+        return await session.value(name, pid=pid)
     finally:
         if not session.closed():
             await session.change("role_usual", {})
@@ -90,7 +89,7 @@ class Gate:
     async def enter(self, wait_s: float, lease_s: float = LEASE_S) -> None:
         """Take the lock; a client that holds it for its one commit is waited for, and so is the end of a lease.
 
-        No lease can be renewed while the server is away, so its owner has `lease_s` anew when the server is back.
+        No lease can be renewed while the server is away, so after that its owner has `lease_s` from now to come back.
 
         Raises:
             LedgerOwned: an owner holds it, or a client for longer than `wait_s`.
@@ -100,15 +99,13 @@ class Gate:
         while True:
             locked = await self._session.value("lock_take", schema=self._schema)
             claim = await self.claim()
-            if locked and claim is not None and claim.lapsed:
-                back_s = await _as_login(self._session, "server_back_for", since_us=claim.holder.since_us)
-                if back_s is not None and back_s < lease_s:
-                    claim = claim._replace(left_us=int((lease_s - back_s) * 1e6))
-                    until_s = math.inf
-            if locked and (claim is None or claim.free):
-                return
             waited_s = time.monotonic() - began
-            if locked:
+            if locked and (claim is None or claim.free):
+                may_return = claim is not None and claim.lapsed and waited_s < lease_s
+                if not (may_return and await self._session.value("server_was_away", lease_us=int(lease_s * 1e6))):
+                    return
+                await self.leave()
+            elif locked:
                 # Its connection was cut, or its machine is gone: it may come back while its lease runs.
                 await self.leave()
                 until_s = until_s or waited_s + _left_s(claim) + _GRACE_S
@@ -158,13 +155,13 @@ class Gate:
             # Whoever took the lock is about to write its name, unless it stands still.
             if waited_s >= max(_WRITING_S, wait_s):
                 pid = await self._holding()
-                if pid is None or await _as_login(self._session, "session_busy", pid=pid):
+                if pid is None or await _as_login(self._session, "session_busy", pid):
                     raise LedgerOwned(self._ledger, "a process that does not say its name")
                 await self._break(pid)
         elif claim.left_us < 0:
             pid = await self._holding()
             # A session that is at work may be that of a successor, who is about to write its name.
-            if pid is not None and (waited_s >= wait_s or not await _as_login(self._session, "session_busy", pid=pid)):
+            if pid is not None and (waited_s >= wait_s or not await _as_login(self._session, "session_busy", pid)):
                 await self._break(pid)
         elif (claim.holder.kind == "owner" and not claim.holder.gone()) or waited_s >= wait_s:
             raise LedgerOwned(self._ledger, claim.holder.described())
@@ -175,7 +172,7 @@ class Gate:
 
     async def _break(self, pid: int) -> None:
         try:
-            await _as_login(self._session, "lock_break", pid=pid)
+            await _as_login(self._session, "lock_break", pid)
         except asyncpg.InsufficientPrivilegeError as error:
             reason = (
                 f"the lease of its owner is over, but its session (process {pid} of the server) belongs to another "

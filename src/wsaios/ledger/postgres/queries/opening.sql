@@ -103,12 +103,13 @@ SELECT
     lease_until_us - (extract(epoch FROM clock_timestamp()) * 1000000)::bigint AS left_us, clean
 FROM owner;
 
--- name: server_back_for
--- Where the server was started, has recovered or was promoted since a time: for how long it has surely let sessions in, in seconds.
--- Only the oldest session tells, for a recovery may take any time. Else nothing.
--- since_us
-SELECT extract(epoch FROM clock_timestamp() - min(backend_start))::float8 FROM pg_stat_activity WHERE datname IS NOT NULL
-HAVING greatest(pg_postmaster_start_time(), pg_last_xact_replay_timestamp()) > to_timestamp(:since_us::bigint / 1e6);
+-- name: server_was_away
+-- Whether the server was started, has recovered or was promoted since the owner renewed its lease. That was after it began, by its own
+-- clock, which may be behind; and not long before its lease ended.
+-- lease_us
+SELECT extract(epoch FROM greatest(pg_postmaster_start_time(), pg_last_xact_replay_timestamp())) * 1000000
+    > greatest(since_us, lease_until_us - :lease_us::bigint - 60000000)
+FROM owner;
 
 -- name: copying_there
 -- Whether this is half a copy of another ledger.
