@@ -62,7 +62,7 @@ from wsaios.sdk.runs import (
     plan_from,
     recall_handlers,
 )
-from wsaios.sdk.serving import Serves
+from wsaios.sdk.serving import STARTED, Serves
 from wsaios.sdk.standby import Standby, or_handed_in, or_heard_of
 from wsaios.sdk.starts import Starts, no_second_start
 from wsaios.sdk.workflows import check_arguments
@@ -316,6 +316,7 @@ class Scheduler(Serves, Declares, Flows):
         if self._stopping is not None:
             raise no_second_start("stopped")
         self.home.settle()
+        STARTED.add(self)
         self._parts.loop.watch.listen(self._count_closed, waits=False)
         lease_s = self._parts.settings.lease_s
         standby = Standby(self.url, self._ownership, self._parts.log, lease_s) if self._stands_by else None

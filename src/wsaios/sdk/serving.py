@@ -3,27 +3,29 @@
 import asyncio
 import signal
 from abc import ABC, abstractmethod
-from collections.abc import Callable
 from contextlib import suppress
 from contextvars import ContextVar
 from types import TracebackType
 from typing import Any, Final, Self
+from weakref import WeakSet
 
 from wsaios.bootstrap import Parts
 from wsaios.engines.local.aside import CALL
+from wsaios.sdk.marshal import Home
 from wsaios.sdk.signals import Signals, end_by_sigterm
 from wsaios.sdk.standby import Standby
 from wsaios.sdk.starts import Starts
 
-_BLOCK: Final[ContextVar[Signals | None]] = ContextVar("wsaios_block", default=None)
-"""The signals of the outermost block that this code is in, or was begun in."""
-_SERVING: Final[dict[Signals, tuple[asyncio.AbstractEventLoop, "Serves"]]] = {}
-"""Every `run` and every block that is not over."""
+_BLOCKS: Final[ContextVar[tuple[Signals, ...]]] = ContextVar("wsaios_blocks", default=())
+"""The signals of the blocks that this code is in, or was begun in."""
+STARTED: Final["WeakSet[Serves]"] = WeakSet()
+"""Every scheduler of this process that was started."""
 
 
 class Serves(ABC):
     """`run` and ``async with``. Mixed into `Scheduler`."""
 
+    home: Home
     standby: Standby | None
     _parts: Parts
     _starts: Starts
@@ -63,7 +65,8 @@ class Serves(ABC):
             return
         self._starts.check()
         told = asyncio.Event()
-        signals = self._begin(told.set, signal.SIGTERM, signal.SIGINT)
+        signals = Signals(told.set)
+        signals.listen(signal.SIGTERM, signal.SIGINT)
         self._runs.add(told)
         serving, asked = asyncio.ensure_future(self._serve(told)), asyncio.ensure_future(told.wait())
         try:
@@ -77,7 +80,7 @@ class Serves(ABC):
             try:
                 await self._leave()
             finally:
-                _end(signals)
+                signals.close()
 
     async def __aenter__(self) -> Self:
         """As `start`. SIGTERM then cancels the task that entered, so that the block is left and `stop` runs.
@@ -86,37 +89,30 @@ class Serves(ABC):
         """
         self._starts.check()
         self._inside = asyncio.current_task()
-        if _nested():
-            self._signals = signals = self._begin(self._end_block)
-        else:
-            self._signals = signals = self._begin(self._end_block, signal.SIGTERM)
-            _BLOCK.set(signals)
+        self._signals = signals = Signals(self._end_block, _BLOCKS.get())
+        if not _in_a_handler():
+            signals.listen(signal.SIGTERM)
+        _BLOCKS.set((*signals.within, signals))
         try:
             await self.start()
         except asyncio.CancelledError:
             await self._leave_block()
             raise
         except BaseException:
-            _end(signals)
+            signals.close()
             raise
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """As `stop`. A process that was told to end by SIGTERM ends by it once all of its schedulers are stopped."""
+        """As `stop`. A process that got SIGTERM ends by it once all schedulers of this loop are stopped."""
         await self._leave_block()
 
     async def _serve(self, told: asyncio.Event) -> None:
         if not told.is_set():
             await self.start()
             raise await self._over()
-
-    def _begin(self, ask: Callable[[], None], *numbers: signal.Signals) -> Signals:
-        signals = Signals(ask)
-        signals.listen(*numbers)
-        _SERVING[signals] = (asyncio.get_running_loop(), self)
-        return signals
 
     def _end_runs(self) -> None:
         for told in self._runs:
@@ -140,23 +136,17 @@ class Serves(ABC):
         try:
             await self._leave()
             if signals is not None and signals.heard:
-                here = asyncio.get_running_loop()
-                others = [each for loop, each in list(_SERVING.values()) if loop is here]
+                others = [each for each in list(STARTED) if each.home.here()]
                 await asyncio.gather(*map(Serves._leave, others), return_exceptions=True)
         finally:
             if signals is not None:
-                _end(signals)
+                signals.close()
                 if signals.heard:
                     end_by_sigterm()
 
 
-def _nested() -> bool:
-    """Whether this code is within a block or a handler of this loop; a forked process inherits both variables."""
-    loop, outer, call = asyncio.get_running_loop(), _BLOCK.get(), CALL.get()
+def _in_a_handler() -> bool:
+    """Whether this code is part of a call that runs on this loop; a forked process inherits the variable too."""
+    call = CALL.get()
     task = None if call is None else call[1].task
-    return (outer is not None and outer.listens_on(loop)) or (task is not None and task.get_loop() is loop)
-
-
-def _end(signals: Signals) -> None:
-    del _SERVING[signals]
-    signals.close()
+    return task is not None and task.get_loop() is asyncio.get_running_loop()

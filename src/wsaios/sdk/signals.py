@@ -4,7 +4,7 @@ import asyncio
 import os
 import signal
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from wsaios.scheduler.own_signals import give_back, keep
@@ -15,14 +15,16 @@ _LISTENERS: Final[dict[tuple[asyncio.AbstractEventLoop, signal.Signals], list["S
 class Signals:
     """One who listens: the first signal asks it to stop, a second SIGINT ends the process at once."""
 
-    def __init__(self, ask: Callable[[], None]) -> None:
+    def __init__(self, ask: Callable[[], None], within: Iterable["Signals"] = ()) -> None:
+        """It leaves a signal to those that it is `within`, as long as one of them listens."""
         self._ask = ask
+        self.within = [each for each in within if each.listens()]
         self._keys: list[tuple[asyncio.AbstractEventLoop, signal.Signals]] = []
         self.heard = False
 
-    def listens_on(self, loop: asyncio.AbstractEventLoop) -> bool:
-        """Whether any signal reaches it there."""
-        return any(key[0] is loop for key in self._keys)
+    def listens(self) -> bool:
+        """Whether any signal reaches it on the running loop, which is another one in a process that was forked."""
+        return any(loop is asyncio.get_running_loop() for loop, _ in self._keys)
 
     def listen(self, *numbers: signal.Signals) -> None:
         """Begin, where this is the main thread; a SIGTERM that the program handles itself stays with it."""
@@ -53,6 +55,8 @@ class Signals:
 
     def hear(self, number: signal.Signals) -> None:
         """A signal has come."""
+        if any(each.listens() for each in self.within):
+            return
         if not self.heard:
             self.heard = True
             self._ask()

@@ -240,6 +240,8 @@ def test_a_sigterm_while_the_block_is_left_does_not_cut_the_stop_short(tmp_path:
         ("run handler", signal.SIGTERM, 0),
         ("block handler", signal.SIGTERM, -signal.SIGTERM),
         ("block task", signal.SIGTERM, -signal.SIGTERM),
+        ("block start", signal.SIGTERM, -signal.SIGTERM),
+        ("left task", signal.SIGTERM, -signal.SIGTERM),
     ],
 )
 def test_a_signal_stops_every_scheduler_of_the_process(

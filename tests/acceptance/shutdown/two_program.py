@@ -1,20 +1,39 @@
 """Two schedulers in one process; the only task of the second one sends a signal, and goes on for a moment.
 
 Its arguments are a folder, the name of the signal, and how each of them serves: by ``run`` or in a ``block``. The
-second one may also be in a block of a ``handler`` of the first one, or of a ``task`` that the first one's block began.
+second one may also be in a block of a ``handler`` of the first one, or of a ``task`` that the first one's block began,
+or have nothing but its ``start``. The first one may have ``left`` its block by then.
 """
 
 import asyncio
 import signal
 import sys
+from collections.abc import Awaitable, Callable
 
 from wsaios import Scheduler
+
+
+async def serve(scheduler: Scheduler, way: str, begin: Callable[[], Awaitable[object]]) -> None:
+    """Serve in that way, and `begin` once it has started."""
+    if way == "run":
+        running = asyncio.create_task(scheduler.run())
+        await asyncio.sleep(0)
+        await scheduler.start()
+        await begin()
+        await running
+    elif way == "start":
+        await scheduler.start()
+        await begin()
+    elif way in {"block", "left"}:
+        async with scheduler:
+            await begin()
+            await asyncio.sleep(0 if way == "left" else 600)
 
 
 async def main(folder: str, name: str, first_way: str, second_way: str) -> None:
     """Serve until the signal has stopped both."""
     first, second = Scheduler("sqlite:///:memory:"), Scheduler(f"sqlite:///{folder}/work.db")
-    behind = set()
+    ready, behind = asyncio.Event(), set()
 
     @second.handler("send", delivery="at_most_once")
     async def send(call: str) -> None:
@@ -27,28 +46,22 @@ async def main(folder: str, name: str, first_way: str, second_way: str) -> None:
             await (await second.submit("send", {"call": "only"})).result()
             await (await second.submit("send", {"call": "in the time of grace"})).result()
 
-    async def begin(scheduler: Scheduler) -> None:
-        if scheduler is second:
-            await first.start()
-            await second.submit("send", {"call": "only"})
-        elif second_way == "handler":
+    async def begin_first() -> None:
+        if first_way != "left":
+            ready.set()
+        if second_way == "handler":
             await first.submit("nested")
         elif second_way == "task":
-            behind.add(asyncio.create_task(serve(second, "block")))
+            behind.add(asyncio.create_task(serve(second, "block", begin_second)))
 
-    async def serve(scheduler: Scheduler, way: str) -> None:
-        if way == "run":
-            running = asyncio.create_task(scheduler.run())
-            await asyncio.sleep(0)
-            await scheduler.start()
-            await begin(scheduler)
-            await running
-        elif way == "block":
-            async with scheduler:
-                await begin(scheduler)
-                await asyncio.Event().wait()
+    async def begin_second() -> None:
+        await ready.wait()
+        await second.submit("send", {"call": "only"})
 
-    await asyncio.gather(serve(first, first_way), serve(second, second_way))
+    await asyncio.gather(serve(first, first_way, begin_first), serve(second, second_way, begin_second))
+    if first_way == "left":
+        ready.set()
+        await asyncio.gather(*behind)
 
 
 if __name__ == "__main__":
