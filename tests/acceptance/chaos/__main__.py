@@ -22,14 +22,14 @@ from tests.servers.postgres import PostgresServer, missing, served
 
 _AROUND_S: Final = 4.0
 _COLUMNS: Final = (
-    *("ledger", "scenario", "fault s", "acked", "errors", "lost", "twice", "ack s", "end s", "steady s"),
+    *("ledger", "scenario", "fault s", "acked", "errors", "lost", "twice", "again", "ack s", "end s", "steady s"),
     *("before/s", "after/s", "ratio", "silent s", ""),
 )
 Row = tuple[str, Scenario, Lengths, Figures]
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the scenarios and print the table; 1 when anything was lost, doubled, or did not recover, 2 when none ran.
+    """Run the scenarios and print the table; 1 when anything was wrong or slow, 2 when none ran.
 
     Without PostgreSQL on the machine those of SQLite run, but where CI=true says that nothing may be missing.
     """
@@ -105,7 +105,7 @@ def _cells(row: Row) -> tuple[str, ...]:
         for each in (figures.first_acknowledged_s, figures.first_ended_s, figures.steady_s)
     )
     rates = (f"{figures.rate_before:.0f}", f"{figures.rate_after:.0f}", f"{figures.ratio:.0%}")
-    counted = (figures.acknowledged, figures.unacknowledged, figures.jobs_lost, figures.twice)
+    counted = (figures.acknowledged, figures.unacknowledged, figures.jobs_lost, figures.twice, figures.again)
     counts = tuple(str(count) for count in counted)
     verdict = "WRONG" if figures.wrong() else "SLOW" if figures.slow() else "ok"
     return (

@@ -1,8 +1,8 @@
 """A client that submits at a steady rate whatever happens, and writes down what was acknowledged.
 
 Usage: ``python -m tests.acceptance.chaos.client URL FOLDER``; on its standard input it is told ``rate N`` (a second),
-``burst N`` and ``end``, after which it waits for what it has begun. The file ``journal`` in the folder has a line for
-each acknowledgement, for each submission that failed, and for the result of each tenth task as it came.
+``burst N``, ``long`` and ``end``, after which it waits for what it has begun. The file ``journal`` in the folder has a
+line for each acknowledgement, for each submission that failed, and for the result of each tenth task as it came.
 """
 
 import asyncio
@@ -19,6 +19,8 @@ MOST = 5000
 SAMPLE = 10
 TICK_S = 0.02
 PATIENCE_S = 90.0
+LONG = -1
+"""The number of the one task that runs until it is released."""
 
 
 def now_us() -> int:
@@ -43,6 +45,8 @@ class Submitter:
             self._rate = float(value)
         elif word == "burst":
             self._owed += float(value)
+        elif word == "long":
+            self._begin(LONG)
         else:
             self._over = True
 
@@ -55,16 +59,16 @@ class Submitter:
             last_s = now_s
             while self._owed >= 1:
                 self._owed -= 1
-                self._begin()
+                self._begin(self._next)
+                self._next += 1
         if self._under_way:
             await asyncio.wait(self._under_way)
 
-    def _begin(self) -> None:
+    def _begin(self, n: int) -> None:
         if len(self._under_way) >= MOST:
             self._note({"refused": 1, "at_us": now_us()})
             return
-        task = asyncio.get_running_loop().create_task(self._submit(self._next))
-        self._next += 1
+        task = asyncio.get_running_loop().create_task(self._submit(n))
         self._under_way.add(task)
         task.add_done_callback(self._under_way.discard)
 

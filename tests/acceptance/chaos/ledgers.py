@@ -26,6 +26,7 @@ _LEFT: Final[Mapping[str, str]] = {
     "sqlite": "SELECT count(*) FROM live",
     "postgres": "SELECT (SELECT count(*) FROM live) + (SELECT count(*) FROM intake)",
 }
+_STANDING_BY: Final = "SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE 'wsaios standby %'"
 
 
 class End(NamedTuple):
@@ -77,6 +78,10 @@ class Place:
         """The pid of the scheduler that owns a ledger on PostgreSQL; 0: there is none yet."""
         rows = self.rows("SELECT pid FROM owner") if made(self.direct) else []
         return int(rows[0][0]) if rows else 0
+
+    def standing_by(self) -> int:
+        """How many schedulers stand by on the server of a ledger on PostgreSQL."""
+        return int(self.rows(_STANDING_BY)[0][0])
 
 
 @contextmanager

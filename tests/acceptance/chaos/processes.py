@@ -44,7 +44,7 @@ class Workers:
 
     def begin(self) -> int:
         """Start the first; its pid."""
-        self._alive[0] = _run("worker", self._folder, self._urls[0])
+        self._alive[0] = _run("worker", self._folder, self._urls[0], str(self._folder))
         return self._alive[0].pid
 
     def start(self) -> None:
@@ -99,7 +99,7 @@ class Workers:
     def _fill(self) -> None:
         for place, url in enumerate(self._urls):
             if place not in self._alive:
-                self._alive[place] = _run("worker", self._folder, url)
+                self._alive[place] = _run("worker", self._folder, url, str(self._folder))
 
 
 class Client:
@@ -113,6 +113,9 @@ class Client:
 
     def burst(self, count: int) -> None:
         self._tell(f"burst {count}")
+
+    def long(self) -> None:
+        self._tell("long")
 
     def end(self, within_s: float) -> str:
         """Submit no more, and wait for the answers; what was wrong with that."""

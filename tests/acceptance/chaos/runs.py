@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from tests.acceptance.chaos.client import now_us
+from tests.acceptance.chaos.client import LONG, now_us
 from tests.acceptance.chaos.faults import RATE, Stage
 from tests.acceptance.chaos.ledgers import Place, behind, in_a_file
 from tests.acceptance.chaos.processes import Client, Workers
@@ -37,6 +37,7 @@ def run(scenario: Scenario, folder: Path, lengths: Lengths, server: PostgresServ
         _wait(folder, 0, _BEGIN_S)
         # What gathered while the processes started would count as rate.
         _drain(stage.place, int(RATE / 10))
+        problems = [_begin_long(stage.client, folder)] if scenario.long_call else []
         began_us = now_us()
         time.sleep(lengths.before_s)
         fault_us = now_us()
@@ -45,8 +46,10 @@ def run(scenario: Scenario, folder: Path, lengths: Lengths, server: PostgresServ
         time.sleep(lengths.after_s)
         _wait(folder, over_us, lengths.patience_s)
         times = Times(began_us, fault_us, over_us, now_us())
-        problems = [stage.client.end(_END_S), _drain(stage.place), stage.workers.stop()]
-        figures = judge(stage.place, folder, times)
+        # No sooner: an owner may be deposed seconds after the fault is over.
+        (folder / "release").touch()
+        problems += [stage.client.end(_END_S), _drain(stage.place), stage.workers.stop()]
+        figures = judge(stage.place, folder, times, repeats=scenario.repeats)
         figures.problems += [problem for problem in problems if problem]
         figures.ended_by_themselves = len(stage.workers.ended_by_themselves)
         return figures
@@ -67,9 +70,18 @@ def _stage(scenario: Scenario, folder: Path, server: PostgresServer | None) -> I
         first = workers.begin()
         _until(lambda: server is None or place.owner() == first, _BEGIN_S)
         workers.start()
+        # One that is still starting when the server goes away rightly ends with that error.
+        _until(lambda: server is None or place.standing_by() >= scenario.workers - 1, _BEGIN_S)
         client = Client(others, folder)
         stack.callback(client.kill)
         yield Stage(place, workers, client, server, proxy)
+
+
+def _begin_long(client: Client, folder: Path) -> str:
+    client.long()
+    if _until(lambda: any(line["n"] == LONG for line in read(folder / "executions")), _BEGIN_S):
+        return ""
+    return "the long call had not begun before the fault"
 
 
 def _wait(folder: Path, after_us: int, within_s: float) -> None:

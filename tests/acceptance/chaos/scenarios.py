@@ -14,6 +14,8 @@ class Scenario(NamedTuple):
     """One thing that goes wrong, on which ledgers, and how many schedulers there are.
 
     `apart`: only the first scheduler, which owns the ledger, is behind the proxy.
+    `repeats`: an owner is killed or rightly deposed, so that its calls begin again; nowhere else may one.
+    `long_call`: one call runs from before the fault until after it.
     """
 
     name: str
@@ -21,6 +23,8 @@ class Scenario(NamedTuple):
     ledgers: tuple[str, ...] = POSTGRES
     workers: int = 1
     apart: bool = False
+    repeats: bool = False
+    long_call: bool = True
 
 
 SCENARIOS: Final = (
@@ -29,8 +33,9 @@ SCENARIOS: Final = (
     Scenario("server_crash", faults.crash, workers=2),
     Scenario("backend_kill", faults.terminate),
     Scenario("pool_exhaustion", faults.exhaust),
-    Scenario("crash_recovery", faults.kill_one, workers=2),
-    Scenario("repeated_kills", faults.kill_again, BOTH),
+    Scenario("crash_recovery", faults.kill_one, workers=2, repeats=True),
+    # A call that is in flight at every death is rightly suspected of them, and nothing else starts beside it.
+    Scenario("repeated_kills", faults.kill_again, BOTH, repeats=True, long_call=False),
     Scenario("idle_in_tx", faults.idle_in_transaction),
     Scenario("active_readers", faults.readers, BOTH),
     Scenario("sustained_high_load", faults.load, BOTH),
@@ -40,7 +45,7 @@ SCENARIOS: Final = (
     Scenario("net_resets", faults.cut_again),
     Scenario("net_cut", faults.wrong(Fault(cut=True))),
     Scenario("net_black_hole", faults.wrong(Fault(black_hole=True))),
-    Scenario("net_partition", faults.wrong(Fault(black_hole=True)), workers=2, apart=True),
+    Scenario("net_partition", faults.wrong(Fault(black_hole=True)), workers=2, apart=True, repeats=True),
 )
 """`crash_recovery` kills one of two; with one alone, on SQLite, `repeated_kills` holds it."""
 

@@ -17,10 +17,14 @@ BY_NAME = {scenario.name: scenario for scenario in SCENARIOS}
     "name", ["server_crash", "backend_kill", "pool_exhaustion", "crash_recovery", "net_black_hole"]
 )
 def test_on_postgresql_nothing_is_lost_when(name: str, durable_postgres: PostgresServer, tmp_path: Path) -> None:
-    figures = run(BY_NAME[name], tmp_path, BRIEF, durable_postgres)
+    scenario = BY_NAME[name]
+    # Whether an owner is back within its lease, before one that stands by takes over, is a matter of time.
+    figures = run(scenario._replace(repeats=scenario.workers > 1), tmp_path, BRIEF, durable_postgres)
     assert figures.acknowledged > 0
     if name in STILL:
         assert figures.longest_silence_s >= BRIEF.fault_s * 0.8
+    if scenario.repeats:
+        assert figures.again > 0
     assert figures.wrong() == []
 
 

@@ -6,9 +6,10 @@ from typing import Any
 import pytest
 
 from tests.acceptance.chaos.__main__ import main
+from tests.acceptance.chaos.client import LONG
 from tests.acceptance.chaos.ledgers import End, Place
 from tests.acceptance.chaos.verdict import Figures, Times, judge
-from tests.acceptance.crash.lines import Line, Lines
+from tests.acceptance.crash.lines import Line, encoded
 from tests.servers.postgres import MISSING
 from wsaios.kernel.states import State
 
@@ -50,12 +51,12 @@ def told_at(at_us: list[int]) -> list[Line]:
     return [{"n": n, "id": "task_1", "began_us": each, "at_us": each} for n, each in enumerate(at_us)]
 
 
-def judged(folder: Path, place: Place, lines: list[Line]) -> Figures:
-    journal = Lines(folder / "journal")
-    for line in lines:
-        journal.append(line)
-    journal.close()
-    return judge(place, folder, TIMES)
+def judged(
+    folder: Path, place: Place, lines: list[Line], begun: tuple[int, ...] = (), *, repeats: bool = False
+) -> Figures:
+    (folder / "journal").write_bytes(b"".join(map(encoded, lines)))
+    (folder / "executions").write_bytes(b"".join(encoded({"n": n}) for n in begun))
+    return judge(place, folder, TIMES, repeats=repeats)
 
 
 def test_a_fault_that_everything_recovered_from_is_green(tmp_path: Path) -> None:
@@ -88,6 +89,35 @@ def test_what_must_not_be_is_red(tmp_path: Path, ends: Any, line: Line | None, e
 def test_what_is_left_and_what_contradicts_is_red(tmp_path: Path) -> None:
     place = Still(ends_at(moments()), left=3, contradictions=("a row is torn",))
     assert judged(tmp_path, place, told_at(moments())).wrong() == ["3 tasks have not ended", "a row is torn"]
+
+
+def test_a_scheduler_that_ended_by_itself_is_red(tmp_path: Path) -> None:
+    figures = judged(tmp_path, Still(ends_at(moments())), told_at(moments()), repeats=True)
+    figures.ended_by_themselves = 2
+    assert figures.wrong() == ["2 schedulers ended by themselves"]
+
+
+@pytest.mark.parametrize(
+    "begun, repeats, again, expected",
+    [
+        ((LONG, 0, 1), False, 0, []),
+        ((LONG, 0, 1, LONG, 1, 1), False, 3, ["3 executions began again"]),
+        ((LONG, 0, 1, LONG, 1, 1), True, 3, []),
+    ],
+)
+def test_what_began_again_without_a_reason_is_red(
+    tmp_path: Path, begun: tuple[int, ...], repeats: bool, again: int, expected: list[str]
+) -> None:
+    figures = judged(tmp_path, Still(ends_at(moments())), told_at(moments()), begun, repeats=repeats)
+    assert figures.again == again
+    assert [line.partition(",")[0] for line in figures.wrong()] == expected
+
+
+def test_the_long_call_may_be_lost_but_is_in_no_other_figure(tmp_path: Path) -> None:
+    ends, told = ends_at(moments()), told_at(moments())
+    end, line = End(LONG, State.SUCCEEDED, TIMES.over_us, [LONG, "1.1"]), {**told[0], "n": LONG}
+    assert judged(tmp_path, Still([*ends, end]), [line, *told]) == judged(tmp_path, Still(ends), told)
+    assert judged(tmp_path, Still(ends), [line, *told]).wrong() == ["1 acknowledged tasks are lost"]
 
 
 def test_work_that_never_goes_on_is_red(tmp_path: Path) -> None:

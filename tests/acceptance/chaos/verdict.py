@@ -1,4 +1,4 @@
-"""What a scenario came to: lost, doubled, and how long until all was as before."""
+"""What a scenario came to: lost, doubled, begun again, and how long until all was as before."""
 
 from bisect import bisect_left, bisect_right
 from collections import Counter
@@ -7,6 +7,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final
 
+from tests.acceptance.chaos.client import LONG
 from tests.acceptance.chaos.ledgers import End, Place
 from tests.acceptance.crash.lines import Line, read
 from wsaios.kernel.states import State
@@ -29,12 +30,17 @@ class Times:
 
 @dataclass
 class Figures:
-    """What was counted. Times are seconds after the end of the fault, None for what never came; rates are a second."""
+    """What was counted. Times are seconds after the end of the fault, None for what never came; rates are a second.
+
+    `again` are the executions beyond the first of each task; `repeats` says that the scenario has a reason for them.
+    """
 
     acknowledged: int = 0
     unacknowledged: int = 0
     jobs_lost: int = 0
     twice: int = 0
+    again: int = 0
+    repeats: bool = False
     failed: int = 0
     first_acknowledged_s: float | None = None
     first_ended_s: float | None = None
@@ -57,6 +63,10 @@ class Figures:
             found.append(f"{self.jobs_lost} acknowledged tasks are lost")
         if self.twice:
             found.append(f"{self.twice} results are there twice, or changed")
+        if self.again and not self.repeats:
+            found.append(f"{self.again} executions began again, though no owner was killed or cut off alone")
+        if self.ended_by_themselves:
+            found.append(f"{self.ended_by_themselves} schedulers ended by themselves")
         if self.failed:
             found.append(f"{self.failed} tasks failed")
         if self.first_acknowledged_s is None or self.first_ended_s is None:
@@ -78,11 +88,15 @@ class Figures:
         return {**asdict(self), "ratio": round(self.ratio, 3), "wrong": self.wrong(), "slow": self.slow()}
 
 
-def judge(place: Place, folder: Path, times: Times) -> Figures:
-    """Judge a ledger that nobody works on, and the journal of its client."""
+def judge(place: Place, folder: Path, times: Times, *, repeats: bool = False) -> Figures:
+    """Judge a ledger that nobody works on, and the journals of its client and its schedulers."""
     journal, ends = read(folder / "journal"), place.ends()
-    said = [line for line in journal if "id" in line]
+    # The long call ends when it is told to, and says nothing about rates or about whether work goes on.
+    said = [line for line in journal if "id" in line and line["n"] != LONG]
+    ended = sorted(end.at_us for end in ends if end.state == State.SUCCEEDED and end.n != LONG)
     figures = Figures(acknowledged=len(said), unacknowledged=sum("error" in line for line in journal))
+    begun = [line["n"] for line in read(folder / "executions")]
+    figures.again, figures.repeats = len(begun) - len(set(begun)), repeats
     refused = sum("refused" in line for line in journal)
     if refused:
         figures.problems.append(f"the client could not begin {refused} submissions, so much was under way")
@@ -90,16 +104,16 @@ def judge(place: Place, folder: Path, times: Times) -> Figures:
     if left := place.left():
         figures.problems.append(f"{left} tasks have not ended")
     figures.problems += place.contradictions()
-    _count(figures, said, journal, ends)
-    _time(figures, said, sorted(end.at_us for end in ends if end.state == State.SUCCEEDED), times)
+    _count(figures, journal, ends)
+    _time(figures, said, ended, times)
     return figures
 
 
-def _count(figures: Figures, said: list[Line], journal: list[Line], ends: list[End]) -> None:
+def _count(figures: Figures, journal: list[Line], ends: list[End]) -> None:
     by_n = Counter(end.n for end in ends)
     results = {end.n: end.result for end in ends if end.state == State.SUCCEEDED}
     figures.failed = sum(end.state != State.SUCCEEDED for end in ends)
-    figures.jobs_lost = sum(line["n"] not in by_n for line in said)
+    figures.jobs_lost = sum(line["n"] not in by_n for line in journal if "id" in line)
     figures.twice = sum(count - 1 for count in by_n.values())
     figures.twice += sum(line["result"] != results.get(line["n"]) for line in journal if "result" in line)
 
