@@ -83,7 +83,7 @@ class Settings(msgspec.Struct, frozen=True):
     """How a scheduler is set up; `lanes` are added to, or replace, the lanes ``default``,
     ``thread`` and ``process`` (a slot for each processor, and short calls at hand beyond them).
 
-    `retention_s` is how long finished work is kept; None: as the last one said who named it for this ledger, else 7
+    `retention_s` is how long finished work is kept; None: as the last owner of this ledger who named it, else 7
     days. `http_allow_private`: actions of type ``api``, steps with ``http`` and callbacks may call addresses that are
     not public; WSAIOS_HTTP_ALLOW_PRIVATE=1 allows it, too.
     `only_client`: it decides nothing, and only takes work in; with `carries` runs of workflows go on as far as nothing

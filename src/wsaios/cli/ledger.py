@@ -1,7 +1,7 @@
 """``wsaios ledger``: look into the ledger itself."""
 
 from shlex import quote
-from typing import Annotated, Final
+from typing import Annotated
 
 import typer
 
@@ -10,8 +10,6 @@ from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.output import print_json, print_lines
 
 ledger_app = typer.Typer(name="ledger", help="Look into the ledger itself.", no_args_is_help=True)
-
-RETENTION_DAYS: Final = 7.0
 
 
 @ledger_app.command()
@@ -101,8 +99,11 @@ def copy(
 @ledger_app.command()
 def prune(
     older_than_days: Annotated[
-        float, typer.Option("--older-than-days", metavar="DAYS", help="How long ago it must have ended.")
-    ] = RETENTION_DAYS,
+        float | None,
+        typer.Option(
+            "--older-than-days", metavar="DAYS", help="How long ago it must have ended; else the retention time."
+        ),
+    ] = None,
     ledger: LedgerOption = None,
     *,
     as_json: JsonOption = False,

@@ -91,6 +91,8 @@ class Lifecycle:
                 # What no worker has begun is not lost, even where a second run is not allowed.
                 self._engine.recall(whole=True)
                 self._loop.post(Recall())
+                if done:
+                    await self._pruning.make_up()
         closing()
         await self._loop.stop()
         self._reader.stop()

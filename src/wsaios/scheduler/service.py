@@ -540,6 +540,8 @@ class Service(Submissions):
                 try:
                     page = await patiently(self._loop, self._read, self._reads.ended_ids, first, span[1], _PAGE)
                 except LedgerUnavailable as error:
+                    if self._loop.running():
+                        raise
                     raise self._loop.not_running() from error
                 for item in page:
                     yield item

@@ -1,6 +1,8 @@
 """The use cases of runs: begin one, wait for it, see where it stands, tell it what happened."""
 
 import asyncio
+import math
+import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
@@ -162,11 +164,13 @@ class Workflows:
         Raises:
             RunFailed: it did not succeed; says which step, and why.
         """
+        began_s = time.monotonic()
         view = await self.ended(number, timeout_s)
         if view.state != RunState.SUCCEEDED.word:
             failure = view.failure or Failure("", "")
             raise RunFailed(view.id, view.state, failure.kind, failure.message)
-        return await patiently(self._loop, self._output, number)
+        until_s = math.inf if timeout_s is None else began_s + timeout_s
+        return await patiently(self._loop, self._output, number, until_s=until_s)
 
     async def _output(self, number: int) -> JsonValue:
         run = await self._run(number)

@@ -2,8 +2,8 @@
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping
-from typing import Final, Literal, Protocol, TypeVar
+from collections.abc import Iterator, Mapping
+from typing import Final, Literal, Protocol
 
 from wsaios.bootstrap import GRACE_S, Parts, Settings
 from wsaios.kernel.errors import Interrupted, LedgerBroken, LedgerUnavailable, Unacknowledged
@@ -11,6 +11,7 @@ from wsaios.kernel.events import Hold, Only, Scope
 from wsaios.kernel.ids import IdRange, decode, encode, walk
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState
+from wsaios.kernel.views import BatchView
 from wsaios.ledger.location import locate
 from wsaios.scheduler.patience import patiently
 from wsaios.sdk.batch_claim import given_up, owns_out, refuse_foreign, refuse_ledger, refuse_unknown
@@ -21,7 +22,6 @@ from wsaios.sdk.origin import lanes_from, ledger_from
 from wsaios.sdk.result_files import result_files
 
 Phase = Literal["check", "accept", "run", "write"]
-T = TypeVar("T")
 TICK_S: Final = 0.1
 STILL_S: Final = 10.0
 _TOLD_EVERY: Final = 1000
@@ -166,31 +166,34 @@ class BatchRun:
         listener.phase("run", batch.rows)
         parts.loop.post(Only(batch.id))
         parts.loop.post(Hold(held=False))
-        done, since_s, patience_s = -1, time.monotonic(), STILL_S
         try:
-            while not finished.done():
-                view = await self._read(parts.service.inspector.batch, batch.id)
+            await self._tell_progress(batch, finished)
+            await finished
+        finally:
+            finished.cancel()
+        self._batch = over = await patiently(parts.loop, parts.service.batch, batch.id)
+        listener.advance(over.rows, over.rows - over.ended.get(State.SUCCEEDED, 0))
+
+    async def _tell_progress(self, batch: Batch, finished: "asyncio.Future[BatchView]") -> None:
+        parts, listener = self._parts, self._listener
+        done, since_s, patience_s, away = -1, time.monotonic(), STILL_S, False
+        while not finished.done():
+            try:
+                view = await parts.service.inspector.batch(batch.id)
                 listener.advance(view.done, view.done - view.ended.get(State.SUCCEEDED.word, 0))
                 if view.done != done:
                     done, since_s, patience_s = view.done, time.monotonic(), STILL_S
                 elif time.monotonic() - since_s > patience_s:
-                    if why := await self._read(why_still, parts, batch):
+                    if why := await why_still(parts, batch):
                         listener.note(why)
                     since_s, patience_s = time.monotonic(), 2 * patience_s
-                await asyncio.wait([finished], timeout=TICK_S)
-            await finished
-        finally:
-            finished.cancel()
-        self._batch = over = await self._read(parts.service.batch, batch.id)
-        listener.advance(over.rows, over.rows - over.ended.get(State.SUCCEEDED, 0))
-
-    async def _read(self, read: Callable[..., Awaitable[T]], *arguments: object) -> T:
-        """What runs goes on while the ledger is away, and a look at it must not end that."""
-        try:
-            return await read(*arguments)
-        except LedgerUnavailable as error:
-            self._listener.note(f"waiting for the ledger: {error.reason}")
-        return await patiently(self._parts.loop, read, *arguments)
+                away = False
+            except LedgerUnavailable as error:
+                # What runs goes on meanwhile; whether there is any hope is for `finished` to say.
+                if not away:
+                    listener.note(f"waiting for the ledger: {error.reason}")
+                away = True
+            await asyncio.wait([finished], timeout=TICK_S)
 
     async def _write(self, batch: Batch) -> None:
         plan, parts = self._plan, self._parts

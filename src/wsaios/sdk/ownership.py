@@ -1,9 +1,10 @@
 """The time in which a scheduler owns its ledger; on a server there may be several."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 
 from wsaios.bootstrap import Parts
 from wsaios.door.lines import door_of
+from wsaios.scheduler.maintenance.prune import retention_of
 from wsaios.sdk.runs import Recalls, recall_triggers
 from wsaios.sdk.triggering import Declarations
 
@@ -17,6 +18,7 @@ class Ownership:
         self._recalls = recalls
         self._declarations = declarations
         self._door = door_of(url, parts)
+        self._kept_s: float | None = None
 
     async def take(self) -> None:
         """Own the ledger and begin; also again after `lose`.
@@ -51,10 +53,14 @@ class Ownership:
         """Nobody writes what is said here while another one has the ledger: it must not grow."""
         self._parts.changes.squeeze()
 
-    def follow(self, facts: Iterable[tuple[str, str, object]], changed_us: Mapping[tuple[str, str], int]) -> None:
+    def follow(self, facts: Sequence[tuple[str, str, object]], changed_us: Mapping[tuple[str, str], int]) -> None:
         """Know the facts that another owner has; of what was said here and changed there the later one holds."""
         self._parts.changes.give_way(changed_us)
         self._parts.load(facts)
+        known_s, self._kept_s = self._kept_s, retention_of(facts)
+        if self._kept_s != known_s and self._kept_s < (self._parts.settings.retention_s or 0):
+            said = "the owner of this ledger keeps finished work for less than this standby would"
+            self._parts.log.warning(said, retention_s=self._kept_s, reason="let this one take over, or tell both")
 
     async def end(self) -> None:
         """Release the ledger in good order. Safe to call twice."""

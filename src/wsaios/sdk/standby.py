@@ -133,6 +133,9 @@ class Standby:
             return True
         self._seen = True
         spared = self._spares(lapsed=claim.lapsed)
+        # After a restart of the server the way to the lock waits for that lease.
+        if spared and (await self._link.rows("server_was_away", lease_us=int(self._lease_s * 1e6)))[0][0]:
+            spared = False
         await self._announce()
         return claim.free and not spared
 

@@ -14,6 +14,7 @@ from wsaios.ledger.location import Location, locate
 from wsaios.ledger.postgres.address import dump_command
 from wsaios.ledger.sqlite.backup import backup as copy_of_file
 from wsaios.planning.calls import seconds
+from wsaios.scheduler.maintenance.prune import retention_of
 
 LONGEST_DAYS: Final = 36_500.0
 _DAY_S: Final = 86_400
@@ -40,8 +41,8 @@ def backup(ledger: str | None, file: str, advance: Callable[[int, int], None]) -
     return copy_of_file(place, file, advance)
 
 
-def prune(ledger: str | None, older_than_days: float) -> int:
-    """Remove what ended so long ago, while no scheduler lives on the ledger; returns how many rows went.
+def prune(ledger: str | None, older_than_days: float | None) -> int:
+    """Remove what ended so long ago (None: its retention time), while no scheduler lives; returns how many rows went.
 
     Rows of a kept batch stay. The ledger is held for a second at a time, so that a scheduler that starts gets it.
 
@@ -50,7 +51,9 @@ def prune(ledger: str | None, older_than_days: float) -> int:
         NotPossible: a scheduler has the ledger, and prunes it by itself; or clients left work that none has taken in.
         LedgerBroken, LedgerTooNew, LedgerUnavailable: it cannot be read or written, or needs a scheduler first.
     """
-    days = seconds("--older-than-days", older_than_days, 0, LONGEST_DAYS, what="number of days")
+    age_s = None
+    if older_than_days is not None:
+        age_s = seconds("--older-than-days", older_than_days, 0, LONGEST_DAYS, what="number of days") * _DAY_S
     url = ledger_url(ledger)
     place = locate(url)
     if not place.remote:
@@ -58,7 +61,7 @@ def prune(ledger: str | None, older_than_days: float) -> int:
     clock, removed, more = SystemClock(), 0, True
     while more:
         try:
-            gone, more = _prune_a_while(url, clock, int(days * _DAY_S * 1e6))
+            gone, more = _prune_a_while(url, clock, age_s)
         except LedgerOwned as error:
             hint = "a scheduler removes what is over by itself, after Settings(retention_s=…); stop it to do so now"
             done = f"; {removed} rows were removed before it came" if removed else ""
@@ -88,7 +91,7 @@ def reading_of(ledger: str | None) -> Iterator[Reads]:
         store.close()
 
 
-def _prune_a_while(url: str, clock: SystemClock, retention_us: int) -> tuple[int, bool]:
+def _prune_a_while(url: str, clock: SystemClock, age_s: float | None) -> tuple[int, bool]:
     """Prune in small steps while the ledger is held; returns how many rows went, and whether there may be more."""
     store = ledger_of(url, Settings(only_client=True))
     try:
@@ -99,6 +102,7 @@ def _prune_a_while(url: str, clock: SystemClock, retention_us: int) -> tuple[int
         if place.remote:
             _refuse_left(url, place.name)
         clock.not_before(opening.clock_us)
+        retention_us = int((retention_of(opening.facts) if age_s is None else age_s) * 1e6)
         removed, gone, until_s = 0, _ROWS, time.monotonic() + _HOLD_S
         while gone >= _ROWS:
             gone = store.prune(clock.now_us() - retention_us, _ROWS)

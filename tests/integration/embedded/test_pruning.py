@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from wsaios import Scheduler, Settings, errors
+from wsaios import AsyncClient, Scheduler, Settings, errors
+from wsaios.sdk.upkeep import prune
 
 
 async def test_finished_work_is_pruned_after_its_retention_and_kept_batches_stay(url: str) -> None:
@@ -31,15 +32,26 @@ async def test_finished_work_is_pruned_after_its_retention_and_kept_batches_stay
         assert (await kept.status()).finished
 
 
-async def test_a_program_that_lives_for_a_moment_prunes_too(url: str) -> None:
+async def test_a_program_that_lives_for_a_moment_prunes_too_when_it_has_had_what_it_came_for(url: str) -> None:
     async with Scheduler(url) as first:
         first.add_handler("one", lambda: 1)
         task = await first.submit("one")
         await task.result(timeout_s=10)
-    async with asyncio.timeout(30), Scheduler(url, settings=Settings(retention_s=0)) as second:
-        with pytest.raises(errors.UnknownTask):  # noqa: PT012  # until it is gone
-            while (await second.status(task.id)).state == "succeeded":  # noqa: ASYNC110  # pruning tells nobody
-                await asyncio.sleep(0.01)
+    async with Scheduler(url, settings=Settings(retention_s=0)) as second:
+        await second.flush()
+        assert await second.result(task.id) == 1
+    async with Scheduler(url) as third:
+        with pytest.raises(errors.UnknownTask):
+            await third.status(task.id)
+
+
+@pytest.mark.parametrize("retention_s, rows", [(None, 0), (0, 1)])
+async def test_the_command_keeps_to_the_retention_of_the_ledger(url: str, retention_s: int | None, rows: int) -> None:
+    async with Scheduler(url, settings=Settings(retention_s=retention_s)) as scheduler:
+        await scheduler.flush()
+    async with AsyncClient(url) as client:
+        await client.cancel((await client.submit("nobody")).id)
+    assert await asyncio.to_thread(prune, url, None) == rows
 
 
 @pytest.mark.parametrize("serves", [False, True])

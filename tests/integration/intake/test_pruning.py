@@ -23,8 +23,8 @@ def _bad() -> None:
     raise GiveUp("no")
 
 
-def _made(url: str) -> Scheduler:
-    scheduler = Scheduler(url, settings=Settings(retention_s=0))
+def _made(url: str, retention_s: float = 0.0) -> Scheduler:
+    scheduler = Scheduler(url, settings=Settings(retention_s=retention_s))
     scheduler.add_handler("good", lambda: 1)
     scheduler.add_handler("bad", _bad)
     return scheduler
@@ -56,7 +56,7 @@ def schema(url: str) -> str:
 @pytest.fixture
 async def parent(url: str) -> str:
     """A task that has succeeded; no scheduler lives."""
-    async with _made(url) as scheduler:
+    async with _made(url, 3600) as scheduler:
         task = await scheduler.submit("good")
         await task.result(timeout_s=20)
     return task.id
@@ -160,7 +160,7 @@ async def test_a_snapshot_is_good_whatever_else_was_pruned_and_for_a_user_with_f
     postgres: PostgresServer, url: str, schema: str, connection: Any, parent: str
 ) -> None:
     del parent
-    async with _made(url) as scheduler:
+    async with _made(url, 3600) as scheduler:
         kept = await scheduler.submit_many("good", [{}], keep=True)
         await kept.wait(timeout_s=20)
         await (await scheduler.submit("good")).result(timeout_s=20)

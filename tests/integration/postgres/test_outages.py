@@ -48,6 +48,11 @@ async def until(holds: Callable[[], object]) -> None:
             await asyncio.sleep(0.02)
 
 
+def owning(ledger: PostgresLedger) -> Desk:
+    """An owner that begins now, which is later than the start of its server."""
+    return Desk(ledger, ledger.open(time.time_ns() // 1000, "first"))
+
+
 def lease_ended(server: PostgresServer, url: str) -> bool:
     """End the lease and the session of the owner; False: the server does not answer."""
     try:
@@ -80,7 +85,7 @@ async def test_an_owner_has_a_lease_to_come_back_when_the_server_has(
 ) -> None:
     url = durable_postgres.fresh()
     with closing(PostgresLedger(url)) as first, closing(PostgresLedger(url, lease_s=LIMIT_S)) as second:
-        desk = Desk(first)
+        desk = owning(first)
         desk.write(shards=[shard(1)])
         await restarted(durable_postgres, how)
         await until(lambda: lease_ended(durable_postgres, url))
@@ -97,7 +102,7 @@ async def test_an_owner_has_a_lease_to_come_back_when_the_server_has(
 async def test_an_owner_that_does_not_come_back_is_replaced_then(durable_postgres: PostgresServer) -> None:
     url = durable_postgres.fresh()
     with closing(PostgresLedger(url)) as first, closing(PostgresLedger(url, lease_s=1)) as second:
-        Desk(first)
+        owning(first)
         await restarted(durable_postgres, "restart")
         assert lease_ended(durable_postgres, url)
         assert second.open(1, "second").epoch == 2
@@ -111,7 +116,7 @@ async def test_a_standby_that_was_cut_off_too_gives_the_owner_a_lease(
     proxy.start()
     try:
         with closing(PostgresLedger(url, lease_s=LIMIT_S)) as first:
-            Desk(first)
+            owning(first)
             far = url.replace(f":{postgres.port}/", f":{proxy.port}/")
             async with Scheduler(far, settings=Settings(lease_s=LIMIT_S)) as second:
                 await until(lambda: asked.count("standby_announce") > 2)
@@ -180,3 +185,45 @@ async def test_the_result_of_a_run_is_read_again_when_its_session_was_ended(
         assert await run.result(LIMIT_S) == {"only": 1}
         monkeypatch.setattr(PostgresReads, "asked", second_fails)
         assert await run.result() == {"only": 1}
+
+
+async def test_reads_that_fail_beside_an_owner_that_is_well_are_not_made_for_ever(
+    postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refused(*_: object) -> None:
+        raise LedgerUnavailable("the ledger", "the server has no connection left")
+
+    monkeypatch.setattr("wsaios.scheduler.patience._LONGEST_S", 0.1)
+    async with asyncio.timeout(LIMIT_S), Scheduler(postgres.fresh()) as scheduler:
+        batch = await scheduler.submit_many("nobody", [{}])
+        monkeypatch.setattr(PostgresReads, "ended_ids", refused)
+        with pytest.raises(LedgerUnavailable, match="no connection left"):
+            await anext(scheduler.as_completed(batch))
+
+
+async def test_a_standby_and_the_lock_do_not_both_wait_for_an_owner(
+    durable_postgres: PostgresServer, asked: list[str]
+) -> None:
+    url = durable_postgres.fresh()
+    with closing(PostgresLedger(url, lease_s=LIMIT_S)) as first:
+        desk = owning(first)
+        async with Scheduler(url, settings=Settings(lease_s=2 * LIMIT_S)):
+            await restarted(durable_postgres, "restart")
+            time.sleep(GAP_S)  # the standby must not look meanwhile
+            assert lease_ended(durable_postgres, url)
+            asked.clear()
+            await until(lambda: "lock_take" in asked)
+            with pytest.raises(LedgerUnavailable):
+                desk.write(shards=[shard(1)])
+            desk.reopen()
+
+
+def test_nobody_waits_for_an_owner_whose_lease_ended_beside_a_server_that_was_there(
+    postgres: PostgresServer, asked: list[str]
+) -> None:
+    url = postgres.fresh()
+    with closing(PostgresLedger(url)) as first, closing(PostgresLedger(url)) as second:
+        owning(first)
+        assert lease_ended(postgres, url)
+        asked.clear()
+        assert (second.open(1, "second").epoch, asked.count("lock_take")) == (2, 1)

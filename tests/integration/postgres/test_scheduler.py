@@ -215,3 +215,11 @@ def test_without_its_extra_it_says_what_to_install(
 def test_a_lease_that_is_none_is_refused(lease_s: float) -> None:
     with pytest.raises(InvalidInput, match="lease_s"):
         Scheduler("work.db", settings=Settings(lease_s=lease_s))
+
+
+async def test_a_standby_says_when_the_owner_keeps_work_for_less_than_it_would(
+    postgres: PostgresServer, capsys: pytest.CaptureFixture[str]
+) -> None:
+    url = postgres.fresh()
+    async with Scheduler(url), Scheduler(url, settings=Settings(retention_s=1e7)):
+        assert "the owner of this ledger keeps finished work for less" in capsys.readouterr().err

@@ -105,11 +105,12 @@ FROM owner;
 
 -- name: server_was_away
 -- Whether the server was started, has recovered or was promoted since the owner renewed its lease. That was after it began, by its own
--- clock, which may be behind; and not long before its lease ended.
+-- clock, which may be behind; and not long before its lease ended. Of a recovery without a new start anybody can see only that
+-- it has reset the statistics.
 -- lease_us
-SELECT extract(epoch FROM greatest(pg_postmaster_start_time(), pg_last_xact_replay_timestamp())) * 1000000
+SELECT extract(epoch FROM greatest(pg_postmaster_start_time(), stats_reset, pg_last_xact_replay_timestamp())) * 1000000
     > greatest(since_us, lease_until_us - :lease_us::bigint - 60000000)
-FROM owner;
+FROM owner, pg_stat_archiver;
 
 -- name: copying_there
 -- Whether this is half a copy of another ledger.
