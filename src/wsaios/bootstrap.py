@@ -35,6 +35,7 @@ from wsaios.kernel.task import HandlerSpec, LaneKind, LaneSpec, Options, Process
 from wsaios.kernel.trigger import Languages, TriggerSpec
 from wsaios.ledger.failpoint_exit import from_environment
 from wsaios.ledger.location import locate
+from wsaios.ledger.ownership import LEASE_S
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.planning.calls import amounts_of, seconds, whole
 from wsaios.planning.limits import kept_slots, limits_of
@@ -54,7 +55,6 @@ from wsaios.scheduler.threads import CallThread
 CALLBACK_LANE: Final = "callback"
 LANES: Final = (LaneSpec("default", 1000, "async"), LaneSpec("thread", 32, "thread"))
 GRACE_S: Final = 10.0
-LEASE_S: Final = 5.0
 MIN_LEASE_S: Final = 0.5
 MAX_SLOTS: Final = 100_000
 MAX_NICE: Final = 19

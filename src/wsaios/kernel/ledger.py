@@ -470,7 +470,7 @@ class Ledger(Protocol):
 
         `held` are the shards that the core has in memory; None: nobody knows, and only those of batches that are no
         more go. With `held` a ledger may keep what is over for up to two days more, to drop a day of it at once, and
-        then says more than `rows`.
+        then says more than `rows`; it says `rows` while it prepares for that, so that it is called again.
         """
 
     def reads(self) -> Reads:

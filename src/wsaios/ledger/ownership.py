@@ -16,6 +16,8 @@ import msgspec
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
 
 Kind = Literal["owner", "client"]
+LEASE_S: Final = 5.0
+"""How long the owner of a ledger on a server may be silent, unless it says otherwise."""
 _POLL_S: Final = 0.01
 _WRITING_S: Final = 0.2
 _FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC

@@ -1,12 +1,16 @@
 """The time in which a scheduler owns its ledger; on a server there may be several."""
 
+import math
 from collections.abc import Mapping, Sequence
+from typing import Final
 
 from wsaios.bootstrap import Parts
 from wsaios.door.lines import door_of
 from wsaios.scheduler.maintenance.prune import retention_of
 from wsaios.sdk.runs import Recalls, recall_triggers
 from wsaios.sdk.triggering import Declarations
+
+_LOOKS: Final = 3
 
 
 class Ownership:
@@ -18,7 +22,7 @@ class Ownership:
         self._recalls = recalls
         self._declarations = declarations
         self._door = door_of(url, parts)
-        self._kept_s: float | None = None
+        self._kept_s, self._looks = math.inf, 0
 
     async def take(self) -> None:
         """Own the ledger and begin; also again after `lose`.
@@ -57,8 +61,13 @@ class Ownership:
         """Know the facts that another owner has; of what was said here and changed there the later one holds."""
         self._parts.changes.give_way(changed_us)
         self._parts.load(facts)
-        known_s, self._kept_s = self._kept_s, retention_of(facts)
-        if self._kept_s != known_s and self._kept_s < (self._parts.settings.retention_s or 0):
+        self._kept_s = retention_of(facts)
+
+    def compare(self) -> None:
+        """Warn once of an owner whose retention is shorter at three looks: a new one may still write it."""
+        shorter = self._kept_s < (self._parts.settings.retention_s or 0)
+        self._looks = self._looks + 1 if shorter else 0
+        if self._looks == _LOOKS:
             said = "the owner of this ledger keeps finished work for less than this standby would"
             self._parts.log.warning(said, retention_s=self._kept_s, reason="let this one take over, or tell both")
 

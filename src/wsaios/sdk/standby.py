@@ -169,6 +169,7 @@ class Standby:
                 {(component.decode(), key.decode()): at_us for component, key, at_us in changed},
             )
             self._latest_us = max([latest_us, *(at_us for *_, at_us in changed)])
+        self._ownership.compare()
         # However many there are, it is busy with them for a small part of the time.
         self._next_s = time.monotonic() + max(_FOLLOW_S, 20 * (time.monotonic() - began_s))
 

@@ -58,6 +58,10 @@ class Place:
         """One step, as an owner does it that has all shards in memory."""
         return self.desk.ledger.prune(before_us, 1000, [1, 2, 3])
 
+    def round(self, before_us: int) -> None:
+        """As many steps as it asks for."""
+        assert any(self.prune(before_us) < 1000 for _ in range(10))
+
     def contradictions(self) -> list[str]:
         """As `ledger check`."""
         return PostgresLedger(self.url).check()
@@ -150,18 +154,19 @@ async def test_a_large_day_is_counted_a_little_at_a_time(place: Place, monkeypat
     place.run(TODAY + 1, *range(3))
     place.on(TODAY + 8)
     over_us = start_us(TODAY + 1)
-    assert [place.prune(over_us) for _ in range(2)] == [0, 0]
+    # Nothing goes, and each step asks for another.
+    assert ([place.prune(over_us) for _ in range(2)], len(place.left())) == ([1000, 1000], 11)
     # One of them runs again and ends anew: what was counted is not dropped.
     old = place.desk.ask(ById((first_id(TODAY) + 2,))).outcomes[0]
     again = task(old.id, fence=old.fence + 1)
     place.desk.write(replayed=[again])
     again.stored_fence = again.fence
     place.desk.end(outcome(again, ended_us=place.desk.now_us))
-    assert place.prune(over_us) == 0
+    place.round(over_us)
     assert place.left()[:8] == [first_id(TODAY) + number for number in (0, 1, 2, 3, 4, 7, 8, 9)]
     assert place.contradictions() == []
     place.on(TODAY + 17)
-    assert [place.prune(start_us(TODAY + 10)) for _ in range(3)] == [0, 0, 8 + 3]
+    assert [place.prune(start_us(TODAY + 10)) for _ in range(3)] == [1000, 1000, 8 + 3]
     assert (place.left(), place.contradictions()) == ([], [])
 
 
@@ -221,7 +226,7 @@ async def test_a_transaction_that_stays_open_holds_nobody_up(place: Place) -> No
             await place.connection.fetch(f"SELECT count(*) FROM {family}")
         place.on(TODAY + 8)
         began = time.monotonic()
-        assert place.prune(start_us(TODAY + 1)) == 0
+        place.round(start_us(TODAY + 1))
         assert time.monotonic() - began < 30
         place.run(TODAY + 8, 1)
         assert len(place.left()) == 2
@@ -266,7 +271,7 @@ async def test_a_user_who_may_only_read_and_write_rows_works_without_new_days(pl
     place.url = place.url.replace("//wsaios@", f"//only_rows_{schema}@")
     place.on(TODAY + 9)
     place.run(TODAY + 9, 2)
-    assert place.prune(start_us(TODAY + 2)) == 1
+    place.round(start_us(TODAY + 2))
     assert place.left() == [first_id(TODAY + 9) + 2]
     assert await place.days() == {_name(TODAY): 0, _name(TODAY + 1): 0, "rest": 1}
     assert place.contradictions() == []

@@ -3,17 +3,21 @@
 import asyncio
 import contextlib
 import sys
+import time
 from collections.abc import Callable
 
 import asyncpg
+import psycopg
 import pytest
 
+from tests.conformance.ledger.desk import Desk
 from tests.integration.copying.victim import Deaf
 from tests.integration.embedded.conftest import Gate
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Client, Scheduler
 from wsaios.bootstrap import Settings
-from wsaios.kernel.errors import InvalidInput, LedgerOwned, MissingExtra, Unacknowledged
+from wsaios.kernel.errors import InvalidInput, LedgerOwned, MissingExtra, Unacknowledged, UnknownTask
+from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.sdk.copying import copy
 from wsaios.sdk.health import contradictions, examine
 from wsaios.sdk.holder import live_owner
@@ -221,5 +225,48 @@ async def test_a_standby_says_when_the_owner_keeps_work_for_less_than_it_would(
     postgres: PostgresServer, capsys: pytest.CaptureFixture[str]
 ) -> None:
     url = postgres.fresh()
-    async with Scheduler(url), Scheduler(url, settings=Settings(retention_s=1e7)):
-        assert "the owner of this ledger keeps finished work for less" in capsys.readouterr().err
+    async with asyncio.timeout(60), Scheduler(url), Scheduler(url, settings=Settings(retention_s=1e7)):
+        while "keeps finished work for less" not in (said := capsys.readouterr().err):  # noqa: ASYNC110  # only a log
+            await asyncio.sleep(0.05)
+    assert "retention_s=604800.0" in said
+
+
+async def test_a_standby_says_nothing_of_an_owner_that_is_about_to_write_the_same_retention(
+    postgres: PostgresServer, capsys: pytest.CaptureFixture[str]
+) -> None:
+    url = postgres.fresh()
+    with contextlib.closing(PostgresLedger(url, lease_s=60)) as owner:
+        Desk(owner)
+        async with Scheduler(url, settings=Settings(retention_s=1e7)):
+            assert capsys.readouterr().err == ""
+
+
+async def test_a_lock_on_what_is_pruned_does_not_hold_up_a_stop(
+    postgres: PostgresServer, capsys: pytest.CaptureFixture[str]
+) -> None:
+    url = postgres.fresh()
+    with psycopg.connect(postgres.url()) as other:
+        scheduler = Scheduler(url)
+        await scheduler.start()
+        await scheduler.flush()
+        other.execute(f"LOCK TABLE {url.partition('schema=')[2]}.outcome_rest")
+        await asyncio.wait_for(scheduler.stop(), 30)
+    assert "rebuilt" not in capsys.readouterr().err
+
+
+async def test_a_short_program_drops_a_day_that_is_counted_in_several_steps(
+    postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, time_ns = postgres.fresh(), time.time_ns
+    monkeypatch.setattr("wsaios.ledger.postgres.days._STEP", 10)
+    monkeypatch.setattr("wsaios.scheduler.maintenance.prune._LAST_S", 60.0)
+    with monkeypatch.context() as long_ago:
+        long_ago.setattr(time, "time_ns", lambda: time_ns() - 20 * 86_400 * 10**9)
+        async with _scheduler(url) as first:
+            batch = await first.submit_many("double", [{"n": 1}] * 35)
+            await batch.wait(timeout_s=30)
+    async with _scheduler(url):
+        pass
+    async with AsyncClient(url) as client:
+        with pytest.raises(UnknownTask):
+            await client.status(batch[0].id)

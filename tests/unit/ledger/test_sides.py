@@ -44,6 +44,8 @@ POSTGRES_ONLY = {
     "lock_take",
     "owner_now",
     "pins_take",
+    "prune_hurry",
+    "prune_hurry_no_more",
     "pruned_note",
     "reads_begin",
     "reads_end",

@@ -90,6 +90,8 @@ class Days:
         self._lease_us = lease_us
         self._again_us: dict[int, int] = {}
         self._count: _Count | None = None
+        self.unfinished = False
+        """Whether the last sweep ended early: in the middle of counting a day, or at one that it could not drop."""
 
     async def sweep(self, epoch: int, before_us: int, *, patient: bool) -> tuple[int, int]:
         """Drop the days that were over before a time: how many tasks went, and below which id they may go one by one.
@@ -98,11 +100,11 @@ class Days:
         little is kept that this would be long.
         """
         clock_us = await self._session.value("clock_of")
-        removed = 0
+        removed, self.unfinished = 0, False
         for day in await make_ahead(self._session, clock_us):
             if start_us(day + 1) <= before_us:
                 removed += await self._day(epoch, day, before_us, patient=patient)
-            if self._count is not None:
+            if self.unfinished:
                 return removed, first_id(day)
         if not patient or clock_us - before_us < SHORT_US:
             return removed, _EVERY_ID
@@ -117,12 +119,14 @@ class Days:
                 count = _Count(day, before_us)
             while await self._counted(epoch, count):
                 if patient:
-                    self._count = count
+                    self._count, self.unfinished = count, True
                     return 0
             shards, counts = list(count.shards), list(count.shards.values())
             if await self._alone(epoch, "day_drop", day=day, before_us=count.before_us, shards=shards, counts=counts):
                 self._again_us.pop(day, None)
                 return count.shards.total()
+            # It has waited for a lock, and so would the next day.
+            self.unfinished = patient
         self._count = None
         self._again_us[day] = before_us + _AGAIN_US
         if start_us(day + 1) <= before_us - PATIENCE_US:

@@ -14,7 +14,7 @@ from msgspec.structs import asdict
 from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable
 from wsaios.kernel.failpoints import Failpoint, nothing
 from wsaios.kernel.ledger import Commit, Committed, Opening, Reads
-from wsaios.ledger.ownership import Holder, myself
+from wsaios.ledger.ownership import LEASE_S, Holder, myself
 from wsaios.ledger.postgres import records
 from wsaios.ledger.postgres.address import address_of
 from wsaios.ledger.postgres.answers import Answers
@@ -22,7 +22,7 @@ from wsaios.ledger.postgres.bridge import Bridge
 from wsaios.ledger.postgres.commit import CommitWriter, hold, undo
 from wsaios.ledger.postgres.days import make_ahead
 from wsaios.ledger.postgres.errors import DRIVER_ERRORS, translated
-from wsaios.ledger.postgres.ownership import LEASE_S, Gate
+from wsaios.ledger.postgres.ownership import Gate
 from wsaios.ledger.postgres.reads import PostgresReads
 from wsaios.ledger.postgres.rows import MAKERS
 from wsaios.ledger.postgres.schema import refuse_half, require, upgrade

@@ -65,9 +65,8 @@ class Link:
 
     async def ring(self, channel: Channel) -> None:
         """Wake who listens there; the owner, whom many may wake, only if nobody has just done so."""
-        await self.rows(
-            "notify_owner" if channel == "in" else "notify", channel=channel_of(self._address.schema, channel)
-        )
+        name = "notify_owner" if channel == "in" else "notify"
+        await self.rows(name, channel=channel_of(self._address.schema, channel))
 
     async def settle(self) -> None:
         """Return when nothing that was sent over a lost session can still be done by the server.

@@ -13,11 +13,10 @@ from typing import Any, Final, NamedTuple
 import asyncpg
 
 from wsaios.kernel.errors import Fenced, LedgerBroken, LedgerOwned, LedgerUnavailable
-from wsaios.ledger.ownership import Holder
+from wsaios.ledger.ownership import LEASE_S, Holder
 from wsaios.ledger.postgres.schema import tables_in
 from wsaios.ledger.postgres.session import Session
 
-LEASE_S: Final = 5.0
 _POLL_S: Final = 0.02
 _WRITING_S: Final = 0.2
 _GRACE_S: Final = 0.5

@@ -3,6 +3,8 @@
 from collections.abc import Collection, Mapping
 from typing import Any
 
+import asyncpg
+
 from wsaios.kernel.failpoints import Failpoint
 from wsaios.ledger.postgres.commit import hold, undo
 from wsaios.ledger.postgres.days import Days
@@ -26,9 +28,25 @@ class Pruner:
     async def prune(self, epoch: int, before_us: int, limit: int, in_memory: Collection[int] | None) -> int:
         """As `Ledger.prune`; counts outcomes, steps, runs, keys, old values of facts and shards that are not in memory.
 
+        A scheduler (`in_memory` is given) waits for no lock: its commits and its stop would wait with it.
+
         Raises:
             Fenced: the epoch is over.
         """
+        if in_memory is None:
+            return await self._step(epoch, before_us, limit, None)
+        await self._run("prune_hurry")
+        try:
+            removed = await self._step(epoch, before_us, limit, in_memory)
+        except asyncpg.LockNotAvailableError:
+            self._from_us = 0
+            return 0
+        finally:
+            if not self._session.closed():
+                await self._run("prune_hurry_no_more")
+        return max(removed, limit) if self._days.unfinished else removed
+
+    async def _step(self, epoch: int, before_us: int, limit: int, in_memory: Collection[int] | None) -> int:
         dropped = 0
         if not self._from_us:
             dropped, self._beyond = await self._days.sweep(epoch, before_us, patient=in_memory is not None)

@@ -9,6 +9,14 @@ SELECT pins_take();
 -- ended_us
 SELECT setval('pruned_until', greatest(last_value, :ended_us::bigint)) FROM pruned_until;
 
+-- name: prune_hurry
+-- From now on, wait only for a moment for who has locked a table.
+SET lock_timeout = '200ms';
+
+-- name: prune_hurry_no_more
+-- Wait as before.
+RESET lock_timeout;
+
 -- name: prune_choose
 -- Outcomes that ended before a time and may go, as (id, shard, ended_us) in the order of their end. Rows of a batch that is kept or
 -- not finished stay, and so does a parent whose dependents are still to be told, or in the intake, or on their way there; and so do
