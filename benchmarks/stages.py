@@ -23,16 +23,16 @@ if __name__ == "__main__":
 from benchmarks.loops import FACTORIES, run
 from wsaios import Scheduler
 from wsaios.engines.local.engine import LocalEngine
-from wsaios.engines.local.register import Register
-from wsaios.kernel.json_text import JsonWriter
+from wsaios.engines.local.tracker import Register
+from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.planning.calls import Calls
-from wsaios.scheduler.book import Book
-from wsaios.scheduler.core import Core
-from wsaios.scheduler.cycle import Cycle
-from wsaios.scheduler.intake import Intake
-from wsaios.scheduler.reports import Reports
-from wsaios.scheduler.watch import Watch
+from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.tasks.admission import Intake
+from wsaios.scheduler.core.tasks.reports import Reports
+from wsaios.scheduler.runtime.waiters import Watch
 
 LEDGER: Final = "statements and COMMIT (ledger's thread)"
 STAGES: Final[list[tuple[str, type, str]]] = [

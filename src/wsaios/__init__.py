@@ -4,8 +4,8 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from wsaios.bootstrap import Settings
-    from wsaios.engines.local.answers import GiveUp, RetryAfter
-    from wsaios.engines.local.context import Context
+    from wsaios.engines.invoke.context import Context
+    from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
     from wsaios.kernel import errors
     from wsaios.kernel import policy as policies
     from wsaios.kernel.limit import Learn, Limit, LimitView, Rate
@@ -15,14 +15,14 @@ if TYPE_CHECKING:
     from wsaios.kernel.trigger import TriggerView
     from wsaios.kernel.version import __version__
     from wsaios.kernel.views import BatchView, RunView, Status, StepView, Transition, Why
-    from wsaios.scheduler.service import Limits
-    from wsaios.sdk.client import AsyncClient, Client
-    from wsaios.sdk.components import GoalQueue, ParamOptimizer, RelationStore, RuleEngine, StateStore
+    from wsaios.scheduler.service.service import Limits
+    from wsaios.sdk.embedded.components import GoalQueue, ParamOptimizer, RelationStore, RuleEngine, StateStore
+    from wsaios.sdk.embedded.scheduler import Scheduler
+    from wsaios.sdk.embedded.standalone import TaskExecutor
     from wsaios.sdk.handles import Batch, Run, Task
-    from wsaios.sdk.scheduler import Scheduler
-    from wsaios.sdk.standalone import TaskExecutor
-    from wsaios.sdk.transaction import submit_in
-    from wsaios.sdk.triggering import Triggers
+    from wsaios.sdk.remote.client import AsyncClient, Client
+    from wsaios.sdk.remote.transaction import submit_in
+    from wsaios.sdk.triggers import Triggers
     from wsaios.sdk.workflows import Workflow
 
 __all__ = [
@@ -68,41 +68,41 @@ __all__ = [
 
 _PLACES = {
     "__version__": "wsaios.kernel.version",
-    "AsyncClient": "wsaios.sdk.client",
+    "AsyncClient": "wsaios.sdk.remote.client",
     "Batch": "wsaios.sdk.handles",
     "BatchView": "wsaios.kernel.views",
-    "Client": "wsaios.sdk.client",
-    "Context": "wsaios.engines.local.context",
+    "Client": "wsaios.sdk.remote.client",
+    "Context": "wsaios.engines.invoke.context",
     "FairShare": "wsaios.kernel.policy",
-    "GiveUp": "wsaios.engines.local.answers",
-    "GoalQueue": "wsaios.sdk.components",
+    "GiveUp": "wsaios.engines.invoke.verdicts",
+    "GoalQueue": "wsaios.sdk.embedded.components",
     "LaneSpec": "wsaios.kernel.task",
     "Learn": "wsaios.kernel.limit",
     "Limit": "wsaios.kernel.limit",
     "LimitView": "wsaios.kernel.limit",
-    "Limits": "wsaios.scheduler.service",
-    "ParamOptimizer": "wsaios.sdk.components",
+    "Limits": "wsaios.scheduler.service.service",
+    "ParamOptimizer": "wsaios.sdk.embedded.components",
     "Processes": "wsaios.kernel.task",
     "Rate": "wsaios.kernel.limit",
-    "RelationStore": "wsaios.sdk.components",
-    "RetryAfter": "wsaios.engines.local.answers",
-    "RuleEngine": "wsaios.sdk.components",
+    "RelationStore": "wsaios.sdk.embedded.components",
+    "RetryAfter": "wsaios.engines.invoke.verdicts",
+    "RuleEngine": "wsaios.sdk.embedded.components",
     "Run": "wsaios.sdk.handles",
     "RunView": "wsaios.kernel.views",
-    "Scheduler": "wsaios.sdk.scheduler",
+    "Scheduler": "wsaios.sdk.embedded.scheduler",
     "Settings": "wsaios.bootstrap",
     "Stage": "wsaios.kernel.stage",
-    "StateStore": "wsaios.sdk.components",
+    "StateStore": "wsaios.sdk.embedded.components",
     "Status": "wsaios.kernel.views",
     "StepView": "wsaios.kernel.views",
     "Task": "wsaios.sdk.handles",
-    "TaskExecutor": "wsaios.sdk.standalone",
+    "TaskExecutor": "wsaios.sdk.embedded.standalone",
     "Transition": "wsaios.kernel.views",
     "TriggerView": "wsaios.kernel.trigger",
-    "Triggers": "wsaios.sdk.triggering",
+    "Triggers": "wsaios.sdk.triggers",
     "Why": "wsaios.kernel.views",
     "Workflow": "wsaios.sdk.workflows",
-    "submit_in": "wsaios.sdk.transaction",
+    "submit_in": "wsaios.sdk.remote.transaction",
 }
 
 _MODULES = {"errors": "wsaios.kernel.errors", "policies": "wsaios.kernel.policy"}

@@ -19,16 +19,12 @@ from wsaios.components.relations import RelationStore
 from wsaios.components.rules import RuleEngine
 from wsaios.components.state import StateStore
 from wsaios.engines.callback import keys_of
-from wsaios.engines.local.answers import GiveUp
+from wsaios.engines.invoke.handlers import Handler, Handlers
+from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.engines.local.engine import LocalEngine
-from wsaios.engines.local.handlers import Handler, Handlers
-from wsaios.engines.local.process.place import place_of, refuse_while_loading
+from wsaios.engines.local.process.function_ref import place_of, refuse_while_loading
 from wsaios.expressions import Cel
 from wsaios.kernel.errors import InvalidInput, MissingExtra
-from wsaios.kernel.events import HandlerKnown
-from wsaios.kernel.faculties import Changes, Hub, by_component, load
-from wsaios.kernel.failpoints import Failpoint, nothing
-from wsaios.kernel.ledger import Ledger, Opening, Reads
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.task import HandlerSpec, LaneKind, LaneSpec, Options, Processes
@@ -40,17 +36,21 @@ from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.planning.calls import amounts_of, seconds, whole
 from wsaios.planning.limits import kept_slots, limits_of
 from wsaios.planning.ordering import ordering_of
-from wsaios.scheduler.assemble import assemble
-from wsaios.scheduler.bounds import unlike
-from wsaios.scheduler.core import Core
-from wsaios.scheduler.inspect import Read
-from wsaios.scheduler.lifecycle import Lifecycle
-from wsaios.scheduler.loop import Log, Loop
-from wsaios.scheduler.maintenance.prune import MAX_RETENTION_S, Pruning
-from wsaios.scheduler.notices import Notices
-from wsaios.scheduler.reorder import ORDER
-from wsaios.scheduler.service import Limits, Service
-from wsaios.scheduler.threads import CallThread
+from wsaios.ports.components import Changes, Hub, by_component, load
+from wsaios.ports.events import HandlerKnown
+from wsaios.ports.failpoints import Failpoint, nothing
+from wsaios.ports.ledger import Ledger, Opening, Reads
+from wsaios.scheduler.core.assemble import assemble
+from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.core.dispatch.limits import unlike
+from wsaios.scheduler.core.dispatch.reorder import ORDER
+from wsaios.scheduler.runtime.call_thread import CallThread
+from wsaios.scheduler.runtime.lifecycle import Lifecycle
+from wsaios.scheduler.runtime.loop import Log, Loop
+from wsaios.scheduler.runtime.prune import MAX_RETENTION_S, Pruning
+from wsaios.scheduler.runtime.state_watchers import Notices
+from wsaios.scheduler.service.inspect import Read
+from wsaios.scheduler.service.service import Limits, Service
 
 CALLBACK_LANE: Final = "callback"
 LANES: Final = (LaneSpec("default", 1000, "async"), LaneSpec("thread", 32, "thread"))

@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 from wsaios import AsyncClient, Scheduler, Settings, errors
-from wsaios.scheduler.intake import NOT_YET
+from wsaios.scheduler.core.tasks.admission import NOT_YET
 
 
 async def test_a_key_stands_for_its_task_also_when_what_that_waited_for_was_pruned(url: str) -> None:

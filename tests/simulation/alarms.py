@@ -13,9 +13,7 @@ from tests.simulation.red import Check, require
 from tests.simulation.world import World
 from wsaios.expressions.cel import Cel
 from wsaios.kernel.errors import NotPossible, UnknownTrigger
-from wsaios.kernel.events import ActOnTrigger, Emit, Event, Publish, PutTrigger, Route
 from wsaios.kernel.ids import decode
-from wsaios.kernel.ledger import Commit
 from wsaios.kernel.run import RunState, StoredDefinition
 from wsaios.kernel.task import Flag
 from wsaios.kernel.trigger import (
@@ -31,9 +29,11 @@ from wsaios.kernel.trigger import (
     TriggerSpec,
     Waiting,
 )
-from wsaios.planning.cron import Cron, zone_of
-from wsaios.planning.due import due
+from wsaios.planning.triggers.cron import Cron, zone_of
+from wsaios.planning.triggers.due import due
 from wsaios.planning.workflow.plan import Plan
+from wsaios.ports.events import ActOnTrigger, Emit, Event, Publish, PutTrigger, Route
+from wsaios.ports.ledger import Commit
 from wsaios.sdk.workflows import Workflow
 from wsaios.simulation.ledger_store import Tables
 

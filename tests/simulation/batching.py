@@ -12,9 +12,9 @@ from tests.simulation.red import Check, require
 from tests.simulation.scenario import way
 from tests.simulation.world import World
 from wsaios.kernel.errors import NotPossible, UnknownBatch
-from wsaios.kernel.events import AbortBatch, OpenBatch, SealBatch, StageRows
 from wsaios.kernel.ids import IdRange, walk
 from wsaios.kernel.task import Batch, BatchState, NewTask
+from wsaios.ports.events import AbortBatch, OpenBatch, SealBatch, StageRows
 
 _HANDLERS: Final = ("vector", "vector", "sheet", "echo", "once", "late")
 

@@ -5,8 +5,8 @@ from collections import Counter
 import msgspec
 
 from tests.simulation.red import Check, require
-from wsaios.kernel.events import Effects
 from wsaios.kernel.ids import encode
+from wsaios.ports.events import Effects
 
 URL = "https://example.org/ended"
 

@@ -13,10 +13,10 @@ from tests.simulation.intake import Shelf
 from tests.simulation.limits import no_limits, some_limits
 from tests.simulation.red import Check, require
 from tests.simulation.scenario import LANES, POLICIES, VARIANTS
-from wsaios.kernel.events import HandlerKnown, Hold, LaneKnown, Only, Reorder, Scope
 from wsaios.kernel.policy import FairShare, Ordering
 from wsaios.kernel.states import State
 from wsaios.kernel.task import LaneSpec
+from wsaios.ports.events import HandlerKnown, Hold, LaneKnown, Only, Reorder, Scope
 
 PRUNE_AGE_US: Final = 5_000_000
 _TAKES: Final = 0.3

@@ -20,13 +20,13 @@ from tests.simulation.red import Check, Red, require
 from tests.simulation.scenario import Scenario
 from tests.simulation.small import Known, small_core
 from tests.simulation.world import World
-from wsaios.kernel.engine import Attempt, Ended, Receipt, Report, Verdict, Work, Yielded
 from wsaios.kernel.errors import Fenced, LedgerBroken, LedgerUnavailable, Unacknowledged
-from wsaios.kernel.events import Effects, Event, HandlerKnown, Hold, LaneKnown, Only, Reported
-from wsaios.kernel.ledger import Commit, Committed, Ledger, Opening, Question
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, LaneSpec, effective
-from wsaios.scheduler.core import Core
+from wsaios.ports.engine import Attempt, Ended, Receipt, Report, Verdict, Work, Yielded
+from wsaios.ports.events import Effects, Event, HandlerKnown, Hold, LaneKnown, Only, Reported
+from wsaios.ports.ledger import Commit, Committed, Ledger, Opening, Question
+from wsaios.scheduler.core.core import Core
 from wsaios.simulation.clock import SimClock
 from wsaios.simulation.engine import SimEngine
 from wsaios.simulation.ledger_store import Tables

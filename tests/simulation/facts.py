@@ -8,12 +8,12 @@ import msgspec
 from tests.simulation.occupancy import Occupancy
 from tests.simulation.scenario import Scenario
 from tests.simulation.small import Known
-from wsaios.kernel.engine import Work
-from wsaios.kernel.events import Effects
-from wsaios.kernel.ledger import Question
 from wsaios.kernel.states import State
 from wsaios.kernel.task import BatchState, HandlerSpec, LaneSpec, Shard, Task
-from wsaios.scheduler.core import Core
+from wsaios.ports.engine import Work
+from wsaios.ports.events import Effects
+from wsaios.ports.ledger import Question
+from wsaios.scheduler.core.core import Core
 from wsaios.simulation.engine import SimEngine
 from wsaios.simulation.ledger_store import Tables
 

@@ -11,16 +11,16 @@ from tests.simulation.callbacks import URL
 from tests.simulation.red import Check, require
 from tests.simulation.world import World
 from wsaios.kernel.errors import NotPossible, UnknownRun
-from wsaios.kernel.events import Act, Effects, Emit, Scope, Signal, StartRun, Verb
 from wsaios.kernel.ids import encode
-from wsaios.kernel.ledger import Commit, StepsOf
 from wsaios.kernel.run import EARLY, WHOLE, Early, NewRun, Run, RunState, StepRow, StepState
 from wsaios.kernel.states import State
 from wsaios.kernel.trigger import Emitted
 from wsaios.planning.workflow.plan import Plan
-from wsaios.scheduler.core import Core
-from wsaios.scheduler.recall import state_of
-from wsaios.scheduler.triggers.events import EMITTED
+from wsaios.ports.events import Act, Effects, Emit, Scope, Signal, StartRun, Verb
+from wsaios.ports.ledger import Commit, StepsOf
+from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.core.triggers.events import EMITTED
+from wsaios.scheduler.core.workflows.recovery import state_of
 from wsaios.sdk.workflows import Workflow
 from wsaios.simulation.ledger_answers import answer
 from wsaios.simulation.ledger_store import Tables

@@ -8,9 +8,9 @@ from tests.simulation.handlers import Tag
 from tests.simulation.red import Check, require
 from tests.simulation.scenario import HANDLERS
 from tests.simulation.world import World
-from wsaios.kernel.events import TakeIn
 from wsaios.kernel.ids import SLOTS, IdMaker
 from wsaios.kernel.task import NewTask
+from wsaios.ports.events import TakeIn
 
 _REASON: Final = "as the dice said"
 

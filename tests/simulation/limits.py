@@ -10,11 +10,11 @@ import msgspec
 from tests.simulation.facts import After
 from tests.simulation.occupancy import Call, Occupancy, scopes
 from tests.simulation.red import Check, require
-from wsaios.components.executor.gates import Gates
-from wsaios.kernel.engine import AttemptRef, Report, Unbegun, Work
+from wsaios.components.executor.limits.limiters import Gates
 from wsaios.kernel.limit import REQUESTS, TASKS, Learn, Limit, Rate, amounts, millionths
 from wsaios.kernel.task import NO_OPTIONS, Effective, HandlerSpec, Options, Shard, Task, effective
-from wsaios.scheduler.bounds import LIMITS
+from wsaios.ports.engine import AttemptRef, Report, Unbegun, Work
+from wsaios.scheduler.core.dispatch.limits import LIMITS
 from wsaios.simulation.ledger_store import Tables
 
 NAMES: Final = (

@@ -13,10 +13,10 @@ from wsaios.components.optimizer import ParamOptimizer
 from wsaios.components.relations import RelationStore
 from wsaios.components.rules import RuleEngine
 from wsaios.components.state import StateStore
-from wsaios.kernel.faculties import Changes, Hub, by_component, load
-from wsaios.kernel.ledger import Opening
 from wsaios.kernel.task import Flag
 from wsaios.kernel.trigger import Languages
+from wsaios.ports.components import Changes, Hub, by_component, load
+from wsaios.ports.ledger import Opening
 from wsaios.simulation.ledger_store import Tables
 
 CADENCE_US = 400_000

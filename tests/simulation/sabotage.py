@@ -11,43 +11,44 @@ from tests.simulation.driver import Flight
 from tests.simulation.fate import Fate
 from tests.simulation.mishaps import Mishap
 from tests.simulation.red import Check
-from wsaios.components.executor.bucket import Bucket
 from wsaios.components.executor.executor import TaskExecutor
-from wsaios.components.executor.gate import Gate
-from wsaios.components.executor.lent import Lent
-from wsaios.components.executor.line import Line
-from wsaios.components.executor.queues import Queues
-from wsaios.components.executor.sliding import Sliding
+from wsaios.components.executor.limits.arbiter import Queues
+from wsaios.components.executor.limits.limiter import Gate
+from wsaios.components.executor.limits.sliding_window import Sliding
+from wsaios.components.executor.limits.token_bucket import Bucket
+from wsaios.components.executor.limits.usage import Usage
+from wsaios.components.executor.ordering.lane_queue import Line
+from wsaios.components.executor.ordering.timers import TimerWindow
+from wsaios.components.executor.ordering.window import ShardWindow
+from wsaios.components.executor.prefetch import Lent
 from wsaios.components.executor.slots import Slots
-from wsaios.components.executor.timers import TimerWindow
-from wsaios.components.executor.usage import Usage
-from wsaios.components.executor.window import ShardWindow
 from wsaios.kernel import policy
-from wsaios.kernel.engine import Work
-from wsaios.kernel.events import Reply
-from wsaios.kernel.executor import Span
-from wsaios.kernel.ledger import Commit, Committed
 from wsaios.kernel.policy import Plain, Priority
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Flag, Outcome, Task, clamp_priority
-from wsaios.planning.due import Due, due
-from wsaios.scheduler import intake, reports, runs
-from wsaios.scheduler.book import Book
-from wsaios.scheduler.callbacks import Callbacks
-from wsaios.scheduler.core import Core
-from wsaios.scheduler.cycle import Cycle
-from wsaios.scheduler.hearing import Hearing
-from wsaios.scheduler.heritage import Heritage
-from wsaios.scheduler.leftovers import Leftovers
-from wsaios.scheduler.links import Links
-from wsaios.scheduler.pursuit import Pursuit
-from wsaios.scheduler.quarantine import Quarantine
-from wsaios.scheduler.reports import Reports
-from wsaios.scheduler.runs import Runs
-from wsaios.scheduler.triggers import triggers
-from wsaios.scheduler.triggers.firing import Firing
-from wsaios.scheduler.verbs import Verbs
-from wsaios.scheduler.waits import Waits
+from wsaios.planning.triggers.due import Due, due
+from wsaios.ports.engine import Work
+from wsaios.ports.events import Reply
+from wsaios.ports.executor import Span
+from wsaios.ports.ledger import Commit, Committed
+from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.dispatch.quarantine import Quarantine
+from wsaios.scheduler.core.dispatch.shard_cleanup import Leftovers
+from wsaios.scheduler.core.goal_loop import Pursuit
+from wsaios.scheduler.core.handover import Heritage
+from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.tasks import admission, reports
+from wsaios.scheduler.core.tasks.callbacks import Callbacks
+from wsaios.scheduler.core.tasks.control import Verbs
+from wsaios.scheduler.core.tasks.dependencies import Links
+from wsaios.scheduler.core.tasks.reports import Reports
+from wsaios.scheduler.core.triggers import triggers
+from wsaios.scheduler.core.triggers.firing import Firing
+from wsaios.scheduler.core.workflows import runs
+from wsaios.scheduler.core.workflows.event_listener import Hearing
+from wsaios.scheduler.core.workflows.event_waits import Waits
+from wsaios.scheduler.core.workflows.runs import Runs
 from wsaios.simulation.ledger import SimLedger
 
 Broken = Callable[[], AbstractContextManager[object]]
@@ -179,7 +180,7 @@ def _nothing_missed() -> Iterator[None]:
 @contextmanager
 def _any_priority() -> Iterator[None]:
     # Ten times what was asked for: histories are shorter than the span that a little more than the range takes.
-    with patch.object(policy, "clamp_priority", int), patch.object(intake, "clamp_priority", (10).__mul__):
+    with patch.object(policy, "clamp_priority", int), patch.object(admission, "clamp_priority", (10).__mul__):
         yield
 
 
@@ -263,7 +264,7 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
         "wild",
         _patched(reports, "exhausted", lambda options, attempts: attempts > options.max_attempts),
     ),
-    "what is sent again is taken again": ({Check.IDEMPOTENCY}, "lossy", _patched(intake, "_sent_as", lambda _: [])),
+    "what is sent again is taken again": ({Check.IDEMPOTENCY}, "lossy", _patched(admission, "_sent_as", lambda _: [])),
     "what has just ended is pruned": ({Check.PLACE}, "wild", _pruned_too_early),
     "a slot is freed twice": ({Check.SLOTS}, "lossy", _patched(Slots, "leave", _leave_twice)),
     "what may run once waits beyond the slots": ({Check.SLOTS}, "calm", _any_run),

@@ -9,15 +9,19 @@ import msgspec
 
 from tests.simulation.language import LANGUAGE
 from tests.simulation.scenario import US_PER_POINT, Scenario
-from wsaios.components.executor import timers
 from wsaios.components.executor.executor import TaskExecutor
-from wsaios.kernel.faculties import Hub
-from wsaios.kernel.ledger import Opening
+from wsaios.components.executor.ordering import timers
 from wsaios.kernel.policy import Ordering, Priority
 from wsaios.kernel.task import HandlerSpec, LaneSpec
-from wsaios.planning import due
-from wsaios.scheduler import batches, book, core, leftovers, links, reorder, runs, steps, verbs
-from wsaios.scheduler.core import Core
+from wsaios.planning.triggers import due
+from wsaios.ports.components import Hub
+from wsaios.ports.ledger import Opening
+from wsaios.scheduler.core import core
+from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.core.dispatch import reorder, shard_cleanup
+from wsaios.scheduler.core.state import task_table
+from wsaios.scheduler.core.tasks import batches, control, dependencies
+from wsaios.scheduler.core.workflows import runs, steps
 
 
 class Known:
@@ -59,15 +63,15 @@ def small_pieces(scenario: Scenario) -> Iterator[None]:
     few = scenario.timers
     with (
         patch.multiple(timers, LOW_WATER=few, REFILL=2 * few, HIGH_WATER=4 * few),
-        patch.object(links, "_PIECE", scenario.piece),
-        patch.object(verbs, "_PIECE", scenario.piece),
+        patch.object(dependencies, "_PIECE", scenario.piece),
+        patch.object(control, "_PIECE", scenario.piece),
         patch.object(reorder, "_PIECE", scenario.piece),
         patch.object(batches, "_FIRST_RANGE", scenario.piece),
         patch.multiple(steps, _AT_ONCE=scenario.piece, _PIECE=scenario.piece),
         patch.object(runs, "_LOADED", scenario.piece),
         patch.object(core, "_DUE_AT_ONCE", scenario.piece),
         patch.object(due, "LATE_US", 300_000),
-        patch.multiple(leftovers, _WINDOWS=few, _SHARDS=few),
-        patch.object(book, "HISTORY_KEPT", scenario.lines),
+        patch.multiple(shard_cleanup, _WINDOWS=few, _SHARDS=few),
+        patch.object(task_table, "HISTORY_KEPT", scenario.lines),
     ):
         yield

@@ -1,9 +1,9 @@
 """The command line: it speaks to the faces in `wsaios.sdk`, and says in words and exit statuses what they answer."""
 
 import sys
-from typing import Final, NoReturn
+from typing import NoReturn
 
-INTERRUPTED: Final = 130
+from wsaios.cli.exit_codes import INTERRUPTED
 
 
 def main() -> NoReturn:

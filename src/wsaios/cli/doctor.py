@@ -5,18 +5,19 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from wsaios.cli.errors import OK, SOME_FAILED, told
+from wsaios.cli.errors import told
+from wsaios.cli.exit_codes import OK, SOME_FAILED
 from wsaios.cli.options import JsonOption, LedgerOption
-from wsaios.cli.output import fields, plain, print_json, print_lines
+from wsaios.cli.terminal.output import fields, plain, print_json, print_lines
 
 if TYPE_CHECKING:
-    from wsaios.sdk.health import Health
+    from wsaios.sdk.admin.health import Health
 
 
 def doctor(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Say what is there, what is wrong with it, and what to do; exit status 1 if something is wrong."""
     with told(as_json=as_json):
-        from wsaios.sdk.health import examine
+        from wsaios.sdk.admin.health import examine
 
         health = examine(ledger)
         if as_json:

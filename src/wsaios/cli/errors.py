@@ -6,16 +6,9 @@ from typing import Final, NoReturn
 
 import typer
 
-from wsaios.cli import INTERRUPTED
-from wsaios.cli.streams import UNWRITABLE, complain
+from wsaios.cli.exit_codes import BAD_USAGE, INTERRUPTED, OK, SOME_FAILED, TERMINATED, TRY_AGAIN, UNEXPECTED
+from wsaios.cli.terminal.streams import UNWRITABLE, complain
 from wsaios.kernel import errors
-
-OK: Final = 0
-SOME_FAILED: Final = 1
-BAD_USAGE: Final = 2
-UNEXPECTED: Final = 70
-TRY_AGAIN: Final = 75
-TERMINATED: Final = 143
 
 MEANINGS: Final = (
     (OK, "done"),
@@ -63,7 +56,7 @@ def told(*, as_json: bool = False) -> Iterator[None]:
 def refuse(error: errors.WsaiosError, *, as_json: bool) -> NoReturn:
     """Tell an error and leave with its status."""
     if as_json:
-        from wsaios.cli.output import print_json
+        from wsaios.cli.terminal.output import print_json
 
         message = str(error).encode(errors="backslashreplace").decode()
         print_json({"error": {"type": type(error).__name__, "message": message}})

@@ -5,9 +5,10 @@ from typing import Annotated
 
 import typer
 
-from wsaios.cli.errors import OK, SOME_FAILED, told
+from wsaios.cli.errors import told
+from wsaios.cli.exit_codes import OK, SOME_FAILED
 from wsaios.cli.options import JsonOption, LedgerOption
-from wsaios.cli.output import print_json, print_lines
+from wsaios.cli.terminal.output import print_json, print_lines
 
 ledger_app = typer.Typer(name="ledger", help="Look into the ledger itself.", no_args_is_help=True)
 
@@ -16,7 +17,7 @@ ledger_app = typer.Typer(name="ledger", help="Look into the ledger itself.", no_
 def check(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Read all of the ledger and say where it contradicts itself; exit status 1 if it does."""
     with told(as_json=as_json):
-        from wsaios.sdk.health import contradictions
+        from wsaios.sdk.admin.health import contradictions
 
         found = contradictions(ledger)
         if as_json:
@@ -35,8 +36,8 @@ def backup(
 ) -> None:
     """Copy the ledger to a file, also while a scheduler runs; the copy is a ledger as of the moment this began."""
     with told(as_json=as_json):
-        from wsaios.cli.progress import progress_for
-        from wsaios.sdk.upkeep import backup as copied
+        from wsaios.cli.terminal.progress import progress_for
+        from wsaios.sdk.admin.maintenance import backup as copied
 
         progress, begun = progress_for(quiet=as_json), False
 
@@ -72,9 +73,9 @@ def copy(
     After a crash or Ctrl-C the same command goes on where it was; at the end both sides are compared.
     """
     with told(as_json=as_json):
-        from wsaios.cli.progress import progress_for
+        from wsaios.cli.terminal.progress import progress_for
         from wsaios.kernel.views import amount
-        from wsaios.sdk.copying import copy as copied
+        from wsaios.sdk.admin.copy import copy as copied
 
         progress = progress_for(quiet=as_json)
         try:
@@ -114,7 +115,7 @@ def prune(
     """
     with told(as_json=as_json):
         from wsaios.kernel.views import amount
-        from wsaios.sdk.upkeep import prune as pruned
+        from wsaios.sdk.admin.maintenance import prune as pruned
 
         rows = pruned(ledger, older_than_days)
         if as_json:

@@ -4,9 +4,9 @@ from typing import Annotated
 
 import typer
 
-from wsaios.cli.asking import asking
+from wsaios.cli.connect import asking
 from wsaios.cli.options import JsonOption, LedgerOption
-from wsaios.cli.output import plain, print_json, print_lines
+from wsaios.cli.terminal.output import plain, print_json, print_lines
 from wsaios.kernel.limit import LimitView
 
 limit = typer.Typer(name="limit", help="Bound what runs at a time, and what starts in a time.", no_args_is_help=True)

@@ -6,7 +6,7 @@ import typer
 
 from wsaios.cli.errors import told
 from wsaios.cli.options import JsonOption
-from wsaios.cli.output import print_json, print_lines
+from wsaios.cli.terminal.output import print_json, print_lines
 
 model = typer.Typer(name="model", help="Get the weights of built-in models.", no_args_is_help=True)
 

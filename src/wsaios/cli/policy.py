@@ -4,9 +4,9 @@ from typing import Annotated, Any
 
 import typer
 
-from wsaios.cli.asking import asking
+from wsaios.cli.connect import asking
 from wsaios.cli.options import JsonOption, LedgerOption
-from wsaios.cli.output import print_json, print_lines
+from wsaios.cli.terminal.output import print_json, print_lines
 
 
 def policy(

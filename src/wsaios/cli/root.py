@@ -6,21 +6,21 @@ from typing import Annotated, NoReturn
 
 import typer
 
-from wsaios.cli.batch import batch
+from wsaios.cli.batch.commands import batch
 from wsaios.cli.doctor import doctor
-from wsaios.cli.errors import UNEXPECTED
+from wsaios.cli.exit_codes import UNEXPECTED
 from wsaios.cli.ledger import ledger_app
 from wsaios.cli.limit import limit
 from wsaios.cli.model import model
 from wsaios.cli.policy import policy
-from wsaios.cli.simulate import simulate
-from wsaios.cli.streams import prepare
+from wsaios.cli.simulate.command import simulate
 from wsaios.cli.task import task
-from wsaios.cli.trigger import emit, trigger
+from wsaios.cli.terminal.streams import prepare
+from wsaios.cli.trigger.commands import emit, trigger
 from wsaios.cli.work import work
-from wsaios.cli.workflow import workflow
-from wsaios.cli.workflow_runs import runs
-from wsaios.cli.workflow_versions import published
+from wsaios.cli.workflow.definitions import workflow
+from wsaios.cli.workflow.runs import runs
+from wsaios.cli.workflow.versions import published
 
 app = typer.Typer(
     name="wsaios",

@@ -4,14 +4,14 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from wsaios.cli.asking import asking
+from wsaios.cli.connect import asking
 from wsaios.cli.options import JsonOption, LedgerOption, MostOption, TaskArgument, TasksArgument
-from wsaios.cli.output import plain, print_json, print_lines, printable
+from wsaios.cli.terminal.output import plain, print_json, print_lines, printable
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from wsaios.sdk.client import Client
+    from wsaios.sdk.remote.client import Client
 
 ReasonOption = Annotated[str, typer.Option("--reason", help="What their history will say.")]
 

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from wsaios.cli.output import fields, plain, printable, table
+from wsaios.cli.terminal.output import fields, plain, printable, table
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.limit import LimitView
 from wsaios.kernel.policy import CriticalPath, Ordering
@@ -13,8 +13,8 @@ from wsaios.kernel.stage import Queue
 from wsaios.kernel.views import BatchView, Status, Transition, about, amount, rate_words
 
 if TYPE_CHECKING:
-    from wsaios.sdk.client import Client
-    from wsaios.sdk.result_files import RowId
+    from wsaios.sdk.batch.result_files import RowId
+    from wsaios.sdk.remote.client import Client
 
 UNSUCCESSFUL: Final = ("failed", "cancelled", "expired", "lost")
 _PAGE: Final = 1000

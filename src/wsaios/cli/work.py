@@ -7,7 +7,7 @@ import typer
 
 from wsaios.cli.errors import told
 from wsaios.cli.options import LedgerOption
-from wsaios.cli.streams import complain
+from wsaios.cli.terminal.streams import complain
 from wsaios.kernel.errors import InputError, InvalidInput
 
 
@@ -34,7 +34,7 @@ def work(
     Functions that workflows and triggers name as MODULE:FUNCTION are imported when they are needed, each module once:
     start it again after changing one.
     """
-    from wsaios.cli.following import run_loop
+    from wsaios.cli.workflow.follow import run_loop
 
     with told():
         if watch is not None and not Path(watch).is_dir():
@@ -47,9 +47,9 @@ def work(
 async def _work(handlers: list[str], lane: str | None, folder: str | None, ledger: str | None) -> None:
     from wsaios.bootstrap import Settings
     from wsaios.ledger.location import locate
+    from wsaios.sdk.embedded.scheduler import Scheduler
     from wsaios.sdk.handler_import import import_function
-    from wsaios.sdk.origin import lanes_from
-    from wsaios.sdk.scheduler import Scheduler
+    from wsaios.sdk.working_dir import lanes_from
 
     origin = Path.cwd()
     scheduler = Scheduler(ledger, settings=Settings(lanes_from(origin), who="wsaios work"))

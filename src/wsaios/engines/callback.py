@@ -7,8 +7,8 @@ from base64 import b64decode, b64encode
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from wsaios.engines.local.answers import GiveUp, RetryAfter
-from wsaios.engines.local.context import Context
+from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.kernel.errors import InvalidInput
 from wsaios.planning.callbacks import HOW_TO_SIGN
 

@@ -10,9 +10,9 @@ from wsaios.expressions.faults import fault_of, reason_of
 from wsaios.expressions.picks import Picking
 from wsaios.expressions.pieces import Piecewise, pipes_in
 from wsaios.expressions.scan import Scan, scan
+from wsaios.kernel.codec.json_value import JsonValue, checked
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput, MissingExtra
 from wsaios.kernel.expression import Expression, Reference
-from wsaios.kernel.json_value import JsonValue, checked
 
 FUNCTIONS: Final = frozenset(
     {

@@ -12,9 +12,9 @@ from typing import Final
 import msgspec
 
 from wsaios.expressions.scan import Macro, Scan
+from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression
 from wsaios.kernel.expression import Reference
-from wsaios.kernel.json_value import JsonValue
 from wsaios.kernel.views import amount
 
 MAX_LENGTH: Final = 4_000

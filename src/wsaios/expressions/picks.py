@@ -6,9 +6,9 @@ from itertools import count
 from typing import Any, Final
 
 from wsaios.expressions.scan import Pick
+from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed
 from wsaios.kernel.expression import Expression
-from wsaios.kernel.json_value import JsonValue
 
 Way = tuple[list[str | Expression], Pick]
 """Names and keys, one behind the other, and what they are of."""

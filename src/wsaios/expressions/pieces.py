@@ -6,9 +6,9 @@ from typing import Final, NamedTuple
 from wsaios.expressions.cost import too_long
 from wsaios.expressions.picks import unused
 from wsaios.expressions.scan import Scan
+from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed
 from wsaios.kernel.expression import Expression, Reference
-from wsaios.kernel.json_value import JsonValue
 
 _PIECE: Final = 32
 

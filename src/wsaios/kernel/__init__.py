@@ -1,1 +1,1 @@
-"""Values and rules that every other room shares: no I/O, no clock, no globals."""
+"""Values, errors and rules shared by all packages; no I/O, no clock and no global state."""

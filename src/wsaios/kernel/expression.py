@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import NamedTuple, Protocol
 
-from wsaios.kernel.json_value import JsonValue
+from wsaios.kernel.codec.json_value import JsonValue
 
 
 class Reference(NamedTuple):

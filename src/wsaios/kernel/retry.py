@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from wsaios.kernel.ports import Rng
+from wsaios.kernel.clock import Rng
 from wsaios.kernel.task import Effective
 
 POISON_LOSSES: Final = 3

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.failpoints import FAILPOINTS, Failpoint, nothing
+from wsaios.ports.failpoints import FAILPOINTS, Failpoint, nothing
 
 TRACE: Final = "WSAIOS_FAILPOINT_TRACE"
 """The environment variable that names the file into which every place is written when it is first reached."""

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.ledger.postgres.address import address_of, is_postgres
+from wsaios.ledger.postgres.driver.address import address_of, is_postgres
 
 _SCHEME: Final = "sqlite:///"
 _MEMORY: Final = ":memory:"

@@ -6,8 +6,8 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.kernel.errors import LedgerBroken
-from wsaios.kernel.failpoints import FAMILIES
-from wsaios.kernel.ledger import Commit, Question
+from wsaios.ports.failpoints import FAMILIES
+from wsaios.ports.ledger import Commit, Question
 
 STATEMENT_BYTES: Final = 64 << 20
 """Of arguments, results or checkpoints in one statement; neither database takes more than 1 GB."""

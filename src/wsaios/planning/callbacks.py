@@ -6,12 +6,12 @@ from urllib.parse import urlsplit
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.events import Closed
 from wsaios.kernel.ids import encode
 from wsaios.kernel.run import Run, RunState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import CALLBACK_HANDLER, Batch, Failure, NewTask
 from wsaios.kernel.views import moment
+from wsaios.ports.events import Closed
 
 Ended = Closed | Batch | Run
 MOST_RESULT_BYTES: Final = 16 << 10

@@ -8,10 +8,11 @@ from typing import Any, Final, get_args
 
 import msgspec
 
+from wsaios.kernel.codec.json_text import JsonWriter, without_sets
+from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.codec.text import storable
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode
-from wsaios.kernel.json_text import JsonWriter, without_sets
-from wsaios.kernel.json_value import checked
 from wsaios.kernel.limit import MOST_AMOUNT, REQUESTS, TASKS, UNIT, Amounts, amounts
 from wsaios.kernel.retry import LONGEST_WAIT_S
 from wsaios.kernel.signature import check_names
@@ -26,7 +27,6 @@ from wsaios.kernel.task import (
     NewTask,
     Options,
 )
-from wsaios.kernel.text import storable
 from wsaios.planning.callbacks import address
 
 TRIES: Final = (

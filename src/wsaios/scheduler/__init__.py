@@ -1,1 +1,1 @@
-"""The hub: it decides, commits, and only then lets anything leave."""
+"""The scheduler: a pure core, the runtime that drives it, and the service that callers use."""

@@ -1,1 +1,1 @@
-"""The faces that programs use."""
+"""The public Python API."""

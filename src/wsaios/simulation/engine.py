@@ -11,7 +11,8 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.engine import (
+from wsaios.kernel.task import Failure, LaneKind, LaneSpec
+from wsaios.ports.engine import (
     AtHand,
     Attempt,
     AttemptRef,
@@ -27,7 +28,6 @@ from wsaios.kernel.engine import (
     WorkerLost,
     Yielded,
 )
-from wsaios.kernel.task import Failure, LaneKind, LaneSpec
 from wsaios.simulation.faults import Dice, Fault, FaultPlan
 from wsaios.simulation.pipe import Pipe
 from wsaios.simulation.script import Answer, Script, fenced_result, together

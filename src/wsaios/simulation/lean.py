@@ -11,8 +11,10 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.engine import Attempt, AttemptRef, Ended, Report, Resumed, Verdict, Work, Yielded
-from wsaios.kernel.ledger import (
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Outcome, Shard, Task
+from wsaios.ports.engine import Attempt, AttemptRef, Ended, Report, Resumed, Verdict, Work, Yielded
+from wsaios.ports.ledger import (
     Answer,
     ById,
     Commit,
@@ -25,8 +27,6 @@ from wsaios.kernel.ledger import (
     Opening,
     ReadyAfter,
 )
-from wsaios.kernel.states import State
-from wsaios.kernel.task import Outcome, Shard, Task
 from wsaios.simulation.trace import S
 
 _READY: Final = int(State.READY)

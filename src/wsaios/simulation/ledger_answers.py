@@ -7,7 +7,10 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from wsaios.kernel.errors import NotRunning
-from wsaios.kernel.ledger import (
+from wsaios.kernel.run import Run, RunState
+from wsaios.kernel.states import WAITING, State
+from wsaios.kernel.task import Batch, BatchState, Outcome, Task
+from wsaios.ports.ledger import (
     Answer,
     BatchById,
     ById,
@@ -31,9 +34,6 @@ from wsaios.kernel.ledger import (
     TaskView,
     Totals,
 )
-from wsaios.kernel.run import Run, RunState
-from wsaios.kernel.states import WAITING, State
-from wsaios.kernel.task import Batch, BatchState, Outcome, Task
 from wsaios.simulation.ledger_store import Tables, clone, counted
 
 R = TypeVar("R", Task, Outcome, Batch, Run)

@@ -7,10 +7,10 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from wsaios.kernel.errors import LedgerBroken
-from wsaios.kernel.ledger import Commit, IdempotencyRow, Passed, Payload
 from wsaios.kernel.run import Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, BatchState, Outcome, Shard, Task
+from wsaios.ports.ledger import Commit, IdempotencyRow, Passed, Payload
 
 FACT_LOG_KEPT: Final = 64
 _SLOT: Final = 1023 << 12

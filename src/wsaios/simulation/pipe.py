@@ -4,7 +4,7 @@ from heapq import heapify, heappop, heappush
 from itertools import count
 from typing import Final
 
-from wsaios.kernel.engine import Ended, Report, Unbegun, Verdict, WorkerLost
+from wsaios.ports.engine import Ended, Report, Unbegun, Verdict, WorkerLost
 from wsaios.simulation.faults import Dice, Fault
 
 STALE_RESULT: Final = b'"stale"'

@@ -9,14 +9,14 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.engine import Work
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.events import Effects, Event, Reported, Submit
 from wsaios.kernel.limit import EACH, MANY, Limit
 from wsaios.kernel.policy import Mlfq, Ordering
 from wsaios.kernel.task import NO_OPTIONS, HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.scheduler.assemble import assemble
-from wsaios.scheduler.bounds import LIMITS
+from wsaios.ports.engine import Work
+from wsaios.ports.events import Effects, Event, Reported, Submit
+from wsaios.scheduler.core.assemble import assemble
+from wsaios.scheduler.core.dispatch.limits import LIMITS
 from wsaios.simulation.lean import NEVER_US, LeanEngine, LeanLedger
 from wsaios.simulation.trace import Job, Progress, Trace
 

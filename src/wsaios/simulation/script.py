@@ -4,8 +4,8 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from wsaios.kernel.engine import Attempt, Ended, Noted, Verdict, Work
 from wsaios.kernel.task import Failure
+from wsaios.ports.engine import Attempt, Ended, Noted, Verdict, Work
 
 
 class Answer(msgspec.Struct, frozen=True):

@@ -5,14 +5,14 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.ledger import FactOf, Reads, TaskView
 from wsaios.kernel.limit import EACH, SCOPES, Limit
 from wsaios.kernel.policy import Mlfq, Ordering
 from wsaios.kernel.states import State
 from wsaios.kernel.task import CALLBACK_HANDLER, GRADES, Entry
-from wsaios.scheduler.book import PASSED_ON
-from wsaios.scheduler.bounds import LIMITS
-from wsaios.scheduler.reorder import ORDER
+from wsaios.ports.ledger import FactOf, Reads, TaskView
+from wsaios.scheduler.core.dispatch.limits import LIMITS
+from wsaios.scheduler.core.dispatch.reorder import ORDER
+from wsaios.scheduler.core.state.task_table import PASSED_ON
 from wsaios.simulation.trace import Job, Trace
 
 _PAGE: Final = 1000

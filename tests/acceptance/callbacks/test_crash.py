@@ -14,7 +14,7 @@ from tests.acceptance.callbacks.program import TASKS
 from tests.integration.callbacks.receiver import SECRET, Receiver, Told
 from wsaios.bootstrap import Settings, ledger_of
 from wsaios.kernel.ids import decode
-from wsaios.kernel.ledger import ById
+from wsaios.ports.ledger import ById
 
 PLACES = (
     "ledger.ended@2",

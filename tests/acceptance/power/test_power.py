@@ -10,11 +10,11 @@ import pytest
 
 from tests.acceptance.power.disk import PowerVfs
 from wsaios.kernel.errors import LedgerUnavailable, WsaiosError
-from wsaios.kernel.ledger import Commit, Payload
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Outcome, Shard, Task
 from wsaios.ledger.sqlite import SqliteLedger, connection
 from wsaios.ledger.sqlite.connection import Synchronous
+from wsaios.ports.ledger import Commit, Payload
 
 NOW_US = 1_767_225_600_000_000
 CUTS = 150

@@ -13,7 +13,7 @@ from tests.servers.postgres import PostgresServer
 from wsaios import Scheduler, Settings
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.states import State
-from wsaios.sdk.ownership import Ownership
+from wsaios.sdk.embedded.ownership import Ownership
 
 PROGRAM = (sys.executable, "-m", "tests.acceptance.shutdown.ending_program")
 
@@ -102,7 +102,7 @@ async def test_a_task_that_a_handler_began_as_it_ended_waits_as_any_other(
         asyncio.run_coroutine_threadsafe(leave(), loop)
         return await slow(call)
 
-    monkeypatch.setattr("wsaios.sdk.scheduler._MOMENT_S", LIMIT_S)
+    monkeypatch.setattr("wsaios.sdk.embedded.scheduler._MOMENT_S", LIMIT_S)
     loop, may_end = asyncio.get_running_loop(), asyncio.Event()
     left: asyncio.Future[tuple[bool, set[State]]] = loop.create_future()
     async with Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=LIMIT_S) as scheduler:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.door.owners import environment
+from tests.integration.transport.owners import environment
 from wsaios import Client
 from wsaios.kernel.trigger import TriggerView
 

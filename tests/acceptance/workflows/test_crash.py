@@ -14,8 +14,8 @@ import pytest
 from tests.acceptance.workflows.program import ITEMS, flow
 from wsaios.bootstrap import Settings, ledger_of
 from wsaios.kernel.errors import LedgerUnavailable
-from wsaios.kernel.ledger import RunsBefore, StepsOf
 from wsaios.kernel.run import WHOLE
+from wsaios.ports.ledger import RunsBefore, StepsOf
 
 WHOLE_RUN = [sum(range(ITEMS)) + ITEMS + 7, "gone"]
 PLACES = (

@@ -12,7 +12,8 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from wsaios.kernel.engine import (
+from wsaios.kernel.task import LaneSpec
+from wsaios.ports.engine import (
     Aside,
     AtHand,
     Attempt,
@@ -31,7 +32,6 @@ from wsaios.kernel.engine import (
     WorkerLost,
     Yielded,
 )
-from wsaios.kernel.task import LaneSpec
 
 PATIENCE_S: Final = 60.0
 NOW_US: Final = 1_767_225_600_000_000

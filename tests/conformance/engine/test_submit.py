@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.conformance.engine.rig import NOW_US, Rig, refs
-from wsaios.kernel.engine import AtHand, Receipt, Verdict, Work
+from wsaios.ports.engine import AtHand, Receipt, Verdict, Work
 
 ACCEPTED, REJECTED = Receipt.ACCEPTED, Receipt.REJECTED
 

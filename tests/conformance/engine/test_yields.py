@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from tests.conformance.engine.rig import LANES, PATIENCE_S, Rig
-from wsaios.kernel.engine import AttemptRef, Ended, Resumed, Unbegun, Verdict, Yielded
+from wsaios.ports.engine import AttemptRef, Ended, Resumed, Unbegun, Verdict, Yielded
 
 SLOTS = LANES["default"].slots
 

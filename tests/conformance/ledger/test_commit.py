@@ -6,9 +6,9 @@ import pytest
 
 from tests.conformance.ledger.desk import Desk, arguments, batch, body, ids, kept, outcome, shard, stored, task
 from wsaios.kernel.errors import Fenced, LedgerBroken
-from wsaios.kernel.ledger import ById, Commit, DependentsOf, IdempotencyOf, IdempotencyRow, LiveAfter, Passed, Payload
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Options
+from wsaios.ports.ledger import ById, Commit, DependentsOf, IdempotencyOf, IdempotencyRow, LiveAfter, Passed, Payload
 
 ALL = LiveAfter(0, (1 << 63) - 1, 1000)
 STRANGE = '\0client \N{SNOWMAN} \U0001f600 "quote" back\\slash\n\x7f\u2028'

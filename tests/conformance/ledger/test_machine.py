@@ -21,7 +21,11 @@ from tests.conformance.ledger.desk import (
     task,
 )
 from wsaios.kernel.errors import LedgerBroken
-from wsaios.kernel.ledger import (
+from wsaios.kernel.states import ENDED, State
+from wsaios.kernel.task import Outcome, Task
+from wsaios.ledger.postgres.ledger import PostgresLedger
+from wsaios.ledger.sqlite import SqliteLedger
+from wsaios.ports.ledger import (
     ById,
     DependentsOf,
     DueAfter,
@@ -34,10 +38,6 @@ from wsaios.kernel.ledger import (
     Payload,
     ReadyAfter,
 )
-from wsaios.kernel.states import ENDED, State
-from wsaios.kernel.task import Outcome, Task
-from wsaios.ledger.postgres.ledger import PostgresLedger
-from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.simulation.ledger import SimLedger
 
 SHARDS = [1, 2, 3]

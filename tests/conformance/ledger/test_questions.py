@@ -3,7 +3,8 @@
 import pytest
 
 from tests.conformance.ledger.desk import Desk, batch, ids, outcome, shard, stored, task
-from wsaios.kernel.ledger import (
+from wsaios.kernel.states import State
+from wsaios.ports.ledger import (
     BatchById,
     ById,
     Commit,
@@ -18,7 +19,6 @@ from wsaios.kernel.ledger import (
     Question,
     ReadyAfter,
 )
-from wsaios.kernel.states import State
 
 EVERY_STATE = [State.PENDING, State.READY, State.RUNNING, State.RETRYING, State.PAUSED]
 LOWEST = -(1 << 63)

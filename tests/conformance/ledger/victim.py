@@ -9,18 +9,18 @@ import sys
 import msgspec
 
 from tests.conformance.ledger.desk import NOW_US, Desk, arguments, batch, outcome, shard, task
-from wsaios.kernel.failpoints import Failpoint, nothing
 from wsaios.kernel.intake import Kind, Left
-from wsaios.kernel.ledger import IdempotencyRow, Passed, Payload
 from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import NewTask
 from wsaios.ledger.failpoint_exit import from_environment
-from wsaios.ledger.postgres.address import is_postgres
-from wsaios.ledger.postgres.bridge import Bridge
+from wsaios.ledger.postgres.connection import Link
+from wsaios.ledger.postgres.driver.address import is_postgres
+from wsaios.ledger.postgres.driver.bridge import Bridge
 from wsaios.ledger.postgres.ledger import PostgresLedger
-from wsaios.ledger.postgres.link import Link
 from wsaios.ledger.sqlite import SqliteLedger
+from wsaios.ports.failpoints import Failpoint, nothing
+from wsaios.ports.ledger import IdempotencyRow, Passed, Payload
 
 
 def before(desk: Desk) -> None:

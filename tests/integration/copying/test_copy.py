@@ -28,12 +28,12 @@ from wsaios import Client, Scheduler
 from wsaios.cli.root import app
 from wsaios.kernel.errors import InvalidInput, LedgerBroken, LedgerOwned, LedgerUnavailable, NotPossible
 from wsaios.ledger.copying import Copied
-from wsaios.ledger.postgres.address import is_postgres
+from wsaios.ledger.postgres.driver.address import is_postgres
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.sdk.copying import copy as copied
-from wsaios.sdk.health import contradictions
-from wsaios.sdk.names import number_of
+from wsaios.sdk.admin.copy import copy as copied
+from wsaios.sdk.admin.health import contradictions
+from wsaios.sdk.identifiers import number_of
 
 Fresh = Callable[[str], str]
 
@@ -76,7 +76,7 @@ def test_there_and_back_every_value_is_the_same(fresh: Fresh, seed: int) -> None
 
 def test_pages_end_by_rows_and_by_size(fresh: Fresh, monkeypatch: pytest.MonkeyPatch) -> None:
     for side in ("sqlite", "postgres"):
-        monkeypatch.setattr(f"wsaios.ledger.{side}.side.PAGE_BYTES", 2000)
+        monkeypatch.setattr(f"wsaios.ledger.{side}.copy.PAGE_BYTES", 2000)
     first, there, back = fresh("sqlite"), fresh("postgres"), fresh("sqlite")
     fill(first, random.Random(5), 500)
     copy(first, there)
@@ -401,7 +401,7 @@ async def test_waiting_work_runs_to_its_end_on_the_copy_once(fresh: Fresh, direc
 def in_small_pages_until_the_test_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let a copy take many steps."""
     for side in ("sqlite", "postgres"):
-        monkeypatch.setattr(f"wsaios.ledger.{side}.side.PAGE_ROWS", 7)
+        monkeypatch.setattr(f"wsaios.ledger.{side}.copy.PAGE_ROWS", 7)
 
 
 def _impatient(url: str) -> None:

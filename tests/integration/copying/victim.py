@@ -4,9 +4,9 @@ import os
 import signal
 import sys
 
-from wsaios.ledger.postgres import side as postgres
-from wsaios.ledger.sqlite import side as sqlite
-from wsaios.sdk.copying import copy
+from wsaios.ledger.postgres import copy as postgres
+from wsaios.ledger.sqlite import copy as sqlite
+from wsaios.sdk.admin.copy import copy
 
 
 class Deaf:

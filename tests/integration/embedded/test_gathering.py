@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from wsaios import Scheduler
-from wsaios.scheduler.core import Core
+from wsaios.scheduler.core.core import Core
 
 pytestmark = pytest.mark.timeout(30)
 FEW = 8

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from wsaios import AsyncClient, Scheduler, Settings, errors
-from wsaios.sdk.upkeep import prune
+from wsaios.sdk.admin.maintenance import prune
 
 
 async def test_finished_work_is_pruned_after_its_retention_and_kept_batches_stay(url: str) -> None:

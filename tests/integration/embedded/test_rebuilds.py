@@ -12,9 +12,9 @@ from tests.integration.embedded.conftest import Gate, time_stands_still
 from tests.integration.embedded.test_faults import Faults
 from wsaios import Context, Limit, Rate, Scheduler, errors
 from wsaios.kernel.errors import NotRunning
-from wsaios.kernel.ledger import Commit, Committed
 from wsaios.kernel.states import State
-from wsaios.scheduler.loop import Loop
+from wsaios.ports.ledger import Commit, Committed
+from wsaios.scheduler.runtime.loop import Loop
 
 
 class Away:
@@ -160,7 +160,7 @@ async def test_who_waits_waits_through_an_outage(scheduler: Scheduler, monkeypat
 
 async def test_a_stop_does_not_wait_for_a_ledger_that_is_away(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     # As on a server: it is tried for as long as it is away.
-    monkeypatch.setattr("wsaios.scheduler.loop._REBUILD_WAITS_S", (0.0, *[0.1] * 600))
+    monkeypatch.setattr("wsaios.scheduler.runtime.loop._REBUILD_WAITS_S", (0.0, *[0.1] * 600))
     scheduler, gate = Scheduler(url, grace_s=0.3), Gate()
     scheduler.add_handler("gate", gate)
     await scheduler.start()

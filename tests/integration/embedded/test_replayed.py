@@ -17,14 +17,14 @@ from typer.testing import CliRunner
 from tests.integration.callbacks.receiver import SECRET, Receiver
 from wsaios import LaneSpec, Limit, RetryAfter, Scheduler, Settings
 from wsaios.cli.root import app
-from wsaios.cli.simulation_options import Request
-from wsaios.cli.simulation_values import setting_of
-from wsaios.components.executor.gate import Gate
+from wsaios.cli.simulate.options import Request
+from wsaios.cli.simulate.settings import setting_of
+from wsaios.components.executor.limits.limiter import Gate
 from wsaios.kernel.policy import PROFILES, Ordering, Priority
 from wsaios.kernel.states import State
 from wsaios.kernel.task import HISTORY_KEPT
 from wsaios.planning.calls import MOST_STAGES
-from wsaios.sdk.upkeep import reading_of
+from wsaios.sdk.admin.maintenance import reading_of
 from wsaios.simulation.replay import Replay, Setting
 from wsaios.simulation.trace import Reading, Trace, adjusted
 from wsaios.simulation.trace_ledger import KEYS_IN_CODE, PARENTS, ledger_trace

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 import asyncpg
 import pytest
 
-from tests.integration.door.conftest import absent, client, owner
+from tests.integration.transport.conftest import absent, client, owner
 from tests.servers.postgres import PostgresServer
 
 __all__ = ["absent", "client", "owner"]

@@ -1,6 +1,6 @@
 """What clients of a ledger in a file may rely on, they may rely on here: the same tests, with the intake in between."""
 
-from tests.integration.door.test_alone import (
+from tests.integration.transport.test_alone import (
     test_a_batch_without_an_owner_runs_when_one_comes,
     test_a_result_that_nobody_can_make_is_not_waited_for,
     test_an_owner_that_starts_among_writing_clients_gets_all_of_their_work,
@@ -11,7 +11,7 @@ from tests.integration.door.test_alone import (
     test_what_ran_when_its_owner_died_can_be_cancelled_and_is_not_run_again,
     test_with_a_timeout_an_owner_is_waited_for,
 )
-from tests.integration.door.test_crowds import (
+from tests.integration.transport.test_crowds import (
     test_an_iterable_that_raises_leaves_nothing,
     test_fifty_clients_at_once,
     test_rows_may_come_asynchronously,
@@ -20,7 +20,7 @@ from tests.integration.door.test_crowds import (
     test_threads_share_one_blocking_client,
     test_twenty_thousand_rows_arrive_in_order_and_end_once_each,
 )
-from tests.integration.door.test_deaths import (
+from tests.integration.transport.test_deaths import (
     test_a_graceful_stop_answers_what_was_asked_and_loses_nothing,
     test_a_wait_goes_on_with_the_next_owner,
     test_an_owner_that_does_not_come_back_is_named,
@@ -28,7 +28,7 @@ from tests.integration.door.test_deaths import (
     test_submissions_under_way_while_the_owner_dies_are_accepted_once,
     test_what_was_acknowledged_survives_a_kill_with_nothing_in_between,
 )
-from tests.integration.door.test_verbs import (
+from tests.integration.transport.test_verbs import (
     test_a_failed_task_raises_with_everything_it_says,
     test_a_key_stands_for_its_first_task,
     test_a_lane_is_paused_from_outside,

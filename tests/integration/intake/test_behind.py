@@ -9,10 +9,8 @@ import pytest
 from tests.acceptance.postgres.owners import ask
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler
-from wsaios.door import mail, taking
-from wsaios.door.desk import Desk
-from wsaios.door.questions import ActOn
-from wsaios.door.taking import Taking
+from wsaios.api.dispatcher import Desk
+from wsaios.api.requests import ActOn
 from wsaios.kernel.errors import (
     IdempotencyConflict,
     InvalidInput,
@@ -23,12 +21,15 @@ from wsaios.kernel.errors import (
     Unacknowledged,
     WrongVersion,
 )
-from wsaios.kernel.events import TakeIn
 from wsaios.kernel.intake import Leaving
-from wsaios.ledger.postgres.link import Link
-from wsaios.scheduler.core import Core
-from wsaios.scheduler.intake import Intake
-from wsaios.sdk import outward
+from wsaios.ledger.postgres.connection import Link
+from wsaios.ports.events import TakeIn
+from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.core.tasks.admission import Intake
+from wsaios.sdk.remote import encoding
+from wsaios.transport.postgres import client as mail
+from wsaios.transport.postgres import intake_reader
+from wsaios.transport.postgres.intake_reader import Taking
 
 
 @pytest.fixture
@@ -214,8 +215,8 @@ async def test_later_batches_do_not_stand_behind_a_large_one_and_single_tasks_do
 async def test_a_batch_that_is_worked_on_does_not_take_turns_with_those_that_wait(
     scheduler: Scheduler, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(outward, "CHUNK_ROWS", 10)
-    monkeypatch.setattr(taking, "_TASKS", 100)
+    monkeypatch.setattr(encoding, "CHUNK_ROWS", 10)
+    monkeypatch.setattr(intake_reader, "_TASKS", 100)
     waiting = [await client.submit_many("nobody knows it", [{}] * 400) for _ in range(10)]
     worked_on = await client.submit_many("echo", [{}] * 400)
     take_in, order = Intake.take_in, list[int]()

@@ -9,10 +9,10 @@ import apsw
 import pytest
 
 from wsaios import AsyncClient, Scheduler
-from wsaios.door import taking
 from wsaios.ledger import prepared
-from wsaios.scheduler import flight
-from wsaios.sdk.upkeep import reading_of
+from wsaios.scheduler.runtime import commit_pipeline
+from wsaios.sdk.admin.maintenance import reading_of
+from wsaios.transport.postgres import intake_reader
 
 TEXTS = [f"{number:03}" * 10_000 for number in range(60)]
 SMALL = 100_000
@@ -22,13 +22,13 @@ async def echo(rows: list[dict[str, str]]) -> list[dict[str, str]]:
     return rows
 
 
-@pytest.mark.parametrize("result_bytes", [SMALL, flight.RESULT_BYTES])
+@pytest.mark.parametrize("result_bytes", [SMALL, commit_pipeline.RESULT_BYTES])
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
 async def test_arguments_and_results_go_in_pieces(
     kind: str, result_bytes: int, url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(prepared, "STATEMENT_BYTES", SMALL)
-    monkeypatch.setattr(flight, "RESULT_BYTES", result_bytes)
+    monkeypatch.setattr(commit_pipeline, "RESULT_BYTES", result_bytes)
     monkeypatch.setattr(apsw, "connection_hooks", [lambda made: made.limit(apsw.SQLITE_LIMIT_LENGTH, 2 * SMALL)])
     async with Scheduler(url if kind == "postgres" else str(tmp_path / "work.db")) as scheduler:
         for name in ("first", "second"):
@@ -42,7 +42,7 @@ async def test_arguments_and_results_go_in_pieces(
 
 
 async def test_what_waited_for_a_scheduler_is_taken_in_by_its_bytes(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(taking, "_BYTES", SMALL)
+    monkeypatch.setattr(intake_reader, "_BYTES", SMALL)
     async with AsyncClient(url) as client:
         ids = [(await client.submit("echo", {"text": text})).id for text in TEXTS[:12]]
         scheduler, began = Scheduler(url), set[Any]()

@@ -10,16 +10,16 @@ import msgspec
 import pytest
 
 from tests.acceptance.postgres.owners import ask
-from tests.integration.door.owners import Owner
+from tests.integration.transport.owners import Owner
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler
-from wsaios.door.desk import Desk
-from wsaios.door.ends import Ends
-from wsaios.door.mailroom import Mailroom
-from wsaios.door.questions import ActOn, EmitEvent
+from wsaios.api.dispatcher import Desk
+from wsaios.api.requests import ActOn, EmitEvent
 from wsaios.kernel.errors import Fenced, InvalidInput, LedgerUnavailable, Unacknowledged
-from wsaios.kernel.events import Scope
-from wsaios.ledger.postgres.link import Link
+from wsaios.ledger.postgres.connection import Link
+from wsaios.ports.events import Scope
+from wsaios.transport.postgres.completions import Ends
+from wsaios.transport.postgres.server import Mailroom
 
 
 @pytest.fixture

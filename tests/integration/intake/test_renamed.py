@@ -10,7 +10,7 @@ from tests.integration.intake.committing import committed
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler
 from wsaios.kernel.errors import LedgerUnavailable
-from wsaios.sdk.health import contradictions
+from wsaios.sdk.admin.health import contradictions
 
 SETTINGS = "SELECT proname, proconfig::text FROM pg_proc WHERE pronamespace = current_schema()::regnamespace ORDER BY 1"
 SAID = "was renamed.*start a scheduler on it once"

@@ -7,13 +7,13 @@ import signal
 import pytest
 
 from tests.acceptance.postgres.owners import ask
-from tests.integration.door.owners import Owner
+from tests.integration.transport.owners import Owner
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler, Settings
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, NotPossible
+from wsaios.sdk.admin.health import contradictions
 from wsaios.sdk.handles import Task
-from wsaios.sdk.health import contradictions
-from wsaios.sdk.holder import live_owner
+from wsaios.sdk.remote.owner_lookup import live_owner
 
 
 def second(url: str, **options: object) -> Scheduler:
@@ -236,7 +236,7 @@ async def test_tasks_are_followed_on_each_once_when_an_owner_is_replaced_and_whe
 async def test_a_scheduler_on_a_server_that_fails_every_time_ends_its_run_with_the_reason(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("wsaios.scheduler.loop._REBUILD_WAITS_S", (0.0,))
+    monkeypatch.setattr("wsaios.scheduler.runtime.loop._REBUILD_WAITS_S", (0.0,))
     scheduler = second(url)
     running = asyncio.create_task(scheduler.run())
     await scheduler.start()

@@ -8,14 +8,14 @@ import pytest
 from tests.acceptance.postgres.owners import ask
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler, Settings
-from wsaios.door import mailroom, taking
-from wsaios.door.taking import Taking
 from wsaios.kernel.errors import LedgerUnavailable, NotPossible, Unacknowledged
-from wsaios.kernel.events import Submit
-from wsaios.scheduler.intake import Intake
+from wsaios.ports.events import Submit
+from wsaios.scheduler.core.tasks.admission import Intake
+from wsaios.sdk.embedded.ownership import Ownership
+from wsaios.sdk.embedded.standby import Standby
 from wsaios.sdk.handles import Task
-from wsaios.sdk.ownership import Ownership
-from wsaios.sdk.standby import Standby
+from wsaios.transport.postgres import intake_reader, server
+from wsaios.transport.postgres.intake_reader import Taking
 
 
 class Door:
@@ -37,8 +37,8 @@ def door(monkeypatch: pytest.MonkeyPatch) -> Door:
         return more
 
     monkeypatch.setattr(Taking, "some", late)
-    monkeypatch.setattr(mailroom, "_FIRST_LOOK_S", 3600.0)
-    monkeypatch.setattr(mailroom, "_AWAITED_S", 0.0)
+    monkeypatch.setattr(server, "_FIRST_LOOK_S", 3600.0)
+    monkeypatch.setattr(server, "_AWAITED_S", 0.0)
     return made
 
 
@@ -62,7 +62,7 @@ async def backlog(url: str) -> Task:
 async def test_what_was_left_while_nobody_lived_is_not_overtaken_by_worse_work(
     url: str, client: AsyncClient, door: Door, monkeypatch: pytest.MonkeyPatch, rows: int
 ) -> None:
-    monkeypatch.setattr(taking, "_TASKS", 100)
+    monkeypatch.setattr(intake_reader, "_TASKS", 100)
     old, order = await backlog(url), list[str]()
     if rows:
         await client.submit_many("note", [{}] * rows, delay_s=3600)
@@ -109,7 +109,7 @@ async def test_a_scheduler_that_was_drained_meanwhile_starts_nothing_afterwards(
 async def test_what_is_submitted_right_after_the_start_begins_with_the_commit_that_accepts_it(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(mailroom, "_AWAITED_S", 60.0)
+    monkeypatch.setattr(server, "_AWAITED_S", 60.0)
     async with noting(url, []) as scheduler:
         accepted, begun, *_ = await (await scheduler.submit("note")).history()
         assert (begun.to_state, begun.at) == ("running", accepted.at)
@@ -146,8 +146,8 @@ async def test_a_standby_that_is_stopped_while_it_takes_over_starts_nothing(
 
     taking_over, stopping, order = asyncio.Event(), asyncio.Event(), list[str]()
     some, closes = Taking.some, Standby.close
-    monkeypatch.setattr(mailroom, "_AWAITED_S", 60.0)
-    monkeypatch.setattr(mailroom, "_FIRST_LOOK_S", 3600.0)
+    monkeypatch.setattr(server, "_AWAITED_S", 60.0)
+    monkeypatch.setattr(server, "_FIRST_LOOK_S", 3600.0)
     async with Scheduler(url, settings=Settings(serves=False)) as first, noting(url, order):
         await first.submit("note")
         monkeypatch.setattr(Taking, "some", late)
@@ -229,7 +229,7 @@ async def test_an_intake_that_is_silent_or_away_or_endless_does_not_keep_work_fr
 ) -> None:
     old, order = await backlog(url), list[str]()
     monkeypatch.setattr(Taking, "some", some)
-    monkeypatch.setattr(mailroom, "_FIRST_LOOK_S", within_s)
+    monkeypatch.setattr(server, "_FIRST_LOOK_S", within_s)
     async with noting(url, order) as scheduler:
         await scheduler.result(old.id, timeout_s=60)
     assert order == ["backlog"]

@@ -9,7 +9,7 @@ import asyncpg
 import pytest
 
 from tests.acceptance.postgres.owners import ask
-from tests.integration.door.owners import Owner, environment
+from tests.integration.transport.owners import Owner, environment
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler
 from wsaios.kernel.errors import (
@@ -20,8 +20,8 @@ from wsaios.kernel.errors import (
     NotPossible,
     TaskFailed,
 )
-from wsaios.sdk.health import contradictions
-from wsaios.sdk.upkeep import prune
+from wsaios.sdk.admin.health import contradictions
+from wsaios.sdk.admin.maintenance import prune
 
 HALF_A_BATCH = """
 import itertools, sys

@@ -12,8 +12,8 @@ import pytest
 from psycopg.rows import dict_row, scalar_row
 
 from tests.acceptance.postgres.owners import ask
-from tests.integration.door.owners import Owner
 from tests.integration.intake.committing import committed
+from tests.integration.transport.owners import Owner
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Client, submit_in
 from wsaios.kernel.errors import (
@@ -24,7 +24,7 @@ from wsaios.kernel.errors import (
     TaskFailed,
     UnknownTask,
 )
-from wsaios.ledger.postgres.address import channel_of
+from wsaios.ledger.postgres.driver.address import channel_of
 from wsaios.ledger.statements import migrations
 
 Opened = tuple[Any, Callable[[str], Awaitable[object]]]

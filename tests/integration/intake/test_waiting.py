@@ -7,16 +7,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.integration.door.owners import Owner
+from tests.integration.transport.owners import Owner
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler
-from wsaios.door import ends
-from wsaios.door.ends import Ends
-from wsaios.door.line import Trouble
 from wsaios.kernel.errors import NoOwner
-from wsaios.scheduler.watch import Watch
-from wsaios.sdk.holder import live_owner
-from wsaios.sdk.standby import Standby
+from wsaios.scheduler.runtime.waiters import Watch
+from wsaios.sdk.embedded.standby import Standby
+from wsaios.sdk.remote.owner_lookup import live_owner
+from wsaios.transport.postgres import completions
+from wsaios.transport.postgres.completions import Ends
+from wsaios.transport.retry import Trouble
 
 
 async def killed(owner: Owner, url: str) -> None:
@@ -154,7 +154,7 @@ async def test_an_outage_that_was_seen_long_ago_shortens_no_wait(
     owner: Owner, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now_s = 0.0
-    monkeypatch.setattr(ends, "time", SimpleNamespace(monotonic=lambda: now_s))
+    monkeypatch.setattr(completions, "time", SimpleNamespace(monotonic=lambda: now_s))
     await killed(owner, url)
     heard = Ends(url, Watch(), retry_s=10)
     try:

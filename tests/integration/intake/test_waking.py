@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from wsaios import AsyncClient, Scheduler
-from wsaios.door import bell, ends, mailroom
+from wsaios.transport.postgres import completions, notify, server
 
 LIMIT_S = 60
 WAITS = {"name": "waits", "steps": [{"id": "told", "wait_for": {"event": "go"}}]}
@@ -22,9 +22,9 @@ async def echo(value: int = 0) -> int:
 
 @pytest.fixture
 async def scheduler(url: str, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Scheduler]:
-    monkeypatch.setattr(mailroom, "_LOOK_S", 3600.0)
-    monkeypatch.setattr(ends, "_LOOK_S", 3600.0)
-    monkeypatch.setattr(bell, "_ALERT_S", 0.0)
+    monkeypatch.setattr(server, "_LOOK_S", 3600.0)
+    monkeypatch.setattr(completions, "_LOOK_S", 3600.0)
+    monkeypatch.setattr(notify, "_ALERT_S", 0.0)
     async with Scheduler(url) as made:
         made.add_handler("echo", echo)
         yield made
@@ -48,13 +48,13 @@ async def test_a_batch_is_taken_in_and_its_end_is_heard(client: AsyncClient, row
 async def test_the_end_of_a_run_is_heard_with_which_no_task_ends(
     scheduler: Scheduler, client: AsyncClient, monkeypatch: pytest.MonkeyPatch, how: str, state: str
 ) -> None:
-    def telling(self: ends.Ends) -> object:
+    def telling(self: completions.Ends) -> object:
         """It is asked for once the client has found that the run goes on."""
         waits.set()
         return abandoned(self)
 
-    waits, abandoned = asyncio.Event(), ends.Ends.abandoned
-    monkeypatch.setattr(ends.Ends, "abandoned", telling)
+    waits, abandoned = asyncio.Event(), completions.Ends.abandoned
+    monkeypatch.setattr(completions.Ends, "abandoned", telling)
     run = await scheduler.run_workflow(WAITS)
     ending = asyncio.create_task(client.run_end(run.id))
     await asyncio.wait_for(waits.wait(), LIMIT_S)

@@ -13,11 +13,11 @@ from tests.conformance.ledger.desk import Desk, shard, task
 from tests.servers.fault_proxy import Fault, FaultProxy
 from tests.servers.postgres import PostgresServer
 from wsaios.kernel.errors import LedgerUnavailable
-from wsaios.kernel.ledger import Payload
-from wsaios.ledger.postgres import attention
-from wsaios.ledger.postgres.address import address_of
+from wsaios.ledger.postgres.driver import watchdog
+from wsaios.ledger.postgres.driver.address import address_of
+from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.ledger import PostgresLedger
-from wsaios.ledger.postgres.session import Session
+from wsaios.ports.ledger import Payload
 
 END_S = 30.0
 ENOUGH = 2_000_000
@@ -38,8 +38,8 @@ def url(postgres: PostgresServer, proxy: FaultProxy) -> str:
 
 @pytest.fixture
 def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(attention, "SILENT_S", 0.6)
-    monkeypatch.setattr(attention, "_ASK_S", 0.5)
+    monkeypatch.setattr(watchdog, "SILENT_S", 0.6)
+    monkeypatch.setattr(watchdog, "_ASK_S", 0.5)
 
 
 def in_a_hole(proxy: FaultProxy, for_s: float) -> threading.Thread:
@@ -91,7 +91,7 @@ async def test_a_large_statement_on_a_slow_way_is_waited_for(
     url: str, proxy: FaultProxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # A way on which nothing moves for half of this is taken for gone, and a busy machine stalls the proxy.
-    monkeypatch.setattr(attention, "SILENT_S", 1.5)
+    monkeypatch.setattr(watchdog, "SILENT_S", 1.5)
     session = await Session.open(address_of(url), {}, "upkeep")
     await session.script("CREATE TEMPORARY TABLE big (text text)")
     proxy.set(Fault(bytes_per_s=1_000_000))
@@ -126,7 +126,7 @@ async def test_a_client_waits_for_a_server_that_cannot_be_asked_only_so_long(url
 async def test_the_time_for_an_answer_runs_only_while_no_byte_moves(
     url: str, proxy: FaultProxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("wsaios.ledger.postgres.session._ANSWER_S", 2.0)
+    monkeypatch.setattr("wsaios.ledger.postgres.driver.session._ANSWER_S", 2.0)
     session = await Session.open(address_of(url), {}, "intake")
     proxy.set(Fault(bytes_per_s=ENOUGH / 3))
     await session.script(f"SELECT repeat('x', {ENOUGH})")

@@ -10,14 +10,14 @@ import pytest
 from tests.conformance.ledger.desk import Desk, batch, outcome, shard, task
 from tests.integration.copying.victim import Deaf
 from tests.servers.postgres import PostgresServer
-from wsaios.kernel.ledger import ById, Commit, EndedAfter, Payload
 from wsaios.kernel.states import ENDED, State
-from wsaios.ledger.postgres import days
-from wsaios.ledger.postgres.address import address_of
-from wsaios.ledger.postgres.days import DAY_US, day_of, first_id, start_us
+from wsaios.ledger.postgres import partitions
+from wsaios.ledger.postgres.driver.address import address_of
+from wsaios.ledger.postgres.driver.session import Session, named
 from wsaios.ledger.postgres.ledger import PostgresLedger
-from wsaios.ledger.postgres.session import Session, named
-from wsaios.sdk.copying import copy
+from wsaios.ledger.postgres.partitions import DAY_US, day_of, first_id, start_us
+from wsaios.ports.ledger import ById, Commit, EndedAfter, Payload
+from wsaios.sdk.admin.copy import copy
 
 NOW_US = time.time_ns() // 1000
 TODAY = day_of(NOW_US)
@@ -147,7 +147,7 @@ async def test_a_day_that_is_over_is_dropped_and_leaves_no_dead_rows(place: Plac
 
 
 async def test_a_large_day_is_counted_a_little_at_a_time(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(days, "_STEP", 4)
+    monkeypatch.setattr(partitions, "_STEP", 4)
     place.desk.write(batches=[batch(50, rows=3, ended={6: 3})])
     place.run(TODAY, *range(5))
     place.run(TODAY, 7, 8, 9, of=2)
@@ -250,7 +250,7 @@ async def test_what_is_copied_here_stands_in_its_days(place: Place, postgres: Po
 
 
 async def test_no_more_days_are_made_than_lookups_can_bear(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(days, "MOST_DAYS", 2)
+    monkeypatch.setattr(partitions, "MOST_DAYS", 2)
     place.run(TODAY, 1)
     place.on(TODAY + 8)
     place.run(TODAY + 8, 1)

@@ -18,11 +18,11 @@ from tests.servers.fault_proxy import Fault, FaultProxy
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler, Settings, Workflow
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
-from wsaios.kernel.ledger import Answer, Question
-from wsaios.ledger.postgres.address import address_of
+from wsaios.ledger.postgres.driver.address import address_of
+from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.postgres.reads import PostgresReads
-from wsaios.ledger.postgres.session import Session
+from wsaios.ports.ledger import Answer, Question
 
 LIMIT_S = 60.0
 GAP_S = 2.1
@@ -193,7 +193,7 @@ async def test_reads_that_fail_beside_an_owner_that_is_well_are_not_made_for_eve
     def refused(*_: object) -> None:
         raise LedgerUnavailable("the ledger", "the server has no connection left")
 
-    monkeypatch.setattr("wsaios.scheduler.patience._LONGEST_S", 0.1)
+    monkeypatch.setattr("wsaios.scheduler.service.read_retry._LONGEST_S", 0.1)
     async with asyncio.timeout(LIMIT_S), Scheduler(postgres.fresh()) as scheduler:
         batch = await scheduler.submit_many("nobody", [{}])
         monkeypatch.setattr(PostgresReads, "ended_ids", refused)

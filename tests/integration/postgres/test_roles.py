@@ -8,8 +8,9 @@ import pytest
 
 from tests.servers.postgres import USER, PostgresServer
 from wsaios import AsyncClient, Scheduler
-from wsaios.ledger.postgres import attention, schema
-from wsaios.ledger.postgres.attention import Attention
+from wsaios.ledger.postgres import schema
+from wsaios.ledger.postgres.driver import watchdog
+from wsaios.ledger.postgres.driver.watchdog import Attention
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.statements import migrations
 
@@ -51,7 +52,7 @@ async def test_a_slow_commit_of_a_login_that_is_given_a_role_is_waited_for(
             twice.set()
         return bool(asked[-1])
 
-    monkeypatch.setattr(attention, "SILENT_S", 0.2)
+    monkeypatch.setattr(watchdog, "SILENT_S", 0.2)
     monkeypatch.setattr(Attention, "_forgotten", told)
     async with _made(url) as scheduler:
         holds = await asyncpg.connect(postgres.url())

@@ -18,9 +18,9 @@ from wsaios import AsyncClient, Client, Scheduler
 from wsaios.bootstrap import Settings
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, MissingExtra, Unacknowledged, UnknownTask
 from wsaios.ledger.postgres.ledger import PostgresLedger
-from wsaios.sdk.copying import copy
-from wsaios.sdk.health import contradictions, examine
-from wsaios.sdk.holder import live_owner
+from wsaios.sdk.admin.copy import copy
+from wsaios.sdk.admin.health import contradictions, examine
+from wsaios.sdk.remote.owner_lookup import live_owner
 
 
 def _scheduler(url: str) -> Scheduler:
@@ -205,7 +205,9 @@ def test_without_its_extra_it_says_what_to_install(
 ) -> None:
     for name in [name for name in sys.modules if name.partition(".")[0] == "asyncpg"]:
         monkeypatch.delitem(sys.modules, name)
-    for name in [name for name in sys.modules if name.startswith(("wsaios.ledger.postgres.", "wsaios.door.mail"))]:
+    for name in [
+        name for name in sys.modules if name.startswith(("wsaios.ledger.postgres.", "wsaios.transport.postgres.client"))
+    ]:
         monkeypatch.delitem(sys.modules, name)
     monkeypatch.setitem(sys.modules, "asyncpg", None)
     with pytest.raises(MissingExtra) as caught:
@@ -258,8 +260,8 @@ async def test_a_short_program_drops_a_day_that_is_counted_in_several_steps(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url, time_ns = postgres.fresh(), time.time_ns
-    monkeypatch.setattr("wsaios.ledger.postgres.days._STEP", 10)
-    monkeypatch.setattr("wsaios.scheduler.maintenance.prune._LAST_S", 60.0)
+    monkeypatch.setattr("wsaios.ledger.postgres.partitions._STEP", 10)
+    monkeypatch.setattr("wsaios.scheduler.runtime.prune._LAST_S", 60.0)
     with monkeypatch.context() as long_ago:
         long_ago.setattr(time, "time_ns", lambda: time_ns() - 20 * 86_400 * 10**9)
         async with _scheduler(url) as first:

@@ -16,12 +16,12 @@ from tests.servers.postgres import PostgresServer
 from wsaios import Scheduler
 from wsaios.cli.root import app
 from wsaios.kernel.errors import LedgerBroken, LedgerTooNew, LedgerUnavailable
-from wsaios.kernel.ledger import Commit
+from wsaios.ledger.postgres.driver.session import Session, named
 from wsaios.ledger.postgres.ledger import PostgresLedger
-from wsaios.ledger.postgres.session import Session, named
 from wsaios.ledger.sqlite.ledger import SqliteLedger
 from wsaios.ledger.statements import migrations
-from wsaios.sdk.health import examine
+from wsaios.ports.ledger import Commit
+from wsaios.sdk.admin.health import examine
 
 KNOWN = len(migrations("postgres"))
 

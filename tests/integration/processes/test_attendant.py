@@ -18,7 +18,7 @@ import pytest
 from tests.integration.processes import handlers
 from tests.integration.processes.test_workers import appeared, gone, lost
 from tests.unit.engines.local.running import Running, running
-from wsaios.engines.local.process.outlet import Outlet
+from wsaios.engines.local.process.log_relay import Outlet
 from wsaios.engines.local.process.wire import Logged
 from wsaios.kernel.task import LaneSpec
 

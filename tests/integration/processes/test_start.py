@@ -11,7 +11,7 @@ import pytest
 
 import wsaios
 from tests.integration.processes.test_workers import lost, workers
-from wsaios.kernel.engine import Ended, Verdict
+from wsaios.ports.engine import Ended, Verdict
 
 ELSEWHERE = """
 import asyncio, sys

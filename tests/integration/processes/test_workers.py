@@ -17,8 +17,8 @@ import pytest
 from tests.integration.processes import handlers
 from tests.unit.engines.local.running import Running, running
 from wsaios.engines.local.process.lane import ProcessLane
-from wsaios.kernel.engine import AtHand, AttemptRef, Ended, Unbegun, Verdict, WorkerLost
 from wsaios.kernel.task import Failure, LaneSpec, Processes
+from wsaios.ports.engine import AtHand, AttemptRef, Ended, Unbegun, Verdict, WorkerLost
 
 PATIENCE_S = 60.0
 LOOK_S = 0.005

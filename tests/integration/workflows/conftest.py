@@ -8,7 +8,7 @@ import pytest
 
 from wsaios import Scheduler, Settings
 from wsaios.kernel.views import StepView
-from wsaios.scheduler.runs import Runs
+from wsaios.scheduler.core.workflows.runs import Runs
 from wsaios.sdk.handles import Run
 
 

@@ -12,7 +12,7 @@ import pytest
 from tests.integration.workflows.conftest import Site
 from tests.integration.workflows.test_command import SLOW, Shell
 from wsaios import Client
-from wsaios.sdk.folder import Folder
+from wsaios.sdk.embedded.folder_watcher import Folder
 
 FLAWED = """name: flawed
 input: {n: {type: integer}}

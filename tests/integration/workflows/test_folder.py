@@ -17,7 +17,7 @@ import pytest
 from tests.integration.workflows.conftest import Site
 from wsaios import Scheduler, Workflow
 from wsaios.kernel.errors import InputError
-from wsaios.sdk.folder import Folder, WatchedFile
+from wsaios.sdk.embedded.folder_watcher import Folder, WatchedFile
 
 SOON = 20.0
 

@@ -18,7 +18,7 @@ from wsaios.kernel.errors import (
     UnknownRun,
     UnknownWorkflow,
 )
-from wsaios.scheduler.course import Memory
+from wsaios.scheduler.core.workflows.live_run import Memory
 
 SOON = 20.0
 

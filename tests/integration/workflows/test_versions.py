@@ -8,8 +8,8 @@ import pytest
 from tests.integration.workflows.conftest import Site, until
 from wsaios import AsyncClient, Workflow
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, UnknownWorkflow
-from wsaios.kernel.ledger import DefinitionOf
-from wsaios.scheduler.versions import Versions
+from wsaios.ports.ledger import DefinitionOf
+from wsaios.scheduler.service.versions import Versions
 
 SOON = 20.0
 

@@ -36,7 +36,7 @@ COMMANDS = [
     ),
     *(("ledger", verb) for verb in ("check", "backup", "copy", "prune")),
 ]
-HEAVY = ("apsw", "asyncio", "httpx", "numpy", "rich.progress", "wsaios.bootstrap", "wsaios.sdk.scheduler")
+HEAVY = ("apsw", "asyncio", "httpx", "numpy", "rich.progress", "wsaios.bootstrap", "wsaios.sdk.embedded.scheduler")
 
 
 @pytest.mark.parametrize("command", COMMANDS, ids=" ".join)

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from wsaios.components.goals import GoalQueue
-from wsaios.kernel.change import Change
 from wsaios.kernel.errors import InvalidInput, UnknownGoal
+from wsaios.ports.change import Change
 
 
 def facts_of(changes: list[Change]) -> list[tuple[str, object]]:

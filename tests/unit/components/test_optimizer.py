@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from wsaios.components.optimizer import ParamOptimizer, Template
-from wsaios.kernel.change import Change
 from wsaios.kernel.errors import InvalidInput
+from wsaios.ports.change import Change
 
 SEED = [
     {"actions": ["generate", "publish", "check"]},

@@ -3,8 +3,8 @@ from typing import Any
 import pytest
 
 from wsaios.components.relations import Query, RelationStore
-from wsaios.kernel.change import Change
 from wsaios.kernel.errors import InvalidInput
+from wsaios.ports.change import Change
 
 
 def facts_of(changes: list[Change]) -> list[tuple[str, object]]:

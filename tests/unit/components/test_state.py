@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 
 from wsaios.components.state import StateStore
 from wsaios.components.state.tree import MAX_PARTS
-from wsaios.kernel.change import Change
+from wsaios.kernel.codec.json_value import MAX_BYTES, MAX_DEPTH
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.json_value import MAX_BYTES, MAX_DEPTH
+from wsaios.ports.change import Change
 
 Told = tuple[str, Any, Any]
 

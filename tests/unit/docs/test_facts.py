@@ -8,8 +8,7 @@ import pytest
 
 import wsaios
 from wsaios.bootstrap import GRACE_S, LANES
-from wsaios.components.executor.shelf import ROOM, ROWS_IN_MEMORY
-from wsaios.door.line import RETRY_S
+from wsaios.components.executor.ready_index import ROOM, ROWS_IN_MEMORY
 from wsaios.engines.local.engine import MAX_RESULT_BYTES
 from wsaios.kernel.policy import Priority
 from wsaios.kernel.retry import POISON_LOSSES, SUSPECT_DEATHS
@@ -22,7 +21,8 @@ from wsaios.kernel.task import (
     effective,
 )
 from wsaios.planning.calls import CALLS, TRIES
-from wsaios.scheduler.maintenance.prune import RETENTION_S
+from wsaios.scheduler.runtime.prune import RETENTION_S
+from wsaios.transport.retry import RETRY_S
 
 DOCS = Path(__file__).resolve().parents[3] / "docs"
 DAY_S = 86_400

@@ -6,7 +6,8 @@ from typing import Final
 from tests.acceptance.docs.documents import DOCS
 from wsaios.expressions.cel import FUNCTIONS
 from wsaios.expressions.cost import MAX_LENGTH, MAX_MACROS, MAX_NESTING
-from wsaios.planning.workflow import check, yaml_text
+from wsaios.planning.workflow import check
+from wsaios.planning.workflow.formats import yaml_text
 from wsaios.planning.workflow.rules import RUN_FIELDS, STEP_FIELDS
 from wsaios.planning.workflow.schema import SCHEMA
 

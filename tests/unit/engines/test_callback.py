@@ -10,11 +10,11 @@ from standardwebhooks import Webhook
 from wsaios import Settings
 from wsaios.engines.callback import HEEDED_S, Callback, keys_of, signed
 from wsaios.engines.http import StatusFailed
-from wsaios.engines.local.answers import RetryAfter
-from wsaios.engines.local.context import Context
-from wsaios.kernel.engine import Attempt
+from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.verdicts import RetryAfter
+from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.json_text import JsonWriter
+from wsaios.ports.engine import Attempt
 
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"  # noqa: S105  # of these tests alone
 OTHER = "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD"

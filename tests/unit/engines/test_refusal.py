@@ -10,7 +10,7 @@ import httpx
 import pytest
 
 from wsaios.engines.http import StatusFailed, TooManyRequests
-from wsaios.engines.local.failures import failure_of
+from wsaios.engines.invoke.failures import failure_of
 from wsaios.engines.refusal import answer_in, asked_s, refused_s
 
 

@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from wsaios.expressions import Cel
 from wsaios.expressions.cel import CelExpression, Chain, chain
 from wsaios.expressions.picks import Picking
+from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression
 from wsaios.kernel.expression import Expression, Expressions
-from wsaios.kernel.json_value import JsonValue
 
 CONTEXT: dict[str, JsonValue] = {
     "input": {"n": 3, "name": "käse", "tags": ["a", "b"], "empty": None},

@@ -10,8 +10,8 @@ from wsaios.bootstrap import CEL_PIECE_STEPS, CEL_STEPS
 from wsaios.expressions import Cel
 from wsaios.expressions.cost import MAX_LENGTH, MAX_MACROS, Price, weigh
 from wsaios.expressions.scan import scan
+from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression
-from wsaios.kernel.json_value import JsonValue
 
 ROWS: list[JsonValue] = [{"id": number, "name": f"n{number}", "parts": [1, 2, 3]} for number in range(1_000)]
 CONTEXT: dict[str, JsonValue] = {"rows": ROWS, "ids": list(range(500)), "text": "x" * 100_000, "rate": 2}

@@ -18,8 +18,8 @@ from wsaios.ledger.location import locate
 from wsaios.ledger.ownership import Holder, Kind, OwnerLock, myself, process_started
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ledger.sqlite.backup import backup
-from wsaios.ledger.sqlite.side import SqliteSide
-from wsaios.sdk.upkeep import prune
+from wsaios.ledger.sqlite.copy import SqliteSide
+from wsaios.sdk.admin.maintenance import prune
 
 ROOT = Path(__file__).parents[3]
 HOLD = """

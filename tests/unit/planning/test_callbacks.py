@@ -4,10 +4,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.events import Closed
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Outcome
 from wsaios.planning.callbacks import MOST_RESULT_BYTES, address, call_back
+from wsaios.ports.events import Closed
 
 NOW_US = 1_800_000_000_000_000
 NO_ADDRESSES = (

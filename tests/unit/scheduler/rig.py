@@ -4,13 +4,13 @@ from collections.abc import Callable, Iterable
 from random import Random
 from typing import Any, NamedTuple
 
-from wsaios.kernel.engine import AttemptRef, Ended, Report, Resumed, Verdict, Work
-from wsaios.kernel.events import Effects, Event, Reported, Submit
-from wsaios.kernel.ledger import Committed
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
-from wsaios.scheduler.assemble import assemble
-from wsaios.scheduler.core import Core
+from wsaios.ports.engine import AttemptRef, Ended, Report, Resumed, Verdict, Work
+from wsaios.ports.events import Effects, Event, Reported, Submit
+from wsaios.ports.ledger import Committed
+from wsaios.scheduler.core.assemble import assemble
+from wsaios.scheduler.core.core import Core
 from wsaios.simulation.ledger import SimLedger
 
 NOW_US = 1_700_000_000_000_000

@@ -6,9 +6,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from wsaios.sdk.batch_plan import Plan, Request, prepare
-from wsaios.sdk.batch_run import BatchRun
-from wsaios.sdk.batch_summary import Summary
+from wsaios.sdk.batch.plan import Plan, Request, prepare
+from wsaios.sdk.batch.run import BatchRun
+from wsaios.sdk.batch.summary import Summary
 
 HANDLERS = """
 from wsaios import RetryAfter

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from wsaios.kernel.ports import Clock
+from wsaios.kernel.clock import Clock
 from wsaios.simulation.clock import START_US, SimClock
 
 

@@ -10,7 +10,8 @@ from random import Random
 import msgspec
 import pytest
 
-from wsaios.kernel.engine import (
+from wsaios.kernel.task import Failure, LaneSpec
+from wsaios.ports.engine import (
     AtHand,
     Attempt,
     AttemptRef,
@@ -25,7 +26,6 @@ from wsaios.kernel.engine import (
     Work,
     WorkerLost,
 )
-from wsaios.kernel.task import Failure, LaneSpec
 from wsaios.simulation.engine import SimEngine
 from wsaios.simulation.faults import WILD, Fault, FaultPlan
 from wsaios.simulation.pipe import STALE_RESULT

@@ -3,23 +3,23 @@
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from wsaios.components.executor.backfill import first_end_us
-from wsaios.components.executor.evictions import Evictions
 from wsaios.components.executor.forecast import Forecast
-from wsaios.components.executor.lent import Lent
-from wsaios.components.executor.line import Line
-from wsaios.components.executor.queues import Queues
-from wsaios.components.executor.shares import Shares
-from wsaios.components.executor.shelf import Shelf
-from wsaios.components.executor.timers import TimerWindow
-from wsaios.components.executor.waiting import LIMIT
+from wsaios.components.executor.limits.arbiter import Queues
+from wsaios.components.executor.limits.backfill import first_end_us
+from wsaios.components.executor.limits.wait_list import LIMIT
+from wsaios.components.executor.ordering.fair_share import Shares
+from wsaios.components.executor.ordering.lane_queue import Line
+from wsaios.components.executor.ordering.timers import TimerWindow
+from wsaios.components.executor.preemption import Evictions
+from wsaios.components.executor.prefetch import Lent
+from wsaios.components.executor.ready_index import Shelf
 from wsaios.components.executor.yields import Yields
-from wsaios.kernel.executor import Executor
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import Facts, Fcfs, Multifactor, Ordering, Plain, Priority
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Effective, Flag, HandlerSpec, LaneSpec, Options, Shard, Task, effective
+from wsaios.ports.executor import Executor
 
 _OPTIONS_KEPT: Final = 4096
 _READY: Final = int(State.READY)

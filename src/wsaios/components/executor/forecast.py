@@ -4,14 +4,14 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from heapq import merge
 from itertools import chain, repeat, takewhile
 
-from wsaios.components.executor.gate import cost_of
-from wsaios.components.executor.seat import Seat
-from wsaios.components.executor.shares import Place
-from wsaios.components.executor.shelf import Shelf
-from wsaios.kernel.executor import Window
-from wsaios.kernel.ledger import LAST, Rows
+from wsaios.components.executor.limits.limiter import cost_of
+from wsaios.components.executor.ordering.fair_share import Place
+from wsaios.components.executor.ready_index import Shelf
+from wsaios.components.executor.reservation import Seat
 from wsaios.kernel.limit import MANY, REQUESTS
 from wsaios.kernel.task import Effective, Shard
+from wsaios.ports.executor import Window
+from wsaios.ports.ledger import LAST, Rows
 
 
 class Forecast:

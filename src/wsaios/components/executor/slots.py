@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator, Mapping
 
-from wsaios.components.executor.gates import Gates
-from wsaios.components.executor.meter import Meter
-from wsaios.components.executor.seat import Seat
-from wsaios.kernel.executor import AWAITS
-from wsaios.kernel.executor import Slots as PortSlots
+from wsaios.components.executor.limits.limiters import Gates
+from wsaios.components.executor.ordering.timings import Meter
+from wsaios.components.executor.reservation import Seat
 from wsaios.kernel.task import GRADES, Effective, Shard
+from wsaios.ports.executor import AWAITS
+from wsaios.ports.executor import Slots as PortSlots
 
 Ref = tuple[int, int]
 

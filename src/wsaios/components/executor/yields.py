@@ -2,11 +2,11 @@
 
 from collections.abc import Callable
 
-from wsaios.components.executor.shelf import Shelf
-from wsaios.kernel.executor import RESTS, Claim, Ref, Rest, Span, Turn, Window
-from wsaios.kernel.executor import Yields as PortYields
+from wsaios.components.executor.ready_index import Shelf
 from wsaios.kernel.policy import Facts, Mlfq, Ordering
 from wsaios.kernel.task import Shard, Task
+from wsaios.ports.executor import RESTS, Claim, Ref, Rest, Span, Turn, Window
+from wsaios.ports.executor import Yields as PortYields
 
 
 class Yields:

@@ -7,11 +7,11 @@ from typing import Final, TypedDict
 
 import msgspec
 
-from wsaios.kernel.change import Change, Sink
+from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput, UnknownGoal
-from wsaios.kernel.json_value import checked
 from wsaios.kernel.retry import LONGEST_WAIT_S
 from wsaios.kernel.task import NAME_LENGTH, PRIORITY_TAKEN
+from wsaios.ports.change import Change, Sink
 
 DEFAULT_PRIORITY: Final = 5
 DEFAULT_CADENCE_S: Final = 1.0

@@ -7,9 +7,9 @@ from typing import Any, Final, TypedDict
 
 import msgspec
 
-from wsaios.kernel.change import Change, Sink
+from wsaios.kernel.codec.json_value import JsonValue, checked, copied
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.json_value import JsonValue, checked, copied
+from wsaios.ports.change import Change, Sink
 
 Template = dict[str, JsonValue]
 

@@ -5,9 +5,9 @@ from typing import Any, Final, TypedDict
 
 import msgspec
 
-from wsaios.kernel.change import Change, Sink
+from wsaios.kernel.codec.json_value import bounded, checked, copied, same
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.json_value import bounded, checked, copied, same
+from wsaios.ports.change import Change, Sink
 
 _ENTITY: Final = "entity:"
 _LINK: Final = "link:"

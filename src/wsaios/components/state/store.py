@@ -8,8 +8,8 @@ import msgspec
 
 from wsaios.components.state.tree import ABSENT, Absent, FactTree, parts_of
 from wsaios.components.state.watch import Callback, Watch, Write
-from wsaios.kernel.change import Change, Sink
-from wsaios.kernel.json_value import JsonValue, bounded, checked, copied, same
+from wsaios.kernel.codec.json_value import JsonValue, bounded, checked, copied, same
+from wsaios.ports.change import Change, Sink
 
 Notify = Callable[[Callback, str, JsonValue, JsonValue], None]
 

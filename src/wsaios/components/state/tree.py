@@ -6,8 +6,8 @@ from typing import Final
 
 import msgspec
 
+from wsaios.kernel.codec.json_value import JsonValue, bounded, checked, copied
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.json_value import JsonValue, bounded, checked, copied
 
 MAX_PARTS: Final = 64
 

@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
 from wsaios.components.state.tree import ABSENT, Absent, parts_of
+from wsaios.kernel.codec.json_value import JsonValue, checked, same
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.json_value import JsonValue, checked, same
 
 Callback = Callable[[str, JsonValue, JsonValue], object]
 WILDCARD: Final = "*"

@@ -15,8 +15,8 @@ import msgspec
 from wsaios.engines.http.errors import CallRefused, CallTimedOut, ReplyRefused, Unreachable
 from wsaios.engines.http.network import GuardedNetwork, GuardedTransport, Resolve, system_resolve
 from wsaios.engines.http.reply import failure_of, result_of, shown
+from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.json_value import checked
 
 T = TypeVar("T")
 METHODS: Final = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")

@@ -6,16 +6,16 @@ import time
 from collections.abc import Coroutine
 from typing import Any
 
-from wsaios.engines.local.arguments import Arguments
-from wsaios.engines.local.aside import CALL
-from wsaios.engines.local.batch_call import BatchCall
-from wsaios.engines.local.outcomes import raised, returned, stopped
-from wsaios.engines.local.register import Register
-from wsaios.engines.local.run import Run
+from wsaios.engines.invoke.arguments import Arguments
+from wsaios.engines.invoke.batch_call import BatchCall
+from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.outcomes import raised, returned, stopped
+from wsaios.engines.local.slot_release import CALL
 from wsaios.engines.local.timed import Timed
-from wsaios.kernel.engine import Ended, Yielded
-from wsaios.kernel.json_text import JsonWriter
+from wsaios.engines.local.tracker import Register
+from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.task import LaneSpec
+from wsaios.ports.engine import Ended, Yielded
 
 
 class CoroutineLane:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from heapq import heapify, heappop, heappush
 from typing import Final
 
-from wsaios.engines.local.run import Run
+from wsaios.engines.invoke.execution import Run
 
 # Loops round timers to a millisecond; what is due within that is due.
 _SLACK_S: Final = 0.001

@@ -6,17 +6,17 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Literal
 
-from wsaios.engines.local.aside import CALL
+from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.handlers import Handlers
+from wsaios.engines.invoke.outcomes import failed
 from wsaios.engines.local.coroutine_lane import CoroutineLane
-from wsaios.engines.local.handlers import Handlers
-from wsaios.engines.local.outcomes import failed
 from wsaios.engines.local.process.lane import ProcessLane
-from wsaios.engines.local.register import Register, Warn, silent
-from wsaios.engines.local.run import Run
+from wsaios.engines.local.slot_release import CALL
 from wsaios.engines.local.thread_lane import ThreadLane
-from wsaios.kernel.engine import AttemptRef, Capabilities, Engine, OutcomeSink, Receipt, Resumed, Work
-from wsaios.kernel.json_text import JsonWriter
+from wsaios.engines.local.tracker import Register, Warn, silent
+from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.task import LaneSpec
+from wsaios.ports.engine import AttemptRef, Capabilities, Engine, OutcomeSink, Receipt, Resumed, Work
 
 MAX_RESULT_BYTES: Final = 1 << 20
 

@@ -6,17 +6,17 @@ import threading
 import time
 from queue import SimpleQueue
 
-from wsaios.engines.local.arguments import Arguments
-from wsaios.engines.local.aside import CALL
-from wsaios.engines.local.batch_call import BatchCall
+from wsaios.engines.invoke.arguments import Arguments
+from wsaios.engines.invoke.batch_call import BatchCall
+from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.outcomes import raised, returned, stopped
 from wsaios.engines.local.forks import Unforked
-from wsaios.engines.local.outcomes import raised, returned, stopped
-from wsaios.engines.local.pace import Pace
-from wsaios.engines.local.register import Register
-from wsaios.engines.local.run import Run
-from wsaios.kernel.engine import Ended, Replaced
-from wsaios.kernel.json_text import JsonWriter
+from wsaios.engines.local.prefetch import Pace
+from wsaios.engines.local.slot_release import CALL
+from wsaios.engines.local.tracker import Register
+from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.task import LaneSpec
+from wsaios.ports.engine import Ended, Replaced
 
 _WAKE_S = 0.001
 _PATIENCE_S = 0.1

@@ -12,24 +12,24 @@ import msgspec
 from msgspec.structs import asdict
 
 from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable
-from wsaios.kernel.failpoints import Failpoint, nothing
-from wsaios.kernel.ledger import Commit, Committed, Opening, Reads
 from wsaios.ledger.ownership import LEASE_S, Holder, myself
 from wsaios.ledger.postgres import records
-from wsaios.ledger.postgres.address import address_of
-from wsaios.ledger.postgres.answers import Answers
-from wsaios.ledger.postgres.bridge import Bridge
 from wsaios.ledger.postgres.commit import CommitWriter, hold, undo
-from wsaios.ledger.postgres.days import make_ahead
-from wsaios.ledger.postgres.errors import DRIVER_ERRORS, translated
+from wsaios.ledger.postgres.driver.address import address_of
+from wsaios.ledger.postgres.driver.bridge import Bridge
+from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS, translated
+from wsaios.ledger.postgres.driver.session import Session, named
+from wsaios.ledger.postgres.lease_keeper import Witness
+from wsaios.ledger.postgres.lookups import Answers
 from wsaios.ledger.postgres.ownership import Gate
+from wsaios.ledger.postgres.partitions import make_ahead
+from wsaios.ledger.postgres.pruning import Pruner, contradictions
 from wsaios.ledger.postgres.reads import PostgresReads
 from wsaios.ledger.postgres.rows import MAKERS
 from wsaios.ledger.postgres.schema import refuse_half, require, upgrade
-from wsaios.ledger.postgres.session import Session, named
-from wsaios.ledger.postgres.upkeep import Pruner, contradictions
-from wsaios.ledger.postgres.witness import Witness
 from wsaios.ledger.prepared import Prepared, prepare
+from wsaios.ports.failpoints import Failpoint, nothing
+from wsaios.ports.ledger import Commit, Committed, Opening, Reads
 
 T = TypeVar("T")
 

@@ -14,8 +14,8 @@ import asyncpg
 
 from wsaios.kernel.errors import Fenced, LedgerBroken, LedgerOwned, LedgerUnavailable
 from wsaios.ledger.ownership import LEASE_S, Holder
+from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.schema import tables_in
-from wsaios.ledger.postgres.session import Session
 
 _POLL_S: Final = 0.02
 _WRITING_S: Final = 0.2

@@ -5,14 +5,14 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TypeVar
 
 from wsaios.kernel.errors import NotRunning
-from wsaios.kernel.ledger import Answer, Ends, Question, TaskView, Totals
 from wsaios.kernel.task import Batch, Outcome
-from wsaios.ledger.postgres import looking
-from wsaios.ledger.postgres.address import Address
-from wsaios.ledger.postgres.bridge import Bridge
-from wsaios.ledger.postgres.errors import LOST, translated
+from wsaios.ledger.postgres import async_reads
+from wsaios.ledger.postgres.driver.address import Address
+from wsaios.ledger.postgres.driver.bridge import Bridge
+from wsaios.ledger.postgres.driver.errors import LOST, translated
+from wsaios.ledger.postgres.driver.session import Session, Statement
 from wsaios.ledger.postgres.schema import refuse_half, require
-from wsaios.ledger.postgres.session import Session, Statement
+from wsaios.ports.ledger import Answer, Ends, Question, TaskView, Totals
 
 T = TypeVar("T")
 
@@ -42,47 +42,47 @@ class PostgresReads:
 
     def task_view(self, task_id: int) -> TaskView | None:
         """As `Reads.task_view`."""
-        return self._run(lambda session: looking.task_view(session, task_id))
+        return self._run(lambda session: async_reads.task_view(session, task_id))
 
     def task_list(self, states: Sequence[int], after: int, limit: int) -> list[TaskView]:
         """As `Reads.task_list`."""
-        return self._run(lambda session: looking.task_list(session, states, after, limit))
+        return self._run(lambda session: async_reads.task_list(session, states, after, limit))
 
     def ahead(self, shards: Sequence[int], key: int, task_id: int, limit: int) -> int:
         """As `Reads.ahead`."""
-        return self._run(lambda session: looking.ahead(session, shards, key, task_id, limit))
+        return self._run(lambda session: async_reads.ahead(session, shards, key, task_id, limit))
 
     def batch(self, batch_id: int) -> Batch | None:
         """As `Reads.batch`."""
-        return self._run(lambda session: looking.batch(session, batch_id))
+        return self._run(lambda session: async_reads.batch(session, batch_id))
 
     def batch_by_key(self, key: str) -> Batch | None:
         """As `Reads.batch_by_key`."""
-        return self._run(lambda session: looking.batch_by_key(session, key))
+        return self._run(lambda session: async_reads.batch_by_key(session, key))
 
     def batch_list(self, limit: int) -> list[Batch]:
         """As `Reads.batch_list`."""
-        return self._run(lambda session: looking.batch_list(session, limit))
+        return self._run(lambda session: async_reads.batch_list(session, limit))
 
     def outcomes(self, first: int, last: int, limit: int) -> list[tuple[Outcome, bytes]]:
         """As `Reads.outcomes`."""
-        return self._run(lambda session: looking.outcomes(session, first, last, limit))
+        return self._run(lambda session: async_reads.outcomes(session, first, last, limit))
 
     def ends(self, ids: Sequence[int]) -> Ends:
         """As `Reads.ends`."""
-        return self._run(lambda session: looking.ends(session, ids))
+        return self._run(lambda session: async_reads.ends(session, ids))
 
     def ended_ids(self, first: int, last: int, limit: int) -> list[tuple[int, int]]:
         """As `Reads.ended_ids`."""
-        return self._run(lambda session: looking.ended_ids(session, first, last, limit))
+        return self._run(lambda session: async_reads.ended_ids(session, first, last, limit))
 
     def asked(self, question: Question) -> Answer:
         """As `Reads.asked`."""
-        return self._run(lambda session: looking.asked(session, question))
+        return self._run(lambda session: async_reads.asked(session, question))
 
     def totals(self) -> Totals:
         """As `Reads.totals`."""
-        return self._run(looking.totals)
+        return self._run(async_reads.totals)
 
     def close(self) -> None:
         """Let go of the connection; safe to call twice."""

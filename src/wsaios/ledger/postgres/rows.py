@@ -6,9 +6,9 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.ledger import Commit, Passed, Payload
 from wsaios.kernel.task import Batch, BatchState, Failure, Task
 from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, PASSED, Makers, Write, as_json
+from wsaios.ports.ledger import Commit, Passed, Payload
 
 
 def growth(shards: Iterable[int], step: int) -> dict[str, list[int]]:

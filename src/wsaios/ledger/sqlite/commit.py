@@ -8,8 +8,8 @@ import apsw
 import msgspec
 
 from wsaios.kernel.errors import Fenced
-from wsaios.kernel.failpoints import Failpoint
 from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, OF_LIVE_TASKS, Prepared, Write, as_json, matched
+from wsaios.ports.failpoints import Failpoint
 
 _PAIRS: Final = msgspec.json.Decoder(list[tuple[int, int]])
 

@@ -15,14 +15,11 @@ import msgspec
 from msgspec.structs import asdict
 
 from wsaios.kernel.errors import LedgerBroken, LedgerOwned, LedgerUnavailable
-from wsaios.kernel.failpoints import Failpoint, nothing
-from wsaios.kernel.ledger import Commit, Committed, Opening, Reads
 from wsaios.kernel.run import Run
 from wsaios.kernel.task import Batch, Shard, Task
 from wsaios.ledger.location import locate
 from wsaios.ledger.ownership import Holder, OwnerLock, myself
 from wsaios.ledger.prepared import Prepared, prepare
-from wsaios.ledger.sqlite.answers import Answers
 from wsaios.ledger.sqlite.commit import CommitWriter
 from wsaios.ledger.sqlite.connection import (
     Synchronous,
@@ -32,11 +29,14 @@ from wsaios.ledger.sqlite.connection import (
     translated,
     write_ahead,
 )
+from wsaios.ledger.sqlite.lookups import Answers
+from wsaios.ledger.sqlite.pruning import Pruner, contradictions
 from wsaios.ledger.sqlite.reads import SqliteReads
 from wsaios.ledger.sqlite.rows import MAKERS
 from wsaios.ledger.sqlite.schema import refuse_half, require, upgrade
-from wsaios.ledger.sqlite.upkeep import Pruner, contradictions
 from wsaios.ledger.statements import statements
+from wsaios.ports.failpoints import Failpoint, nothing
+from wsaios.ports.ledger import Commit, Committed, Opening, Reads
 
 _SHARDS: Final = msgspec.json.Decoder(list[Shard])
 _BATCHES: Final = msgspec.json.Decoder(list[Batch])

@@ -10,12 +10,12 @@ import apsw
 import msgspec
 
 from wsaios.kernel.errors import NotRunning
-from wsaios.kernel.ledger import Answer, EndedAfter, Ends, LiveAfter, PausedKeys, Payload, Question, TaskView, Totals
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, Outcome, Shard, Task
 from wsaios.ledger.prepared import as_json
-from wsaios.ledger.sqlite.answers import Answers, in_parts
 from wsaios.ledger.sqlite.connection import translated
+from wsaios.ledger.sqlite.lookups import Answers, in_parts
+from wsaios.ports.ledger import Answer, EndedAfter, Ends, LiveAfter, PausedKeys, Payload, Question, TaskView, Totals
 
 _BATCHES: Final = msgspec.json.Decoder(list[Batch])
 _OUTCOME: Final = msgspec.json.Decoder(Outcome)

@@ -5,9 +5,9 @@ from typing import Final
 import apsw
 
 from wsaios.kernel.errors import LedgerBroken, LedgerTooNew, LedgerUnavailable
-from wsaios.kernel.failpoints import Failpoint, nothing
 from wsaios.ledger.statements import migrations, statements
 from wsaios.ledger.transfer import unfinished
+from wsaios.ports.failpoints import Failpoint, nothing
 
 APPLICATION_ID: Final = 0x57534149
 """What marks a SQLite file as a ledger: "WSAI" in its header."""

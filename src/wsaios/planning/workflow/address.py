@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from typing import Final
 from urllib.parse import quote
 
+from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed
-from wsaios.kernel.json_value import JsonValue
 from wsaios.planning.workflow.template import Template, written
 
 _SERVER: Final = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*:)?+(//)?+[^/?#]*[/?#]")

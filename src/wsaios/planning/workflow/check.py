@@ -12,13 +12,13 @@ from wsaios.kernel.flaw import Flaw
 from wsaios.planning.workflow.callees import Find, check_callees
 from wsaios.planning.workflow.definition import Definition, canonical, version_of
 from wsaios.planning.workflow.finding import Finding, Findings, Path, Span
-from wsaios.planning.workflow.json_text import locate_json, read_json
+from wsaios.planning.workflow.formats.json_text import locate_json, read_json
+from wsaios.planning.workflow.formats.yaml_text import locate_yaml, read_yaml
 from wsaios.planning.workflow.pause import undisturbed
 from wsaios.planning.workflow.plan import Plan
 from wsaios.planning.workflow.rules import check_rules
 from wsaios.planning.workflow.shape import check_shape
 from wsaios.planning.workflow.usable import usable
-from wsaios.planning.workflow.yaml_text import locate_yaml, read_yaml
 
 Format = Literal["json", "yaml"]
 MAX_BYTES: Final = 128 << 20

@@ -5,8 +5,8 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.codec.json_value import JsonValue, checked
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.json_value import JsonValue, checked
 from wsaios.kernel.run import NewRun
 from wsaios.kernel.task import DEFAULT_TENANT
 from wsaios.planning.callbacks import address

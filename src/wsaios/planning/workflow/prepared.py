@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
+from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed
 from wsaios.kernel.expression import Expression, Expressions
-from wsaios.kernel.json_value import JsonValue
 from wsaios.planning.workflow.address import Address
 from wsaios.planning.workflow.definition import Step
 from wsaios.planning.workflow.template import Template, expressions_in, filled, prepared

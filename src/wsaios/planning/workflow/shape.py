@@ -6,7 +6,7 @@ from typing import Any, Final, Protocol
 
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.views import amount
-from wsaios.planning.json_fault import name_of
+from wsaios.planning.json_errors import name_of
 from wsaios.planning.workflow.definition import WORK
 from wsaios.planning.workflow.finding import MAX_FINDINGS, Finding, Findings, Path
 from wsaios.planning.workflow.schema import NAME, SCHEMA, STEP_ID

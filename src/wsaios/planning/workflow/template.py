@@ -10,9 +10,9 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import InvalidExpression
 from wsaios.kernel.expression import Expression
-from wsaios.kernel.json_value import JsonValue
 
 _BEGIN: Final = re.compile(r"\$\$\{|\$\{")
 # What most of them are: names with dots between them, and nothing beside.

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from wsaios.components.executor import gates
-from wsaios.components.executor.meter import Meter
+from wsaios.components.executor.limits import limiters
+from wsaios.components.executor.ordering.timings import Meter
 from wsaios.components.executor.slots import Slots
 from wsaios.kernel.limit import Limit, Rate
 from wsaios.kernel.task import CALLBACK_HANDLER, Effective, Options, Shard, effective
@@ -170,7 +170,7 @@ def test_a_tenant_has_not_had_the_time_that_its_receivers_let_pass() -> None:
 
 @pytest.mark.parametrize("limit", [Limit("key:*", {"tasks": 3}), Limit("key:*", rates={"requests": Rate(3, 1.0)})])
 def test_limits_of_keys_that_are_met_once_do_not_stay(limit: Limit, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(gates, "_KEPT", 64)
+    monkeypatch.setattr(limiters, "_KEPT", 64)
     here, now_us = slots(), 1_700_000_000_000_000
     here.limit("default", 1, {})
     here.gates.set([limit])

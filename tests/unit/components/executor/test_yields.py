@@ -3,12 +3,12 @@
 import pytest
 
 from tests.unit.components.executor.tasks import ready
-from wsaios.components.executor.evictions import PATIENCE_US
 from wsaios.components.executor.executor import TaskExecutor
-from wsaios.kernel.executor import Span, Window
+from wsaios.components.executor.preemption import PATIENCE_US
 from wsaios.kernel.policy import FairShare, Mlfq, Ordering
 from wsaios.kernel.states import State
 from wsaios.kernel.task import GRADES, HandlerSpec, LaneKind, LaneSpec, Shard, Task, effective
+from wsaios.ports.executor import Span, Window
 
 MLFQ = Mlfq(quanta_ms=(4.0, 8.0), boost_s=1.0)
 FENCE = 1

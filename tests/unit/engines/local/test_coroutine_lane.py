@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from tests.unit.engines.local.running import running
-from wsaios.engines.local.aside import standing_aside
-from wsaios.kernel.engine import Aside, Verdict
+from wsaios.engines.local.slot_release import standing_aside
+from wsaios.ports.engine import Aside, Verdict
 
 VARIABLE: contextvars.ContextVar[str] = contextvars.ContextVar("VARIABLE", default="unset")
 

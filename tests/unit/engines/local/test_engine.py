@@ -7,10 +7,10 @@ import gc
 from collections.abc import Sequence
 
 from tests.unit.engines.local.running import LANES, running
+from wsaios.engines.invoke.execution import Run
 from wsaios.engines.local import Handlers, LocalEngine
-from wsaios.engines.local.register import REMEMBERED
-from wsaios.engines.local.run import Run
-from wsaios.kernel.engine import Attempt, AttemptRef, Ended, Receipt, Report, Verdict, Work
+from wsaios.engines.local.tracker import REMEMBERED
+from wsaios.ports.engine import Attempt, AttemptRef, Ended, Receipt, Report, Verdict, Work
 
 
 async def nothing() -> None:

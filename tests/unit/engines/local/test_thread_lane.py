@@ -15,8 +15,8 @@ import pytest
 
 from tests.unit.engines.local.running import Running, running
 from wsaios.engines.local import thread_lane
-from wsaios.kernel.engine import AtHand, Ended, Freed, Replaced, Unbegun, Verdict
 from wsaios.kernel.task import LaneSpec
+from wsaios.ports.engine import AtHand, Ended, Freed, Replaced, Unbegun, Verdict
 
 VARIABLE: contextvars.ContextVar[str] = contextvars.ContextVar("VARIABLE", default="unset")
 ONE = {"one": LaneSpec("one", 1, "thread")}

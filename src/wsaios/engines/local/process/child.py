@@ -17,18 +17,19 @@ from typing import Any, Final, NoReturn
 
 import msgspec
 
-from wsaios.engines.local.arguments import arguments_of
-from wsaios.engines.local.batch_call import BatchCall
-from wsaios.engines.local.context import Context
+from wsaios.engines.invoke.arguments import arguments_of
+from wsaios.engines.invoke.batch_call import BatchCall
+from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.handlers import Handler
+from wsaios.engines.invoke.outcomes import failed, raised, returned, stopped
 from wsaios.engines.local.forks import Unforked
-from wsaios.engines.local.handlers import Handler
-from wsaios.engines.local.outcomes import failed, raised, returned, stopped
+from wsaios.engines.local.process.channel import GAP_S, CallContext, Voice
+from wsaios.engines.local.process.forks import Offspring, die_with
 from wsaios.engines.local.process.functions import Functions
 from wsaios.engines.local.process.loggers import Twins
-from wsaios.engines.local.process.offspring import Offspring, die_with
 from wsaios.engines.local.process.streams import Forward, Kept
 from wsaios.engines.local.process.tail import Tail
-from wsaios.engines.local.process.voice import GAP_S, CallContext, Voice
 from wsaios.engines.local.process.wire import (
     TURN,
     Begun,
@@ -45,12 +46,11 @@ from wsaios.engines.local.process.wire import (
     read_jobs,
     read_order,
 )
-from wsaios.engines.local.run import Run
-from wsaios.kernel.engine import Attempt, Ended, Verdict, Work
+from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.json_text import JsonWriter
 from wsaios.kernel.task import Failure
-from wsaios.scheduler.own_signals import keep
+from wsaios.ports.engine import Attempt, Ended, Verdict, Work
+from wsaios.scheduler.runtime.fork_signals import keep
 
 _READ: Final = 1 << 18
 _EASY_TO_KILL: Final = "600"

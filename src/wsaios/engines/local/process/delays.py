@@ -3,9 +3,9 @@
 import asyncio
 from typing import Final
 
-from wsaios.engines.local.register import Register
-from wsaios.engines.local.run import Run
-from wsaios.kernel.engine import Delayed
+from wsaios.engines.invoke.execution import Run
+from wsaios.engines.local.tracker import Register
+from wsaios.ports.engine import Delayed
 
 _AT_ONCE_S: Final = 0.005
 

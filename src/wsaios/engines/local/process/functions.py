@@ -8,7 +8,7 @@ from collections.abc import Callable
 from types import ModuleType
 from typing import Any
 
-from wsaios.engines.local.process.place import MAIN, loading
+from wsaios.engines.local.process.function_ref import MAIN, loading
 from wsaios.engines.local.process.wire import Place
 
 

@@ -7,20 +7,20 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
-from wsaios.engines.local.failures import message_of
-from wsaios.engines.local.outcomes import failed, stopped
-from wsaios.engines.local.pace import AHEAD_US, AT_HAND_US, MOST_AHEAD, Pace
-from wsaios.engines.local.process.attendant import Attendant
+from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.failures import message_of
+from wsaios.engines.invoke.outcomes import failed, stopped
+from wsaios.engines.local.prefetch import AHEAD_US, AT_HAND_US, MOST_AHEAD, Pace
 from wsaios.engines.local.process.delays import Delays
-from wsaios.engines.local.process.place import place_of
+from wsaios.engines.local.process.function_ref import place_of
+from wsaios.engines.local.process.monitor import Attendant
 from wsaios.engines.local.process.scaling import Shortage
 from wsaios.engines.local.process.wire import Answer, Begun, End, Event, Imported, Logged, Over, Place, Said, Up
 from wsaios.engines.local.process.worker import Worker
-from wsaios.engines.local.register import Register
-from wsaios.engines.local.run import Run
-from wsaios.kernel.engine import Ended, Noted, Verdict
+from wsaios.engines.local.tracker import Register
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import LaneSpec
+from wsaios.ports.engine import Ended, Noted, Verdict
 
 _STALL_S: Final = 0.01
 _WAKE_S: Final = 0.001

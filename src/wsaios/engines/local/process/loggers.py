@@ -6,9 +6,9 @@ import sys
 from collections.abc import Collection
 from typing import Any
 
-from wsaios.engines.local.process.place import MAIN
+from wsaios.engines.local.process.function_ref import MAIN
 from wsaios.engines.local.process.wire import LogHandler
-from wsaios.kernel.text import storable
+from wsaios.kernel.codec.text import storable
 
 
 def levels() -> dict[str, int]:

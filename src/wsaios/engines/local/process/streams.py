@@ -9,11 +9,11 @@ from collections.abc import Callable, MutableMapping
 from contextlib import suppress
 from typing import Any, Final
 
-from wsaios.engines.local.failures import shortened
+from wsaios.engines.invoke.failures import shortened
 from wsaios.engines.local.process.loggers import Twins, prints
 from wsaios.engines.local.process.tail import Tail
 from wsaios.engines.local.process.wire import Event, Logged, crosses
-from wsaios.kernel.text import storable
+from wsaios.kernel.codec.text import storable
 
 _MAX_TEXT: Final = 8_000
 _ORIGIN: Final = {"funcName", "process", "created", "msecs"}

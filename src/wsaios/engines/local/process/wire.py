@@ -7,9 +7,9 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.engine import Attempt
+from wsaios.kernel.codec.text import storable
 from wsaios.kernel.task import Failure
-from wsaios.kernel.text import storable
+from wsaios.ports.engine import Attempt
 
 _HEAD: Final = struct.Struct("<I")
 TURN: Final = struct.Struct("<Q")

@@ -15,8 +15,9 @@ from typing import Final
 
 import msgspec
 
-from wsaios.engines.local.process.attendant import Body
+from wsaios.engines.invoke.execution import Run
 from wsaios.engines.local.process.loggers import levels, log_handlers
+from wsaios.engines.local.process.monitor import Body
 from wsaios.engines.local.process.scaling import Need
 from wsaios.engines.local.process.tail import left_in
 from wsaios.engines.local.process.wire import (
@@ -32,7 +33,6 @@ from wsaios.engines.local.process.wire import (
     framed,
     read_answer,
 )
-from wsaios.engines.local.run import Run
 from wsaios.kernel.task import LaneSpec
 
 _READ: Final = 1 << 18

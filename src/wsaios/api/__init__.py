@@ -1,0 +1,1 @@
+"""Requests and the dispatcher that answers them, shared by every transport."""

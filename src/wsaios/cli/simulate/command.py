@@ -1,0 +1,16 @@
+"""``wsaios simulate``: what a policy would have done to a recorded trace."""
+
+from typing import Final
+
+from wsaios.cli.simulate.options import Request
+from wsaios.cli.struct_options import command_of
+
+
+def _simulate(request: Request) -> None:
+    """Run the scheduler itself in virtual time over a recorded trace, and say what each policy does to it."""
+    from wsaios.cli.simulate.run import simulate as run
+
+    run(request)
+
+
+simulate: Final = command_of(_simulate, Request, "simulate")

@@ -1,0 +1,148 @@
+"""How simulations are run for the command line, and shown."""
+
+import gc
+import os
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from wsaios.cli.errors import refuse, told
+from wsaios.cli.simulate.options import Request
+from wsaios.cli.simulate.settings import lanes_of, orderings_of, reading_wanted, setting_of
+from wsaios.cli.terminal.output import print_json, print_lines, table
+from wsaios.cli.terminal.progress import Progress, progress_for
+from wsaios.cli.terminal.streams import complain
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.policy import Ordering
+from wsaios.simulation.figures import Result, result
+from wsaios.simulation.page import page
+from wsaios.simulation.replay import Replay, Run, Setting
+from wsaios.simulation.trace import Reading, Trace, adjusted
+
+_HEADER: Final = (
+    *("policy", "class", "count", "wait-mean", "p50", "p95", "p99", "longest"),
+    *("completion-mean", "p50", "p95", "p99", "slowdown", "deadlines", "slo"),
+)
+
+
+def simulate(request: Request) -> None:
+    """Read, replay under each policy, and tell."""
+    with told(as_json=request.as_json):
+        if request.out is not None:
+            _check_place(request.out)
+        reading = reading_wanted(request)
+        trace = adjusted(_trace(request, reading), reading)
+        orderings = orderings_of(request, trace)
+        setting = setting_of(request, trace)
+        progress = progress_for(quiet=request.as_json)
+        try:
+            # A million requests stay as they are: to look through them for garbage again and again is in vain.
+            gc.freeze()
+            progress.phase("run", len(trace.jobs) * len(orderings))
+            runs = list(_runs(setting, trace, orderings, progress))
+        finally:
+            gc.unfreeze()
+            progress.close()
+        results = [result(name, trace, run, setting, request.slo_ms) for name, run in zip(orderings, runs, strict=True)]
+        try:
+            _tell(request, setting, trace, results)
+        finally:
+            # Also where nobody could be told.
+            if request.out is not None:
+                _write(request.out, page(trace, setting.all_slots, results, runs))
+
+
+def _tell(request: Request, setting: Setting, trace: Trace, results: Sequence[Result]) -> None:
+    slots = setting.all_slots
+    if request.as_json:
+        shown = {"trace": trace.name, "form": trace.form, "slots": slots, "seed": request.seed}
+        told_of = {"limits": setting.limits, "left_out": trace.left_out, "policies": results}
+        print_json({**shown, **msgspec.to_builtins(told_of)})
+    else:
+        print_lines(_lines(trace, slots, results))
+        for each in trace.left_out:
+            complain(f"not replayed: {each}")
+
+
+def _runs(setting: Setting, trace: Trace, orderings: dict[str, Ordering], progress: Progress) -> Iterator[Run]:
+    for number, ordering in enumerate(orderings.values()):
+        before = number * len(trace.jobs)
+
+        def advance(done: int, before: int = before) -> None:
+            progress.advance(before + done)
+
+        yield Replay(trace, ordering, setting).run(advance)
+
+
+def _trace(request: Request, reading: Reading) -> Trace:
+    if request.trace is not None and request.from_ledger is None:
+        from wsaios.simulation.trace_files import read_trace
+
+        return read_trace(request.trace, reading)
+    if request.from_ledger is not None and request.trace is None:
+        from wsaios.sdk.admin.maintenance import reading_of
+        from wsaios.simulation.trace_ledger import ledger_trace
+
+        with reading_of(request.from_ledger) as reads:
+            return ledger_trace(reads, request.from_ledger, lanes_of(request))
+    raise InvalidInput("TRACE", "name a file, or a ledger with --from-ledger, and not both")
+
+
+def _check_place(path: str) -> None:
+    """Refuse a report that could not be written, before there is anything to lose."""
+    file = Path(path)
+    if file.is_dir():
+        raise InvalidInput("--out", f"{path!r} is a folder; name a file in it, such as report.html")
+    if not file.parent.is_dir():
+        raise InvalidInput("--out", f"there is no folder {file.parent}; create it, or name another file")
+    if not os.access(file if file.exists() else file.parent, os.W_OK):
+        raise InvalidInput("--out", f"{path} cannot be written; name another file")
+
+
+def _write(path: str, text: str) -> None:
+    try:
+        Path(path).write_text(text, encoding="utf-8")
+    except OSError as error:
+        reason = f"{path} cannot be written: {error.strerror}; name another file"
+        # The figures are on standard output, and what stands there is one object.
+        refuse(InvalidInput("--out", reason), as_json=False)
+
+
+def _lines(trace: Trace, slots: int, results: Sequence[Result]) -> Iterator[str]:
+    yield f"{len(trace.jobs):,} requests on {slots:,} slots; times in seconds"
+    yield ""
+    yield from table(_HEADER, _rows(results))
+    yield ""
+    header = ("policy", "makespan", "bound", "utilisation", "preemptions", "fairness")
+    yield from table(
+        header,
+        [
+            (
+                each.policy,
+                f"{each.makespan_s:,.3f}",
+                f"{each.bound_s:,.3f}",
+                f"{each.utilisation:.1%}",
+                each.preemptions,
+                f"{each.fairness:.3f}",
+            )
+            for each in results
+        ],
+    )
+
+
+def _rows(results: Sequence[Result]) -> Iterator[tuple[object, ...]]:
+    for each in results:
+        for row in each.classes:
+            wait, done = row.wait_s, row.completion_s
+            times = (wait.mean, wait.p50, wait.p95, wait.p99, wait.longest, done.mean, done.p50, done.p95, done.p99)
+            yield (
+                each.policy,
+                row.grade,
+                row.count,
+                *(f"{number:,.3f}" for number in times),
+                f"{row.slowdown.mean:,.2f}",
+                f"{row.deadlines_met:,} of {row.deadlines:,}" if row.deadlines else "-",
+                "-" if row.within_slo is None else f"{row.within_slo / row.count:.1%}",
+            )

@@ -1,0 +1,190 @@
+"""The options of ``wsaios simulate`` as checked values: how a trace is read, and how it is replayed."""
+
+import re
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from typing import Any, Final
+
+from wsaios.cli.simulate.options import Request
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.limit import EACH, TASKS, Limit
+from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
+from wsaios.kernel.task import MAX_BATCH_SIZE
+from wsaios.planning.inputs.mapping import listed
+from wsaios.planning.limits import given, kept_slots
+from wsaios.planning.ordering import given as given_policy
+from wsaios.planning.ordering import ordering_of, shares
+from wsaios.simulation.replay import LANE, Setting
+from wsaios.simulation.trace import Reading, Trace
+
+RECORDED: Final = "recorded"
+"""The name of the order that a ledger has."""
+_BETWEEN: Final = re.compile(r",(?! *[0-9.])")
+"""A comma before a number belongs to a value, as in ``mlfq:quanta_ms=8,32``."""
+_COEFFICIENTS: Final = 3
+_MOST: Final = 1e9
+_SLOTS: Final = 8
+_MOST_SLOTS: Final = 1_000_000
+_SUCH: Final = {
+    "--lane": "HANDLER=LANE, as in embed=gpu",
+    "--batch-size": "HANDLER=NUMBER, as in embed=32",
+    "--slots": "NUMBER or LANE=NUMBER, as in gpu=2",
+    "--reserve": "CLASS=NUMBER or LANE:CLASS=NUMBER, as in interactive=2",
+}
+
+
+def orderings_of(request: Request, trace: Trace) -> dict[str, Ordering]:
+    """The orders to compare, by name; tenants that share do so by the weights given, or those that a ledger has.
+
+    Raises:
+        InvalidInput: there is no such policy, value or tenant, or no policy is named.
+    """
+    names = [name.strip() for name in _BETWEEN.split(request.policy) if name.strip()]
+    if not names:
+        raise InvalidInput("--policy", "name at least one policy, such as fcfs,priority")
+    recorded = trace.ordering or Ordering()
+    if RECORDED in names and trace.ordering is None:
+        raise InvalidInput("--policy", f"{RECORDED} is the order that a ledger has; it goes with --from-ledger")
+    fair = shares(request.weight or [], fair_share=None)
+    if isinstance(fair, FairShare):
+        tenants = {job.tenant for job in trace.jobs}
+        for tenant in fair.weights:
+            _there("--weight", "tenant", tenant, tenants)
+    elif request.fair_share:
+        fair = recorded.fair or FairShare()
+    return {
+        name: recorded if name == RECORDED else ordering_of(Ordering(), _policy(name), fair_share=fair)
+        for name in names
+    }
+
+
+def _policy(text: str) -> AnyPolicy | None:
+    name, *values = text.split(":")
+    try:
+        return given_policy(name, values)
+    except InvalidInput as error:
+        raise InvalidInput(f"--policy {text:.80}", error.reason) from None
+
+
+def lanes_of(request: Request) -> dict[str, int]:
+    """Lanes with their slots.
+
+    Raises:
+        InvalidInput: a lane has no such number of slots.
+    """
+    parts = [part if "=" in part else f"{LANE}={part}" for part in request.slots.split(",")]
+    given = _pairs("--slots", parts, lambda text: int(_number("--slots", text, 1, _MOST_SLOTS)))
+    return {LANE: _SLOTS, **given}
+
+
+def setting_of(request: Request, trace: Trace) -> Setting:
+    """On what the trace is replayed: lanes, the handlers in them, and the limits of a ledger and of the options.
+
+    Raises:
+        InvalidInput: an option names a lane, handler, tenant or key that there is not, or a limit that could not hold.
+    """
+    lanes = lanes_of(request)
+    homes = _pairs("--lane", request.lane, str)
+    known: dict[str, Collection[str]] = {
+        "lane": lanes,
+        "handler": {job.handler for job in trace.jobs},
+        "tenant": {job.tenant for job in trace.jobs},
+        "key": {job.key for job in trace.jobs if job.key},
+    }
+    for handler, lane in homes.items():
+        _there("--lane", "handler", handler, known["handler"])
+        _there("--lane", "lane", lane, lanes)
+    sizes = _pairs(
+        "--batch-size", request.batch_size, lambda text: int(_number("--batch-size", text, 1, MAX_BATCH_SIZE))
+    )
+    for handler in sizes:
+        _there("--batch-size", "handler", handler, known["handler"])
+    limits, keys = {limit.on: limit for limit in trace.limits}, set()
+    for limit in _limits(request.limit or ()):
+        kind, _, which = limit.on.partition(":")
+        if which != EACH:
+            _there("--limit", kind, which, known[kind])
+        if kind == "key" and TASKS in limit.running:
+            keys.add(which)
+        limits[limit.on] = limit
+    bounds, kept = tuple(limits.values()), _kept(request.reserve, lanes)
+    slots = lanes.pop(LANE)
+    wait_us = round(1000 * request.max_wait_ms)
+    return Setting(slots, request.seed, request.preempt, lanes, homes, bounds, frozenset(keys), kept, sizes, wait_us)
+
+
+def _kept(texts: Iterable[str] | None, lanes: Mapping[str, int]) -> dict[str, dict[str, int]]:
+    """By lane, how many slots are kept for which class."""
+    kept: dict[str, dict[str, int]] = {}
+    for which, count in _pairs(
+        "--reserve", texts, lambda text: int(_number("--reserve", text, 0, _MOST_SLOTS))
+    ).items():
+        lane, _, grade = which.rpartition(":")
+        _there("--reserve", "lane", lane or LANE, lanes)
+        kept.setdefault(lane or LANE, {})[grade] = count
+    for lane, reserved in kept.items():
+        kept_slots("--reserve", reserved, lanes[lane])
+    return kept
+
+
+def _limits(texts: Iterable[str]) -> Iterator[Limit]:
+    """What is said for one name is one limit."""
+    bounds: dict[str, tuple[list[str], list[str]]] = {}
+    for text in texts:
+        on, equals, bound = text.partition("=")
+        if not equals:
+            raise InvalidInput(
+                "--limit", f"must be ON=NUMBER, as in handler:embed=8 or tenant:*=60/m, not {text!r:.80}"
+            )
+        bounds.setdefault(on, ([], []))["/" in bound].append(bound)
+    for on, (running, rates) in bounds.items():
+        yield given(on, running, rates, None)
+
+
+def _there(option: str, kind: str, name: str, known: Collection[str]) -> None:
+    if name not in known:
+        raise InvalidInput(option, f"there is no {kind} {name!r:.80}; there are {listed(sorted(known))}")
+
+
+def reading_wanted(request: Request) -> Reading:
+    """How a trace is read.
+
+    Raises:
+        InvalidInput: an option says what cannot be.
+    """
+    parts = request.model.split(",")
+    if len(parts) != _COEFFICIENTS:
+        raise InvalidInput("--model-ms", f"must be three numbers as in 10,0.15,30, not {request.model!r:.80}")
+    base, context, generated = (1000 * _number("--model-ms", part) for part in parts)
+    if request.by not in {"context", "service"}:
+        raise InvalidInput("--class-by", f"must be context or service, not {request.by!r:.80}")
+    return Reading(
+        base,
+        context,
+        generated,
+        request.by,
+        _pairs("--priority", request.priority, lambda text: int(_number("--priority", text, -100.0, 100.0))),
+        _pairs("--deadline", request.deadline, lambda text: _number("--deadline", text)),
+        request.speed,
+    )
+
+
+def _number(option: str, text: str, low: float = 0.0, high: float = _MOST) -> float:
+    try:
+        value = float(text)
+    except ValueError:
+        value = high + 1
+    if not low <= value <= high:
+        raise InvalidInput(option, f"must be a number from {low:g} to {high:g}, not {text!r:.80}")
+    return value
+
+
+def _pairs(option: str, given: Iterable[str] | None, value: Callable[[str], Any]) -> dict[str, Any]:
+    found: dict[str, Any] = {}
+    for pair in given or ():
+        name, equals, text = pair.rpartition("=")
+        if not equals or not name:
+            raise InvalidInput(option, f"must be {_SUCH.get(option, 'CLASS=NUMBER, as in short=20')}, not {pair!r:.80}")
+        if name in found:
+            raise InvalidInput(option, f"names {name!r:.80} twice; give each once")
+        found[name] = value(text)
+    return found

@@ -1,0 +1,260 @@
+"""``wsaios workflow``: run a definition, and look at and act on its runs."""
+
+import json
+from contextlib import nullcontext
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import msgspec
+import typer
+
+from wsaios.cli.connect import asking, heed_owner
+from wsaios.cli.errors import told
+from wsaios.cli.options import RUN_ID, JsonOption, LedgerOption, MostOption
+from wsaios.cli.struct_options import command_of
+from wsaios.cli.terminal.output import only_json, print_json, print_lines, printable
+from wsaios.cli.terminal.streams import complain
+
+if TYPE_CHECKING:
+    from wsaios.planning.workflow.plan import Plan
+    from wsaios.sdk.handles import Run
+
+RunArgument = Annotated[str, typer.Argument(metavar="RUN", help="The id of a run, such as run_0s9vgx7540800.")]
+StepsOption = Annotated[int, typer.Option("--limit", min=1, max=10_000, help="How many steps are shown at most.")]
+_SHOWN: Final = 50
+
+runs = typer.Typer()
+"""Commands that stand beside those of `wsaios.cli.workflow.definitions`."""
+
+
+class Beginning(msgspec.Struct, frozen=True, kw_only=True):
+    """The options of ``wsaios workflow run``: a field each."""
+
+    file: Annotated[
+        str,
+        typer.Argument(
+            metavar="FILE", help="A definition, the name of a published one, or the id of a run that has not ended."
+        ),
+    ]
+    given: Annotated[
+        list[str] | None,
+        typer.Option("--input", metavar="NAME=VALUE", help="An input; once for each. What is JSON is taken as that."),
+    ] = None
+    priority: Annotated[int, typer.Option("--priority", help="Larger first; added to that of each step.")] = 0
+    tenant: Annotated[str | None, typer.Option("--tenant", help="On whose account it runs.")] = None
+    callback: Annotated[
+        str | None, typer.Option("--callback", metavar="URL", help="An address that is told when it has ended.")
+    ] = None
+    ledger: LedgerOption = None
+    detach: Annotated[bool, typer.Option("--detach", help="Begin it and leave; a scheduler carries it on.")] = False
+    fresh: Annotated[bool, typer.Option("--fresh", help="Begin a new run also where the same one was left.")] = False
+    as_json: JsonOption = False
+
+
+def _run(asked: Beginning) -> None:
+    """Run a workflow to its end and show its steps and what it gives back.
+
+    A scheduler that lives on the ledger runs it; where there is none, this command is one for so long, and goes on
+    with a run of the same definition and input that was left unfinished.
+    Exit status: 0, 1 (it failed or was cancelled), 2 (bad usage or input), 130 (stopped by SIGINT).
+    """
+    from wsaios.cli.workflow.follow import carried, going_on
+
+    with told(as_json=asked.as_json), only_json() if asked.as_json else nullcontext():
+        origin = Path.cwd()
+        begin = going_on(asked.file) if RUN_ID.fullmatch(asked.file) else _beginning(asked, origin)
+    carried(asked.ledger, origin, begin, limit=_SHOWN, as_json=asked.as_json, detach=asked.detach)
+
+
+runs.command("run")(command_of(_run, Beginning, "run"))
+
+
+@runs.command("list")
+def list_runs(
+    state: Annotated[
+        list[str] | None, typer.Option("--state", help="Only those in this state, such as failed; may be given again.")
+    ] = None,
+    before: Annotated[str | None, typer.Option("--before", metavar="RUN", help="Only those begun before it.")] = None,
+    ledger: LedgerOption = None,
+    limit: MostOption = 50,
+    *,
+    as_json: JsonOption = False,
+) -> None:
+    """List runs, the latest first."""
+    from wsaios.cli.workflow.views import run_json, run_lines
+
+    with asking(ledger, as_json=as_json) as client:
+        views = client.runs(tuple(state or ()), before=before, limit=limit)
+        if as_json:
+            print_json([run_json(view) for view in views])
+            return
+        print_lines(run_lines(views))
+        if len(views) == limit:
+            print_lines([f"… perhaps more: --before {views[-1].id}"])
+
+
+@runs.command()
+def show(
+    run_id: RunArgument,
+    ledger: LedgerOption = None,
+    limit: StepsOption = 200,
+    *,
+    watch: Annotated[bool, typer.Option("--watch", help="Follow it to its end.")] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Show where a run stands: a bar for each step, and the way through it that took longest."""
+    if watch:
+        from wsaios.cli.workflow.follow import watched
+
+        watched(ledger, run_id, limit=limit, as_json=as_json)
+    from wsaios.cli.workflow.views import path_lines, run_fields, run_json, step_json, step_lines
+
+    with asking(ledger, as_json=as_json) as client:
+        view, steps = client.run_status(run_id), client.run_steps(run_id)
+        if as_json:
+            print_json({"run": run_json(view), "steps": [step_json(step) for step in steps]})
+            return
+        print_lines([*run_fields(view, steps), "", *step_lines(view, steps, limit)])
+        print_lines(path_lines(steps) if view.ended else ())
+        heed_owner(ledger, view)
+
+
+@runs.command()
+def cancel(
+    run_id: RunArgument,
+    reason: Annotated[str, typer.Option("--reason", help="What the history of its tasks will say.")] = "",
+    ledger: LedgerOption = None,
+    *,
+    as_json: JsonOption = False,
+) -> None:
+    """End a run, with all that runs for it."""
+    with asking(ledger, as_json=as_json) as client:
+        client.run_status(run_id)
+        _say(run_id, client.cancel(run_id, reason=reason), as_json=as_json)
+
+
+@runs.command()
+def pause(run_id: RunArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Begin nothing more of a run until it is resumed; what runs goes on."""
+    with asking(ledger, as_json=as_json) as client:
+        client.run_status(run_id)
+        _say(run_id, client.pause(run_id), as_json=as_json)
+
+
+@runs.command()
+def resume(run_id: RunArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Go on with a run that was paused."""
+    with asking(ledger, as_json=as_json) as client:
+        client.run_status(run_id)
+        _say(run_id, client.resume(run_id), as_json=as_json)
+
+
+@runs.command()
+def retry(
+    run_id: RunArgument,
+    start: Annotated[
+        str | None, typer.Option("--from", metavar="STEP", help="Also run this step again, and all behind it.")
+    ] = None,
+    ledger: LedgerOption = None,
+    limit: StepsOption = 50,
+    *,
+    detach: Annotated[bool, typer.Option("--detach", help="Leave at once; a scheduler carries it on.")] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Run again what failed of a run that has ended, with all that depends on it; what succeeded before stays."""
+    from wsaios.cli.workflow.follow import carried, handle
+
+    async def begin(verbs: Any) -> "Run":
+        await verbs.retry(run_id, from_step=start)
+        return handle(verbs, run_id)
+
+    carried(ledger, Path.cwd(), begin, limit=limit, as_json=as_json, detach=detach)
+
+
+@runs.command()
+def signal(
+    run_id: RunArgument,
+    event: Annotated[str, typer.Argument(metavar="EVENT", help="The event that a step of it waits for, or will.")],
+    data: Annotated[str, typer.Option("--data", metavar="JSON", help="What the event carries.")] = "null",
+    step: Annotated[str, typer.Option("--step", help="Only this step.")] = "",
+    ledger: LedgerOption = None,
+    *,
+    as_json: JsonOption = False,
+) -> None:
+    """Tell a run that something happened which it waits for, or will wait for, such as an approval."""
+    from wsaios.kernel.errors import InvalidInput
+
+    with asking(ledger, as_json=as_json) as client:
+        try:
+            value = json.loads(data)
+        except ValueError as error:
+            raise InvalidInput("--data", f"this is not JSON: {error}") from error
+        took = client.signal(event, value, run=run_id, step=step)
+        if as_json:
+            print_json({"id": run_id, "took": took})
+        elif took:
+            print_lines([f"{run_id}: a step took it"])
+        else:
+            said = "kept for the first step that waits for it"
+            now = [each for each in client.run_steps(run_id) if each.state == "waiting" and each.kept]
+            refused = [printable(each.id) for each in now if (each.id == step if step else each.event == event)]
+            if refused:
+                said = f"refused by the filter of {', '.join(refused)}, and kept for the next step that waits for it"
+            print_lines([f"{run_id}: {said}"])
+
+
+def _beginning(asked: Beginning, origin: Path) -> Any:
+    from wsaios.cli.workflow.follow import going_on
+    from wsaios.sdk.admin.find_run import unfinished_run
+    from wsaios.sdk.definitions import look_up, name_in
+    from wsaios.sdk.remote.owner_lookup import live_owner
+    from wsaios.sdk.workflows import read_plan
+    from wsaios.sdk.working_dir import ledger_from
+
+    here = not asked.detach and live_owner(asked.ledger) is None
+    plan = None if name_in(asked.file) else read_plan(asked.file, find=look_up if here else None)
+    declared = plan or (_published(asked) if asked.given else None)
+    values = dict(_input(declared, each) for each in asked.given or ())
+    options = {"priority": asked.priority, "tenant": asked.tenant, "callback": asked.callback}
+    ledger = ledger_from(origin, asked.ledger)
+    if here and not asked.fresh and (left := unfinished_run(ledger, plan or asked.file, values, asked.tenant)):
+        complain(f"{left} was left unfinished, and goes on as it was begun; --fresh begins another one beside it")
+        return going_on(left)
+
+    async def begin(verbs: Any) -> "Run":
+        made: Run = await verbs.run_workflow(plan or asked.file, input=values, **options)
+        return made
+
+    return begin
+
+
+def _published(asked: Beginning) -> "Plan":
+    """The version of a name that most new runs get."""
+    from wsaios.planning.workflow.plan import plan_of
+
+    with asking(asked.ledger, as_json=asked.as_json) as client:
+        found = client.published(asked.file)
+        usual = max(found.versions, key=lambda each: (found.route.get(each.number, 0), each.number))
+        return plan_of(client.run_definition(usual.version))
+
+
+def _input(plan: "Plan | None", text: str) -> tuple[str, Any]:
+    """One input: text where its declaration takes nothing else, otherwise JSON where it is some."""
+    from wsaios.kernel.errors import InvalidInput
+
+    name, mark, value = text.partition("=")
+    if not mark:
+        raise InvalidInput("--input", f"{text!r} is not of the form NAME=VALUE")
+    if plan is not None and plan.definition.input.get(name, {}).get("type") == "string":
+        return name, value
+    try:
+        return name, json.loads(value)
+    except ValueError:
+        return name, value
+
+
+def _say(run_id: str, state: str | int, *, as_json: bool) -> None:
+    if as_json:
+        print_json({"id": run_id, "state": state})
+    else:
+        print_lines([f"{run_id} is {state}"])

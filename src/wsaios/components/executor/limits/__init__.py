@@ -1,0 +1,1 @@
+"""Concurrency, rate and resource limits."""

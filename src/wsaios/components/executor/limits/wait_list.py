@@ -1,0 +1,146 @@
+"""The windows that are parked for each limit, in order, so that what becomes free looks at the first few alone."""
+
+from bisect import bisect_left, insort
+from collections.abc import Callable, Iterator, Mapping
+from math import log2
+from typing import Final, NamedTuple
+
+from wsaios.components.executor.limits.limiter import Gate
+from wsaios.components.executor.limits.limiters import Gates
+from wsaios.kernel.task import Effective, Task
+from wsaios.ports.executor import Window
+
+LIMIT: Final = "limit"
+Place = tuple[tuple[int, int], int]
+"""(key, id) of the first task of a shard, and the shard."""
+Had = Callable[[str], Callable[[str], float]]
+"""Of a lane, what a tenant has had of it."""
+
+
+class Sort(NamedTuple):
+    """Windows of which none passes another under a limit; `needs` None: their first tasks are not in memory."""
+
+    lane: str
+    grade: int
+    handler: str
+    needs: object
+
+
+class Waiting:
+    """A window is filed by its first task, and anew when somebody says that this may be another one.
+
+    `at` is the limit that each shard is parked for; `had` None: tenants do not share.
+    """
+
+    def __init__(self, gates: Gates, windows: Mapping[int, Window], options: Callable[[Task, str], Effective]) -> None:
+        self.at: dict[int, Gate] = {}
+        self.had: Had | None = None
+        self._gates = gates
+        self._windows = windows
+        self._options = options
+        self._lines: dict[Gate, dict[Sort, dict[str, list[Place]]]] = {}
+        self._filed: dict[int, tuple[Sort, str, Place]] = {}
+        self._stale: dict[Gate, dict[int, None]] = {}
+
+    def add(self, gate: Gate, number: int) -> None:
+        """A shard in the queue of a limit is parked for it."""
+        self.remove(number)
+        self.at[number] = gate
+        gate.loose.pop(number, None)
+        self.changed(number)
+
+    def remove(self, number: int) -> None:
+        """A shard is parked no longer; it keeps its place in the queue of that limit."""
+        gate = self.at.pop(number, None)
+        if gate is None:
+            return
+        self._unfile(gate, number)
+        stale = self._stale.get(gate, {})
+        stale.pop(number, None)
+        if not stale:
+            self._stale.pop(gate, None)
+        if number in gate.queue:
+            gate.loose[number] = None
+
+    def changed(self, number: int) -> None:
+        """Another task may be the first of a shard that is parked."""
+        self._stale.setdefault(self.at[number], {})[number] = None
+
+    def share(self, had: Had | None) -> None:
+        """Tenants take turns from now on, or do not."""
+        self.had = had
+        for number in self.at:
+            self.changed(number)
+
+    def lines(self, gate: Gate) -> Iterator[Iterator[Window]]:
+        """For each sort the windows that are parked for a limit, as their lane would choose among them."""
+        for number in self._stale.pop(gate, ()):
+            self._file(gate, number)
+        return (self._line(sort.lane, tenants) for sort, tenants in self._lines.get(gate, {}).items())
+
+    def tidy(self, gate: Gate) -> None:
+        """Those that were woken for a limit, and have nothing left to start, leave its queue."""
+        for number in list(gate.loose):
+            window = self._windows.get(number)
+            if window is None or window.place() is None:
+                self._forget(gate, number)
+
+    def _line(self, lane: str, tenants: dict[str, list[Place]]) -> Iterator[Window]:
+        for tenant in tenants if self.had is None else sorted(sorted(tenants), key=self.had(lane)):
+            for place, number in tenants[tenant]:
+                window = self._windows.get(number)
+                now = window.place() if window is not None and window.parked == LIMIT else None
+                if now != place:
+                    self.changed(number)
+                if window is not None and now is not None:
+                    yield window
+
+    def _file(self, gate: Gate, number: int) -> None:
+        self._unfile(gate, number)
+        window = self._windows.get(number)
+        if window is None or (place := window.place()) is None:
+            self._forget(gate, number)
+            return
+        if window.parked != LIMIT:
+            self.remove(number)
+            return
+        shard, head, needs = window.shard, window.head(), None
+        if head is None:
+            # Nobody says when it is loaded.
+            self.changed(number)
+        else:
+            options = self._options(head, shard.handler)
+            resources = tuple((unit, _about(amount)) for unit, amount in options.resources if unit in gate.capacities)
+            needs = resources, tuple(unit for unit, cost in options.costs if cost), gate.never(options)
+        sort, tenant = Sort(window.lane, shard.grade, shard.handler, needs), "" if self.had is None else shard.tenant
+        self._filed[number] = sort, tenant, (place, number)
+        insort(self._lines.setdefault(gate, {}).setdefault(sort, {}).setdefault(tenant, []), (place, number))
+
+    def _unfile(self, gate: Gate, number: int) -> None:
+        if number not in self._filed:
+            return
+        sort, tenant, place = self._filed.pop(number)
+        sorts = self._lines[gate]
+        places = sorts[sort][tenant]
+        del places[bisect_left(places, place)]
+        if not places:
+            del sorts[sort][tenant]
+        if not sorts[sort]:
+            del sorts[sort]
+        if not sorts:
+            del self._lines[gate]
+
+    def _forget(self, gate: Gate, number: int) -> None:
+        """A shard has nothing to start: it waits for no limit, and what comes into it must be looked at."""
+        window = self._windows.get(number)
+        others = () if window is None else self._gates.of(window.shard, window.lane)
+        for each in (gate, self.at.get(number, gate), *others):
+            each.forget(number)
+        self.remove(number)
+        if window is not None and window.parked == LIMIT:
+            window.parked = ""
+
+
+def _about(amount: int) -> int:
+    """The same for amounts that are within a fifth of each other at most, so that there are few sorts."""
+    return int(4 * log2(amount))

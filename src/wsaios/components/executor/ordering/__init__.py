@@ -1,0 +1,1 @@
+"""In-memory queues that order ready and delayed tasks."""

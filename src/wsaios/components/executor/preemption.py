@@ -1,0 +1,178 @@
+"""Calls that must give their slots to better work of a higher class."""
+
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import Final, NamedTuple
+
+from wsaios.components.executor.limits.arbiter import Queues
+from wsaios.components.executor.ordering.heads import Head
+from wsaios.components.executor.ready_index import Shelf
+from wsaios.components.executor.reservation import Seat
+from wsaios.components.executor.yields import Yields
+from wsaios.kernel.task import Effective, Task
+from wsaios.ports.executor import Claim, Ref, Turn, Window
+from wsaios.ports.executor import Evictions as PortEvictions
+
+_SLACK: Final = 64
+PATIENCE_US: Final = 100_000
+"""How long a coroutine that was asked to make room may take to its next checkpoint until another one is asked too."""
+
+
+class _Seated(NamedTuple):
+    """A call that may be asked to make room, in the order in which they are."""
+
+    grade: int
+    since: int
+    ref: Ref
+    key: int
+
+    def below(self, claim: Claim) -> bool:
+        """Whether it must give its slot to this."""
+        return self.grade < claim.grade and self.key > claim.key
+
+
+class Evictions:
+    """Who may have to make room, and who must."""
+
+    def __init__(self, shelf: Shelf, yields: Yields, queues: Queues, options: Callable[[Task, str], Effective]) -> None:
+        self._queues = queues
+        self._options = options
+        self._shelf = shelf
+        self._yields = yields
+        self.preemptible: dict[str, dict[Ref, None]] = {}
+        self._again_us: int | None = None
+        self._found: list[_Seated] = []
+        self._coming = self._soonest_us = 0
+
+    def inherit(self, old: PortEvictions) -> None:
+        """Take over which calls may have to make room."""
+        self.preemptible = old.preemptible
+
+    @property
+    def any(self) -> bool:
+        """Whether some handler's calls may have to give their slots away."""
+        return bool(self.preemptible)
+
+    def add(self, lane: str, ref: Ref, key: int) -> None:
+        """A call that stood at `key` began, and may have to give its slot to work of a higher class."""
+        seat = self._shelf.slots.seat(ref)
+        if seat is not None:
+            seat.turn = Turn(key, seat.shard.grade, seat.shard.tenant)
+        seats = self.preemptible.setdefault(lane, {})
+        seats[ref] = None
+        if len(seats) > _SLACK + 2 * self._shelf.slots.slots(lane):
+            self.preemptible[lane] = {ref: None for ref in seats if self._shelf.slots.seat(ref) is not None}
+
+    def next_us(self) -> int | None:
+        """When another call is to be asked, where one that was asked did not react; None: never."""
+        return self._again_us
+
+    def waiting(self, lane: str, now_us: int) -> Iterator[Window]:
+        """The windows of a lane in which calls may have to give their slots away, best first.
+
+        One that is parked when it was looked at hides none of the others.
+        """
+        if not self._look(lane, now_us):
+            return
+        line = self._shelf.lanes[lane]
+        first: Head | None = None
+        while (head := line.best()) is not None and head != first:
+            first = head
+            yield self._shelf.windows[head[2]]
+        # Of the lowest class that may still be asked: what is no better finds nobody.
+        for other in sorted(line.above(self._found[0].grade)) if first is not None and self._found else ():
+            if other != first:
+                yield self._shelf.windows[other[2]]
+
+    def begin(self) -> None:
+        """Look at all lanes anew."""
+        self._again_us = None
+
+    def victims(self, lane: str, window: Window, ahead: int, calls: int, now_us: int) -> tuple[list[Ref], bool]:
+        """Calls of lower classes that must give their slots to so many better ones at the front of this window.
+
+        Or to one that goes on before them: what is taken from a call must not go to another one that is no better.
+        As many as find no free slot behind those `ahead` of them, less those that were asked a moment ago. Of the
+        lowest class first, and of those the one that began last. And whether there are enough. `waiting` has to give
+        the window.
+        """
+        claim = self._yields.claim(lane, window)
+        if claim.goes_on and ahead:
+            return [], False
+        room = max(0, self._shelf.slots.room(lane, claim.grade))
+        wanted = ahead + (1 if claim.goes_on else calls) - room - self._coming
+        chosen = self._choose(claim, wanted)
+        sure = self._shelf.kinds[lane] != "async"
+        self._coming += len(chosen)
+        if chosen:
+            self._soonest_us = min(self._soonest_us or now_us + PATIENCE_US, now_us + PATIENCE_US)
+        if not sure and self._soonest_us and any(each.below(claim) for each in self._found):
+            self._again_us = min(self._again_us or self._soonest_us, self._soonest_us)
+        return [each.ref for each in chosen], not claim.goes_on and len(chosen) >= wanted
+
+    def displaced(self, now_us: int) -> tuple[Window, list[tuple[str, Ref]]] | None:
+        """A window that waits for a limit, and the processes of lower classes, with their lanes, that end for it.
+
+        Only the best that waits for a limit is served, and only where it can start as soon as they have ended.
+        """
+        shelf, queues = self._shelf, self._queues
+        refs = (ref for lane, each in self.preemptible.items() if shelf.kinds[lane] != "async" for ref in each)
+        seats = [seat for ref in refs if (seat := shelf.slots.seat(ref)) is not None]
+        for gate in dict.fromkeys(gate for seat in seats for gate in queues.gates.of(seat.shard, seat.lane)):
+            firsts = [each for line in queues.waiting.lines(gate) for each in islice(filter(queues.heeds, line), 1)]
+            window = min(firsts, key=lambda each: each.place() or each.bound, default=None)
+            if window is not None and (victims := self._in_the_way(window, seats, now_us)):
+                return window, [(seat.lane, seat.refs[0]) for seat in victims]
+        return None
+
+    def _in_the_way(self, window: Window, seats: list[Seat], now_us: int) -> list[Seat]:
+        """Those that must end for the first of a window, beside those that do; the highest and oldest are spared."""
+        head, shard, slots = window.head(), window.shard, self._shelf.slots
+        if head is None:
+            return []
+        options, key = self._options(head, shard.handler), shard.concurrency_key
+        turns = [(seat, seat.turn) for seat in seats if seat.turn is not None]
+        ending = [seat for seat, turn in turns if turn.asked_us is not None]
+        below = [seat for seat, turn in turns if turn.grade < shard.grade and turn.key > head.key]
+
+        def enough(victims: list[Seat]) -> bool:
+            over = {*ending, *victims}
+            room = slots.room(window.lane, shard.grade) + sum(seat.lane == window.lane for seat in over)
+            return room > 0 and self._queues.fits(shard, window.lane, options, now_us, after=over)
+
+        if not below or (key and slots.key_room(key, options.concurrency_limit) <= 0) or not enough(below):
+            return []
+        for spared in sorted(below, key=lambda seat: (-seat.shard.grade, seat.since_us)):
+            others = [seat for seat in below if seat is not spared]
+            below = others if enough(others) else below
+        return below
+
+    def _look(self, lane: str, now_us: int) -> bool:
+        """Who of a lane may be asked, and how many are on their way; whether there are any."""
+        seats, found, slots = self.preemptible.get(lane, {}), list[_Seated](), self._shelf.slots
+        # A process that was told to end ends; a coroutine may be long on its way to its next checkpoint.
+        sure = self._shelf.kinds[lane] != "async"
+        coming = list[int]()
+        for ref in list(seats):
+            seat = slots.seat(ref)
+            if seat is None:
+                del seats[ref]
+            elif (turn := seat.turn) is None or seat.away:
+                continue
+            elif turn.asked_us is None:
+                found.append(_Seated(turn.grade, -seat.since_us, ref, turn.key))
+            elif sure or turn.asked_us + PATIENCE_US > now_us:
+                coming.append(turn.asked_us + PATIENCE_US)
+        self._found, self._coming = sorted(found), len(coming)
+        self._soonest_us = min(coming, default=0)
+        return bool(seats)
+
+    def _choose(self, claim: Claim, wanted: int) -> "list[_Seated]":
+        """The first so many of those that may be asked for this."""
+        chosen, at = list[_Seated](), 0
+        while len(chosen) < wanted and at < len(self._found):
+            if self._found[at].below(claim):
+                chosen.append(self._found.pop(at))
+            else:
+                at += 1
+        return chosen

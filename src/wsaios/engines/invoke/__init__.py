@@ -1,0 +1,1 @@
+"""Invocation of handlers, shared by all lanes: arguments, context and outcomes."""

@@ -1,0 +1,81 @@
+"""A call of a batched handler, halved until the row that fails is found."""
+
+import inspect
+from collections.abc import Sequence
+from typing import Any, Final
+
+from wsaios.engines.invoke.arguments import arguments_of
+from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.outcomes import failed, raised, returned, stopped, unawaited
+from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
+from wsaios.engines.refusal import refused_s
+from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.errors import InvalidInput
+from wsaios.ports.engine import Attempt, Ended, Verdict
+
+MISMATCH: Final = "WrongResults"
+
+Part = Sequence[Attempt]
+
+
+class BatchCall:
+    """Says which rows to call next and takes what came of it; knows nothing of threads and loops.
+
+    A call that raises is repeated in halves, in row order, down to single rows; never when a service refused it, when
+    rows may run at most once, or when it is metered.
+    """
+
+    def __init__(self, run: Run, writer: JsonWriter) -> None:
+        self._run = run
+        self._writer = writer
+        self._ended: list[Ended] = []
+        self._parts: list[Part] = [run.attempts]
+
+    def next(self) -> tuple[Part, list[dict[str, Any]]] | None:
+        """Which attempts to call next and their rows, fresh ones; None when all are done or the end was asked for."""
+        while self._parts and not self._run.cancelled:
+            part: list[Attempt] = []
+            rows: list[dict[str, Any]] = []
+            for attempt in self._parts.pop():
+                try:
+                    rows.append(arguments_of(attempt, self._run.handler))
+                    part.append(attempt)
+                except InvalidInput as error:
+                    self._ended += raised((attempt,), error)
+            if part:
+                return part, rows
+        return None
+
+    def returned(self, part: Part, results: object) -> None:
+        """The call of `part` returned."""
+        name, rows = self._run.handler.name, len(part)
+        if inspect.iscoroutine(results):
+            self._ended += unawaited(part, results)
+        elif not isinstance(results, list):
+            kind = type(results).__name__
+            message = f"{name} was given {rows} rows and returned {kind} instead of a list of {rows} results"
+            self._ended += failed(part, MISMATCH, message)
+        elif len(results) != rows:
+            message = f"{name} was given {rows} rows and returned {len(results)} results; return one per row, in order"
+            self._ended += failed(part, MISMATCH, message)
+        else:
+            writer = self._writer
+            self._ended += [returned(attempt, value, writer) for attempt, value in zip(part, results, strict=True)]
+
+    def raised(self, part: Part, error: BaseException) -> None:
+        """The call of `part` raised."""
+        answered = isinstance(error, (RetryAfter, GiveUp)) or refused_s(error) is not None
+        if len(part) == 1 or self._run.work.at_most_once or answered:
+            self._ended += raised(part, error)
+        elif self._run.work.metered:
+            together = Verdict.FAILED_TOGETHER
+            self._ended += [Ended(end.task, end.fence, together, failure=end.failure) for end in raised(part, error)]
+        else:
+            middle = len(part) // 2
+            self._parts += [part[middle:], part[:middle]]
+
+    def over(self) -> list[Ended]:
+        """The ends of all rows; those that were not done are stopped."""
+        done = list(self._ended)
+        known = {end.task for end in done}
+        return done + stopped(self._run, [each for each in self._run.attempts if each.task not in known])

@@ -1,0 +1,1 @@
+"""Validation and encoding of JSON values and text."""

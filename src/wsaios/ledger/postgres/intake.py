@@ -1,0 +1,124 @@
+"""What is in the intake, as it is shown to people: tasks and batches that no scheduler has taken in yet."""
+
+from contextlib import suppress
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.errors import LedgerUnavailable
+from wsaios.kernel.ids import IdRange, encode
+from wsaios.kernel.intake import LEFT, Kind, Leaving, Left, LeftBatch, LeftRows
+from wsaios.kernel.stage import put_stages
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch, BatchState, Body, NewTask, Shard, Task, grade_of
+from wsaios.ledger.postgres.driver.session import Session
+from wsaios.ports.ledger import Payload, TaskView
+
+_CALLS: Final = msgspec.msgpack.Decoder(list[Left])
+_HEAD: Final = msgspec.msgpack.Decoder(LeftBatch)
+_ROWS: Final = msgspec.msgpack.Decoder(LeftRows)
+
+
+def leavings_of(rows: list[Any]) -> list[Leaving]:
+    """Rows of the intake."""
+    return [Leaving(*row) for row in rows]
+
+
+def calls_of(leaving: Leaving) -> list[tuple[int, Left]]:
+    """The tasks of a row that is not the head of a batch, each with its id."""
+    ids = IdRange(leaving.first, leaving.length).span(0, leaving.length)
+    if leaving.kind == Kind.TASKS:
+        return list(zip(ids, _CALLS.decode(leaving.body), strict=True))
+    part = _ROWS.decode(leaving.body)
+    task, given = part.like.task, part.like.given
+    calls = [Left(msgspec.structs.replace(task, payload=payload), given) for payload in part.rows]
+    return list(zip(ids, calls, strict=True))
+
+
+def tasks_like(leaving: Leaving) -> list[NewTask]:
+    """The tasks of a row, or what the rows of its batch are like; none where it cannot be read."""
+    with suppress(msgspec.MsgspecError):
+        if leaving.kind == Kind.TASKS:
+            return [left.task for _, left in calls_of(leaving)]
+        if leaving.kind == Kind.BATCH:
+            return [_HEAD.decode(leaving.body).like.task]
+    return []
+
+
+def batch_of(leaving: Leaving) -> Batch:
+    """The batch of a head."""
+    head = _HEAD.decode(leaving.body)
+    put_stages(head.meta, head.like.task.then)
+    return Batch(
+        leaving.first,
+        BatchState.SEALED,
+        head.like.task.handler,
+        head.like.task.tenant,
+        leaving.at_us,
+        leaving.at_us,
+        head.rows,
+        head.keep,
+        None,
+        head.ranges,
+        {},
+        head.meta,
+    )
+
+
+async def view_of(session: Session, number: int) -> TaskView | None:
+    """A task that is in the intake, or None.
+
+    Raises:
+        LedgerUnavailable: this version cannot read it.
+    """
+    for leaving in leavings_of(await session.rows("intake_of", id=number)):
+        if leaving.kind == Kind.BATCH:
+            continue
+        try:
+            return next((_view(leaving, *call) for call in calls_of(leaving) if call[0] == number), None)
+        except msgspec.MsgspecError as error:
+            reason = f"{encode(number)} was left by another version of wsaios, and waits for a scheduler of that"
+            raise LedgerUnavailable(session.ledger, reason) from error
+    return None
+
+
+async def views_after(session: Session, after: int, limit: int) -> list[TaskView]:
+    """Tasks in the intake with ids above `after`, by id."""
+    views: list[TaskView] = []
+    while len(views) < limit:
+        rows = leavings_of(await session.rows("intake_after", after=after, limit=limit))
+        for leaving in rows:
+            # What a newer version left is for a scheduler of that version.
+            with suppress(msgspec.MsgspecError):
+                views += [_view(leaving, *call) for call in calls_of(leaving) if call[0] > after]
+        if len(rows) < limit:
+            break
+        after = IdRange(rows[-1].first, rows[-1].length).last
+    return views[:limit]
+
+
+async def batch_in(session: Session, number: int) -> Batch | None:
+    """A batch whose head is in the intake and can be read, or None."""
+    for leaving in leavings_of(await session.rows("intake_of", id=number)):
+        if leaving.kind == Kind.BATCH and leaving.first == number:
+            with suppress(msgspec.MsgspecError):
+                return batch_of(leaving)
+    return None
+
+
+async def batches_in(session: Session, limit: int) -> list[Batch]:
+    """Batches whose heads are in the intake, the latest first."""
+    batches: list[Batch] = []
+    for leaving in leavings_of(await session.rows("intake_heads", limit=limit)):
+        with suppress(msgspec.MsgspecError):
+            batches.append(batch_of(leaving))
+    return batches
+
+
+def _view(leaving: Leaving, number: int, left: Left) -> TaskView:
+    new, at_us, state = left.task, leaving.at_us, State.PENDING
+    shard = Shard(0, new.lane, new.tenant, new.handler, leaving.batch, new.concurrency_key, grade_of(new.priority))
+    body = Body(at_us, new.priority, deadline_us=new.deadline_us, options=new.options, traceparent=new.traceparent)
+    body.reason, body.history = LEFT, [(state, at_us, 1, LEFT)]
+    task = Task(number, 0, state, 1, 0, left.due_us(at_us), new.expires_us, body)
+    return TaskView(shard, live=task, payload=Payload(number, new.codec, new.payload))

@@ -1,0 +1,1 @@
+"""Parsing and validation of batch input: CSV, JSON and JSONL."""

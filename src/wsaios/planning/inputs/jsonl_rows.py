@@ -1,0 +1,43 @@
+"""JSON lines: one object on each line."""
+
+from collections.abc import Iterable, Iterator
+
+import msgspec
+
+from wsaios.kernel.errors import InputError
+from wsaios.planning.inputs.chunks import as_text, line_blocks
+from wsaios.planning.inputs.repeated_keys import KEY_ENDS, repeated_key
+from wsaios.planning.inputs.rows import Row
+from wsaios.planning.json_errors import REFUSALS, fault_of, name_of
+
+
+def jsonl_rows(chunks: Iterable[bytes], source: str) -> Iterator[Row]:
+    """One row per line that is not blank.
+
+    Raises: InputError for a line that is not JSON, that is no object, that has a key twice, or that is not UTF-8.
+    """
+    decode = msgspec.json.Decoder().decode
+    number = 0
+    for block in line_blocks(chunks, source):
+        for line, data in enumerate(block.lines, block.line):
+            try:
+                values = decode(data)
+            except REFUSALS as refusal:
+                if not data.strip():
+                    continue
+                offset = block.offset_of(line - block.line)
+                raise _broken(as_text(data, source, offset, line), source, line, refusal) from refusal
+            if type(values) is not dict:
+                reason = f'this is {name_of(values)}; each line must be an object such as {{"text": "…"}}'
+                raise InputError(source, f"line {line}", reason)
+            if data.count(KEY_ENDS) != len(values) and (key := repeated_key(data, values)) is not None:
+                raise InputError(source, f"line {line}", f"the key {key!r:.80} stands twice in one object")
+            number += 1
+            yield Row(number, line, values)
+
+
+def _broken(text: str, source: str, line: int, refusal: Exception) -> InputError:
+    fault = fault_of(text.rstrip("\r\n"), refusal)
+    if fault is None or fault.position is None:
+        return InputError(source, f"line {line}", f"broken JSON: {fault.reason if fault else refusal}")
+    return InputError(source, f"line {line}, column {fault.position + 1}", f"broken JSON: {fault.reason}")

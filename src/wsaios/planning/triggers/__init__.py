@@ -1,0 +1,1 @@
+"""Trigger declarations: validation, schedules and targets."""

@@ -1,0 +1,1 @@
+"""Text formats of workflow definitions: JSON, YAML and Mermaid."""

@@ -1,0 +1,1 @@
+"""Interfaces to ledgers, engines and components, and the messages that cross them."""

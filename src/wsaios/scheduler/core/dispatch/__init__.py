@@ -1,0 +1,1 @@
+"""Selection of the tasks that start next."""

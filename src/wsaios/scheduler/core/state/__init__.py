@@ -1,0 +1,1 @@
+"""The core's in-memory state and the commit under construction."""

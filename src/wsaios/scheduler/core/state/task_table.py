@@ -1,0 +1,359 @@
+"""The changes of tasks: each goes through the transition table, the history and the fence."""
+
+from collections.abc import Callable
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.errors import IllegalTransition
+from wsaios.kernel.ids import encode
+from wsaios.kernel.stage import THEN
+from wsaios.kernel.states import ALLOWED, State
+from wsaios.kernel.task import CALLBACK_HANDLER, HISTORY_KEPT, Batch, Codec, Failure, Flag, Outcome, Shard, Task, keyed
+from wsaios.ports.engine import Attempt, AttemptRef, Resumed
+from wsaios.ports.events import Closed
+from wsaios.ports.executor import Executor, Ref, Seat
+from wsaios.ports.ledger import Opening, Passed, Payload
+from wsaios.scheduler.core.state.stage_counts import Key, Standing
+from wsaios.scheduler.core.state.working_set import Draft, finished
+
+PASSED_ON: Final = " succeeded; goes on with "
+"""What a history says between two handlers when one hands its result to the next."""
+_READY: Final = int(State.READY)
+_PAUSED: Final = int(State.PAUSED)
+_RUNNING: Final = int(State.RUNNING)
+_STARTED: Final = Flag.STARTED
+
+
+class Book(Draft):
+    """A draft that knows how tasks change.
+
+    `key_freed` is told of every place that became free under a concurrency key.
+    """
+
+    key_freed: Callable[[Key], None]
+
+    def __init__(self, executor: Executor, opening: Opening) -> None:
+        super().__init__(executor, opening)
+        self.standing = Standing(self)
+
+    def add(self, task: Task, payload: Payload) -> None:
+        """Accept a new task; its first history entry is there already."""
+        self.tasks[task.id] = self._dirty[task.id] = task
+        self.commit.payloads.append(payload)
+        self._fresh[task.id] = payload
+
+    def stage(self, tasks: list[Task], payloads: list[Payload]) -> None:
+        """Write new tasks that nobody may start yet, without keeping them in memory; they may share their body."""
+        self.commit.accepted += tasks
+        self.commit.payloads += payloads
+
+    def move(self, task: Task, state: State, reason: str | None = None, *, fence: bool = False) -> None:
+        """Change the state of a live task; `fence` raises it, so that whoever holds the task now may no longer commit.
+
+        Raises:
+            IllegalTransition: the table has no such change.
+        """
+        was = task.state
+        if (was, state) not in ALLOWED:
+            raise IllegalTransition(encode(task.id), State(was).word, state.word)
+        if fence:
+            task.fence += 1
+        task.state = state
+        self._write_down(task, reason)
+        self._dirty[task.id] = task
+        if was == _RUNNING:
+            self.standing.come(self.shards[task.shard], -1)
+            if task.body.step is not None:
+                self.onward.append(task)
+        if _PAUSED in {was, state}:
+            self._pause(task, (state == _PAUSED) - (was == _PAUSED))
+        if task.due_us is not None and was != _READY:
+            self.executor.due.leave(task)
+        if state == _RUNNING and task.expires_us is not None:
+            self.executor.expiring.leave(task)
+        if was == _READY:
+            self._left_line(task)
+
+    def _write_down(self, task: Task, reason: str | None) -> None:
+        """The state that a live task has now goes into its history."""
+        body = task.body
+        body.reason = reason
+        body.history.append((task.state, self.now_us, task.fence, reason))
+        if len(body.history) > HISTORY_KEPT:
+            self._spill(task)
+
+    def start(self, tasks: list[Task], shard: Shard) -> list[Attempt]:
+        """Ready tasks of one shard run now, each under a new fence.
+
+        Their attempts, with payload -1 where it must be fetched.
+        """
+        now, fresh, fetch, dirty = self.now_us, self._fresh, self.commit.fetch, self._dirty
+        tenant, batch, attempts = shard.tenant, shard.batch, []
+        for task in tasks:
+            body, number = task.body, task.id
+            task.fence = fence = task.fence + 1
+            task.state = _RUNNING
+            body.attempts += 1
+            body.flags |= _STARTED
+            body.reason = None
+            body.history.append((_RUNNING, now, fence, None))
+            if len(body.history) > HISTORY_KEPT:
+                self._spill(task)
+            dirty[number] = task
+            if task.expires_us is not None:
+                self.executor.expiring.leave(task)
+            payload = fresh.get(number)
+            if payload is None:
+                fetch.append(number)
+                codec, data = -1, b""
+            else:
+                codec, data = payload.codec, payload.data
+            attempts.append(Attempt(number, fence, body.attempts, codec, data, tenant, batch, None, body.traceparent))
+        if batch:
+            self.standing.come(shard, len(tasks))
+        return attempts
+
+    def pass_on(self, task: Task, shard: Shard, result: bytes) -> Task:
+        """The result of a running task is its argument from now on, and it is ready again for the handler of the shard.
+
+        Nothing of what it was for the handler before it counts any more; its place stands in its record.
+        """
+        body, before = task.body, self.shards[task.shard]
+        body.attempts = body.losses = body.deaths = body.cap = 0
+        body.flags &= ~Flag.ONCE
+        body.then = body.then[1:]
+        # A record of its own: what is left of the old one in the window of its shard must not come to life.
+        task.state = State.SUCCEEDED
+        key = self.executor.place(shard, body, self.now_us)
+        onward = Task(task.id, shard.id, _READY, task.fence + 1, key, None, task.expires_us, body, task.stored_fence)
+        self.tasks[task.id] = self._dirty[task.id] = onward
+        self.notes.pop(task.id, None)
+        payload = self._fresh[task.id] = Payload(task.id, Codec.JSON, b"[" + result + b"]")
+        self.commit.passed.append(Passed(task.id, task.stored_fence, task.shard, shard.id, payload.codec, payload.data))
+        self._write_down(onward, f"{before.handler}{PASSED_ON}{shard.handler}")
+        if shard.batch:
+            self.standing.come(before, -1)
+            self.standing.stand(before, -1)
+            self.standing.stand(shard, 1)
+        elif body.step is not None:
+            self.onward.append(onward)
+        return onward
+
+    def only_ends(self) -> bool:
+        """Whether nothing is to be written or started but for the ends of tasks."""
+        if self._dirty or self._touched_batches or self._asked or self.effects.works or self.effects.cancels:
+            return False
+        return self.commit.writes_only_ends()
+
+    def close(
+        self,
+        task: Task,
+        state: State,
+        reason: str | None = None,
+        *,
+        failure: Failure | None = None,
+        result: bytes = b"",
+        fence: bool = False,
+    ) -> None:
+        """End a task: its outcome is written once and never changes; `fence` as in `move`."""
+        was = task.state
+        if (was, state) not in ALLOWED:
+            raise IllegalTransition(encode(task.id), State(was).word, state.word)
+        stored = task.stored_fence
+        if not stored:
+            # It comes and goes with one commit: its row stands as it was until now.
+            self._settle_birth(task)
+            stored = task.fence
+        if fence:
+            task.fence += 1
+        body = task.body
+        body.reason = reason
+        body.history.append((state, self.now_us, task.fence, reason))
+        outcome = Outcome(
+            task.id,
+            stored,
+            task.fence,
+            state,
+            task.shard,
+            self.now_us,
+            task.key,
+            task.expires_us,
+            0,
+            len(result),
+            failure,
+            body,
+        )
+        self._leave(task, state)
+        self.commit.ended.append(outcome)
+        if result:
+            self.commit.results.append(Payload(task.id, 0, result))
+        shard = self.shards[task.shard]
+        closed = Closed(outcome, result, shard.handler)
+        self.effects.closed.append(closed)
+        if body.callback:
+            self.owed.append(closed)
+        if failure is not None and shard.handler == CALLBACK_HANDLER:
+            self.warn("a callback is given up", task=encode(task.id), reason=str(failure))
+        if body.flags & Flag.HAS_DEPENDENTS:
+            self.commit.releases.append(task.id)
+            if task.id in self.commit.releases_done:
+                self.commit.releases_done.remove(task.id)
+        if shard.batch:
+            self._count(shard, state, ran=was == _RUNNING)
+
+    def whole(self, batch: Batch) -> None:
+        """Owe the callback of a batch, if it has one and no row of it is left."""
+        if "callback" in batch.meta and finished(batch):
+            self.owed.append(batch)
+
+    def cancel_attempt(self, task: Task) -> bool:
+        """Have the engine end what it runs for this task; True: it was not yet on its way, and never will be."""
+        ref = AttemptRef(task.id, task.fence)
+        # What started before this commit was begun has left, or leaves with an earlier one.
+        if task.body.history[-1][1] >= self._begun_us and self._take_back(ref):
+            return True
+        self.effects.cancels.append(ref)
+        seat = self.executor.slots.seat(ref)
+        others = any(other is not task for other in self.served(ref))
+        if seat is not None and seat.refs[0] in self.executor.resting and not others:
+            # An engine that misses the first must not keep it for ever.
+            first = AttemptRef(*seat.refs[0])
+            self.executor.yields.goes_on(first, self.now_us)
+            self.effects.resumes.append(Resumed(first, None))
+        return False
+
+    def served(self, ref: Ref) -> list[Task]:
+        """The tasks that the call of an attempt still runs for, those of its micro-batch; none: it runs in vain."""
+        seat, found = self.executor.slots.seat(ref), []
+        for number, fence in (ref,) if seat is None else seat.refs:
+            task = self.tasks.get(number)
+            if task is not None and task.state == _RUNNING and task.fence == fence:
+                found.append(task)
+        return found
+
+    def free(self, ref: Ref, ran_us: int | None = None, *, begun: bool = True) -> Seat | None:
+        """An attempt leaves its slot and its place under a concurrency key; its seat the first time.
+
+        `ran_us` as in `Ended`; nothing is measured by one that had not `begun`.
+        """
+        executor = self.executor
+        seat = executor.slots.leave(ref, self.now_us if begun else None, ran_us)
+        if executor.resting:
+            executor.resting.leave(ref)
+        if seat is not None and seat.key:
+            self.key_freed(seat.key)
+        if seat is not None and seat.size > 1:
+            self.effects.sizes[AttemptRef(*ref)] = seat.size
+        return seat
+
+    def replay(self, outcome: Outcome) -> Task:
+        """Make a live task of a failed one again; what it failed with goes into its history.
+
+        It is ready, or waits for the time that had not come when it was cancelled.
+        Dependents that were not told of its failure yet wait for it again.
+        """
+        body, failure = outcome.body, outcome.failure
+        what = str(failure) if failure else ""
+        reason = f"replayed after {State(outcome.state).word}{' with ' + what if what else ''}"
+        body.attempts = body.losses = body.deaths = body.cap = 0
+        body.flags |= Flag.REPLAYED
+        if body.flags & Flag.HAS_DEPENDENTS:
+            self.telling.pop(outcome.id, None)
+            self.commit.releases_done.append(outcome.id)
+        body.reason = None
+        due_us = body.due_us if body.due_us > self.now_us else None
+        state = State.READY if due_us is None else State.PENDING
+        body.due_us = body.resume_to = 0
+        fence = outcome.fence + 1
+        body.history.append((state, self.now_us, fence, reason))
+        shard = self.shards[outcome.shard]
+        # Another policy may hold than the one that gave it its place.
+        key = self.executor.place(shard, body, self.now_us)
+        task = Task(outcome.id, outcome.shard, state, fence, key, due_us, outcome.expires_us, body)
+        self.tasks[task.id] = self._dirty[task.id] = task
+        self._reborn.add(task.id)
+        if len(body.history) > HISTORY_KEPT:
+            self._spill(task)
+        if shard.batch:
+            self._count(shard, State(outcome.state), -1)
+        return task
+
+    def _take_back(self, ref: AttemptRef) -> bool:
+        """Remove an attempt from the works that this commit would send to the engine."""
+        works = self.effects.works
+        for place, work in enumerate(works):
+            if any((attempt.task, attempt.fence) == ref for attempt in work.attempts):
+                work.attempts = [attempt for attempt in work.attempts if (attempt.task, attempt.fence) != ref]
+                if not work.attempts:
+                    del works[place]
+                self.free(ref, begun=False)
+                return True
+        return False
+
+    def _settle_birth(self, task: Task) -> None:
+        row = msgspec.structs.replace(task)
+        if task.id in self._reborn:
+            self.commit.replayed.append(row)
+            self._reborn.discard(task.id)
+        else:
+            self.commit.accepted.append(row)
+
+    def _leave(self, task: Task, state: State) -> None:
+        was = task.state
+        if was == _PAUSED:
+            self._pause(task, -1)
+        if task.due_us is not None and state == State.CANCELLED and State.PENDING in {was, task.body.resume_to}:
+            task.body.due_us = task.due_us
+        task.state = state
+        self.ended_now[task.id] = state
+        self._dirty.pop(task.id, None)
+        self.tasks.pop(task.id, None)
+        self.notes.pop(task.id, None)
+        self.executor.suspects.pop(task.id, None)
+        if task.due_us is not None and was != _READY:
+            self.executor.due.leave(task)
+        if task.expires_us is not None:
+            self.executor.expiring.leave(task)
+        if was == _READY:
+            self._left_line(task)
+
+    def _left_line(self, task: Task) -> None:
+        """Who waits for a limit or a concurrency key behind a task that is ready no longer is looked at again."""
+        if self.executor.slots.gates.any:
+            self.executor.queues.left(task.shard)
+        shard = self.shards[task.shard]
+        spec = self.executor.handlers.get(shard.handler)
+        key = "" if spec is None else keyed(shard, spec).concurrency_key
+        if key:
+            self.key_freed(key)
+
+    def _pause(self, task: Task, by: int) -> None:
+        shard = self.shards[task.shard]
+        if shard.batch:
+            self.standing.pause(shard, by)
+
+    def _count(self, shard: Shard, state: State, by: int = 1, *, ran: bool = False) -> None:
+        batch = self._touched_batches[shard.batch] = self.batches[shard.batch]
+        number = int(state)
+        batch.ended[number] = batch.ended.get(number, 0) + by
+        if THEN in batch.meta:
+            self.standing.stand(shard, -by)
+            if ran:
+                self.standing.come(shard, -1)
+        if by > 0 and "callback" in batch.meta:
+            self.whole(batch)
+
+    def _spill(self, task: Task) -> None:
+        history = task.body.history
+        kept = HISTORY_KEPT // 2
+        old, task.body.history = history[:-kept], history[-kept:]
+        self.commit.spilled.append((task.id, task.body.spilled, msgspec.json.encode(old).decode()))
+        task.body.spilled += 1
+
+
+def free_keys(book: Book) -> None:
+    """What people hold back holds nobody back who waits behind it for a concurrency key."""
+    windows = book.executor.windows.values()
+    for key in {window.shard.concurrency_key for window in windows if window.parked == "key"}:
+        book.key_freed(key)

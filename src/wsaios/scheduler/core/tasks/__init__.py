@@ -1,0 +1,1 @@
+"""The life cycle of tasks and batches, from admission to outcome."""

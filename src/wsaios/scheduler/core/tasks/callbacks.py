@@ -1,0 +1,30 @@
+"""Who is to be told of an end is told by a task, which is accepted in the very commit that holds that end."""
+
+from wsaios.kernel.ids import encode
+from wsaios.kernel.task import CALLBACK_HANDLER
+from wsaios.planning.callbacks import call_back
+from wsaios.ports.events import Closed, Submit
+from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.tasks.admission import Intake
+
+
+class Callbacks:
+    """Turns the ends that the book says are `owed` into tasks; those have no callback themselves."""
+
+    def __init__(self, book: Book, intake: Intake) -> None:
+        self._book = book
+        self._intake = intake
+        self._warned = False
+
+    def run(self) -> None:
+        """Accept a call for each end."""
+        book = self._book
+        owed, book.owed = book.owed, []
+        for ended in owed:
+            tenant = book.shards[ended.outcome.shard].tenant if isinstance(ended, Closed) else ended.tenant
+            new = call_back(ended, tenant, book.now_us)
+            self._intake.submit(Submit(None, [new]))
+            if CALLBACK_HANDLER not in book.executor.handlers and book.executor.lanes and not self._warned:
+                self._warned = True
+                reason = "this scheduler has no secret to sign them with"
+                book.warn("callbacks wait", first=encode(new.id), reason=reason)

@@ -1,0 +1,446 @@
+"""Cancel, pause, resume, replay: for one task at once, for a batch, a lane or everything piece by piece."""
+
+from collections.abc import Iterable
+from functools import partial
+from itertools import count, pairwise
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.errors import NotPossible, UnknownBatch, UnknownLane, UnknownTask
+from wsaios.kernel.ids import IdRange, encode, of_ledger
+from wsaios.kernel.states import ENDED, State
+from wsaios.kernel.task import Batch, BatchState, Flag, Outcome, Task, lane_of
+from wsaios.ports.events import Act, Scope, Token
+from wsaios.ports.executor import Window
+from wsaios.ports.ledger import Answer, BatchById, ById, EndedAfter, LiveAfter
+from wsaios.scheduler.core.state.task_table import Book, free_keys
+from wsaios.scheduler.core.state.working_set import CALLED_OFF, finished
+from wsaios.scheduler.core.tasks.stages import DROPPED
+
+_PIECE: Final = 1000
+_NO_LANES: Final = frozenset[str](), frozenset[str]()
+_BROKEN: Final = (int(State.FAILED), int(State.LOST))
+_REPLAYABLE: Final = (*_BROKEN, int(State.CANCELLED))
+
+
+class Sweep(msgspec.Struct):
+    """A verb on its way through many tasks: what is left of the id ranges, and how many it met.
+
+    What was cancelled or replayed after `asked_us` (0: not known) is left as it is, and so is what is in `but`.
+    """
+
+    verb: str
+    scope: Scope
+    reason: str
+    spans: list[tuple[int, int]]
+    token: Token = None
+    key: str = ""
+    met: int = 0
+    asked_us: int = 0
+    but: list[Scope] = []
+
+    def before(self, at_us: int) -> bool:
+        """Whether it was asked for before this time."""
+        return 0 < self.asked_us < at_us
+
+    def ahead(self, number: int) -> bool:
+        """Whether a task is among those that it has yet to look at."""
+        return any(first <= number <= last for first, last in self.spans)
+
+
+class Verbs:
+    """The verbs of people. A sweep that a crash interrupts goes on after the restart: it is a fact until it is done.
+
+    Of a cancel and a replay the later one holds, also where the earlier one is still under way.
+    """
+
+    def __init__(self, book: Book, facts: Iterable[tuple[str, str, Any]]) -> None:
+        """`facts` tell of sweeps that a dead owner left."""
+        self._book = book
+        self._sweeps: dict[str, Sweep] = {}
+        self._by_scope: dict[str, list[Sweep]] | None = None
+        # Shards that are not loaded for a cancel; `changed`: one is over since, or is about less.
+        self._emptied: set[int] = set()
+        self._changed = False
+        for component, key, value in facts:
+            if component == "sweep":
+                sweep = self._sweeps[key] = msgspec.convert(value, Sweep)
+                sweep.key = key
+
+    def act(self, event: Act) -> None:
+        """Do it now, or begin to."""
+        scope = event.scope
+        if scope.kind == "task":
+            self._find(event)
+        elif self._unknown(event):
+            return
+        elif event.verb in {"pause", "resume"}:
+            self._switch(event)
+        else:
+            self._sweep(event.token, event.verb, scope, event.reason)
+
+    def recover(self) -> None:
+        """Go on with the sweeps that a dead owner left."""
+        for sweep in list(self._sweeps.values()):
+            self._next(sweep)
+
+    def cancel(self, task: Task, reason: str) -> None:
+        """End a live task as cancelled; what runs is told to stop and can no longer commit."""
+        if task.state == State.RUNNING:
+            self._book.cancel_attempt(task)
+        self._book.close(task, State.CANCELLED, reason, fence=True)
+
+    def hasten(self) -> tuple[frozenset[str], frozenset[str]]:
+        """End what runs or would start next, where a cancel under way will meet it.
+
+        Returns the keys of lanes where nothing may start yet: those with more of it than a step has room for, and those
+        whose first queue is not loaded until its cancel is over.
+        """
+        if not (self._sweeps or self._changed or self._emptied):
+            return _NO_LANES
+        self._look_again()
+        return self._cancel_ahead(), self._stalled()
+
+    def _cancel_ahead(self) -> frozenset[str]:
+        if not self._cancels():
+            return frozenset()
+        room, lanes = _PIECE, set()
+        about: dict[int, list[Sweep]] = {}
+        for task in list(self._book.tasks.values()):
+            if task.shard not in about:
+                about[task.shard] = self._about(task.shard)
+            for sweep in about[task.shard]:
+                if not sweep.ahead(task.id) or _replayed_since(task, sweep):
+                    continue
+                if room:
+                    room -= 1
+                    self._cancel_for(sweep, task)
+                else:
+                    lanes.add(Scope("lane", name=self._lane(task.shard)).key)
+                break
+        return frozenset(lanes)
+
+    def empties(self, window: Window) -> bool:
+        """Whether a cancel under way will end the tasks of a shard; until it is over, none of them is loaded in vain.
+
+        Nor does a batch stand in the way of others meanwhile, if all of it is cancelled.
+        """
+        shard = window.shard
+        sweeps = self._about(shard.id) if self._cancels() else []
+        parts = [IdRange(*part) for part in self._ranges(shard.batch)]
+        if not sweeps or (parts and not any(sweep.ahead(part.last) for sweep in sweeps for part in parts)):
+            return False
+        if parts and not window.parked and window.head() is None:
+            whole = any(all(sweep.ahead(part.last) for part in parts) for sweep in sweeps)
+            window.parked = "cancel" if whole else ""
+        self._emptied.add(shard.id)
+        return True
+
+    def _stalled(self) -> frozenset[str]:
+        windows = (self._book.executor.windows.get(number) for number in self._emptied)
+        headless = (window for window in windows if window is not None and not window.parked and window.head() is None)
+        return frozenset(Scope("lane", name=window.lane).key for window in headless)
+
+    def _ranges(self, number: int) -> list[tuple[int, int]]:
+        batch = self._book.batches.get(number)
+        return [] if batch is None else batch.ranges
+
+    def _look_again(self) -> None:
+        """What was not loaded may be wanted when its cancel is over, or is about less; and what came since."""
+        for number in list(self._emptied):
+            window = self._book.executor.windows.get(number)
+            if window is None or self._changed:
+                self._emptied.discard(number)
+            if window is not None and (self._changed or window.head() is not None) and window.parked in {"", "cancel"}:
+                self._book.executor.unpark(window)
+        self._changed = False
+
+    def _cancels(self) -> dict[str, list[Sweep]]:
+        """Those under way, by what they are about."""
+        if self._by_scope is None:
+            self._by_scope = {}
+            for sweep in self._sweeps.values():
+                if sweep.verb == "cancel":
+                    self._by_scope.setdefault(sweep.scope.key, []).append(sweep)
+        return self._by_scope
+
+    def _about(self, number: int) -> list[Sweep]:
+        """The cancels under way that are about a shard."""
+        shard, known = self._book.shards.get(number), self._cancels()
+        if shard is None:
+            return []
+        scopes = Scope("all"), Scope("lane", name=self._lane(number)), Scope("batch", shard.batch)
+        found = [sweep for scope in scopes for sweep in known.get(scope.key, ())]
+        return [sweep for sweep in found if self._concerns(sweep, number)]
+
+    def _lane(self, number: int) -> str:
+        return lane_of(self._book.shards[number], self._book.executor.handlers)
+
+    def _unknown(self, event: Act) -> bool:
+        book, scope = self._book, event.scope
+        batch = book.batches.get(scope.number)
+        if scope.kind == "batch" and batch is not None and batch.state != BatchState.SEALED:
+            book.reply(event.token, error=UnknownBatch(encode(scope.number, "batch")))
+        elif scope.kind == "batch" and batch is None:
+            book.ask(BatchById(scope.number), partial(self._learned, event))
+        elif scope.kind == "lane" and scope.name not in book.executor.lanes:
+            book.reply(event.token, error=UnknownLane(scope.name, list(book.executor.lanes)))
+        else:
+            return False
+        return True
+
+    def _learned(self, event: Act, answer: Answer) -> None:
+        """A batch that is not in memory is finished, or there is none."""
+        if not answer.batches:
+            self._book.reply(event.token, error=UnknownBatch(encode(event.scope.number, "batch")))
+        elif event.verb in {"cancel", "replay"}:
+            # A replay that is under way may bring rows of it back at any moment.
+            self._visit(answer.batches[0])
+            self._sweep(event.token, event.verb, event.scope, event.reason)
+        else:
+            self._book.reply(event.token, 0)
+
+    def _missing(self, outcomes: list[Outcome]) -> bool:
+        """Whether batches of these outcomes must be read first; then that is asked for."""
+        shards, batches = self._book.shards, self._book.batches
+        numbers = {shards[outcome.shard].batch for outcome in outcomes if outcome.shard in shards} - {0}
+        missing = [number for number in numbers if number not in batches]
+        for number in missing:
+            self._book.ask(BatchById(number), partial(self._remember, number))
+        return bool(missing)
+
+    def _remember(self, number: int, answer: Answer) -> None:
+        gone = Batch(number, BatchState.ABORTED, "", "", 0)
+        self._visit(answer.batches[0] if answer.batches else gone)
+
+    def _visit(self, batch: Batch) -> None:
+        self._book.batches.setdefault(batch.id, batch)
+        self._book.visited.append(batch.id)
+
+    def _find(self, event: Act) -> None:
+        task = self._book.tasks.get(event.scope.number)
+        if task is not None and task.id not in self._book.ended_now:
+            self._one(event, task)
+        else:
+            self._book.ask(ById((event.scope.number,)), partial(self._found, event))
+
+    def _found(self, event: Act, answer: Answer) -> None:
+        tasks = self._book.adopt(answer.tasks)
+        name = encode(event.scope.number)
+        if tasks:
+            self._one(event, tasks[0])
+        elif answer.outcomes and event.verb == "replay":
+            if self._missing(answer.outcomes):
+                self._book.ask(ById((event.scope.number,)), partial(self._found, event))
+            else:
+                self._replay_one(event, answer.outcomes[0])
+        elif answer.outcomes or event.scope.number in self._book.ended_now:
+            state = answer.outcomes[0].state if answer.outcomes else self._book.ended_now[event.scope.number]
+            self._book.reply(event.token, error=NotPossible(event.verb, name, State(state).word, "it has ended"))
+        else:
+            self._book.reply(event.token, error=UnknownTask(name))
+
+    def _one(self, event: Act, task: Task) -> None:
+        verb, book = event.verb, self._book
+        state = State(task.state)
+        if verb == "cancel":
+            self.cancel(task, event.reason or "cancelled")
+            book.reply(event.token, State.CANCELLED)
+        elif verb == "pause" and state == State.RUNNING and task.body.flags & Flag.ONCE:
+            hint = "it may run at most once, and pausing would run it again; cancel it instead"
+            book.reply(event.token, error=NotPossible(verb, encode(task.id), state.word, hint))
+        elif verb == "pause" and state != State.PAUSED:
+            self.pause(task, event.reason or "paused")
+            book.reply(event.token, State.PAUSED)
+        elif verb == "resume" and state == State.PAUSED:
+            self.resume(task)
+            book.reply(event.token, task.state)
+        else:
+            hint = "it has not ended" if verb == "replay" else ""
+            book.reply(event.token, error=NotPossible(verb, encode(task.id), state.word, hint))
+
+    def pause(self, task: Task, reason: str) -> None:
+        """Hold a live task that is not paused yet; what runs is told to stop."""
+        resume_to = task.state
+        if task.state == State.RUNNING:
+            self._book.cancel_attempt(task)
+            task.body.attempts -= 1
+            resume_to = State.READY
+        task.body.resume_to = resume_to
+        self._book.executor.suspects.pop(task.id, None)
+        self._book.move(task, State.PAUSED, reason, fence=True)
+
+    def resume(self, task: Task) -> None:
+        """Back to where the task was when it was paused, or further when what it waited for is over."""
+        book, body = self._book, task.body
+        target = State(body.resume_to or State.READY)
+        over = task.due_us is None or task.due_us <= book.now_us
+        if target in {State.PENDING, State.RETRYING} and over and not body.dependencies_left:
+            target = State.READY
+        body.resume_to = 0
+        if target == State.READY:
+            task.due_us = None
+        book.move(task, target, "resumed")
+        if target == State.READY:
+            book.executor.offer(task, book.shards[task.shard])
+        else:
+            book.executor.due.add(task)
+
+    def _replay_one(self, event: Act, outcome: Outcome) -> None:
+        if outcome.body.step is not None:
+            name, run = encode(outcome.id), encode(outcome.body.step[0], "run")
+            hint = f"it is the work of a step; retry the run: {run}"
+            self._book.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
+        elif outcome.state not in _REPLAYABLE or _lacks(outcome):
+            name = encode(outcome.id)
+            hint = "only failed, lost and cancelled ones can be"
+            if _lacks(outcome):
+                hint = "not all that it depends on had succeeded; submit it again"
+            self._book.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
+        else:
+            self._book.reply(event.token, self._again(outcome))
+
+    def _again(self, outcome: Outcome) -> State:
+        book = self._book
+        if outcome.id in book.tasks or book.shards.get(outcome.shard) is None:
+            return State.READY
+        task = book.replay(outcome)
+        if task.state == State.READY:
+            book.executor.offer(task, book.shards[task.shard])
+        book.executor.due.add(task)
+        book.executor.expiring.add(task)
+        return State(task.state)
+
+    def _switch(self, event: Act) -> None:
+        """Pause or resume a batch, a lane or everything: a fact that the cycle heeds; no task is touched."""
+        book, key = self._book, event.scope.key
+        if event.verb == "pause":
+            book.paused.add(key)
+            book.effects.recalls = True
+            free_keys(book)
+        else:
+            book.paused.discard(key)
+        book.commit.facts.append(("pause", key, event.reason or "paused" if event.verb == "pause" else None))
+        if event.verb == "resume":
+            for window in list(book.executor.windows.values()):
+                if window.parked == "pause":
+                    book.executor.unpark(window)
+        book.reply(event.token, 1)
+
+    def _sweep(self, token: Token, verb: str, scope: Scope, reason: str) -> None:
+        upto = self._book.id_high
+        spans = [(0, upto)]
+        if scope.kind == "batch":
+            batch = self._book.batches.get(scope.number)
+            spans = [(first, IdRange(first, length).last) for first, length in batch.ranges] if batch else []
+            if batch is not None and verb == "cancel" and of_ledger(batch.id) and not finished(batch):
+                # Rows of it may be in the intake still: they end when they are taken in.
+                told = self._book.called_off[batch.id] = reason or "cancelled"
+                self._book.commit.facts.append((CALLED_OFF, str(batch.id), told))
+            elif batch is not None and self._book.called_off.pop(batch.id, None) is not None:
+                self._book.commit.facts.append((CALLED_OFF, str(batch.id), None))
+        self._overrule(verb, scope)
+        keys = (f"{verb} {scope.key} {place}" for place in count(1))
+        key = next(key for key in keys if key not in self._sweeps)
+        sweep = self._sweeps[key] = Sweep(verb, scope, reason, spans, token, key, asked_us=self._book.now_us)
+        self._by_scope = None
+        self._keep(sweep)
+        self._next(sweep)
+
+    def _overrule(self, verb: str, scope: Scope) -> None:
+        """Take what a new verb is about away from opposite sweeps under way; one that has nothing left is over."""
+        if verb == "replay" and scope.kind != "batch":
+            # It brings back nothing that was cancelled, so a cancel goes on.
+            return
+        for sweep in [each for each in self._sweeps.values() if each.verb != verb]:
+            if scope.kind == "all" or scope == sweep.scope:
+                self._end(sweep)
+            elif scope.kind != sweep.scope.kind and scope not in sweep.but:
+                sweep.but.append(scope)
+                self._keep(sweep)
+                self._changed = True
+
+    def _keep(self, sweep: Sweep) -> None:
+        kept = msgspec.to_builtins(msgspec.structs.replace(sweep, token=None))
+        self._book.commit.facts.append(("sweep", sweep.key, kept))
+
+    def _end(self, sweep: Sweep) -> None:
+        del self._sweeps[sweep.key]
+        self._book.commit.facts.append(("sweep", sweep.key, None))
+        self._by_scope, self._changed = None, True
+        self._book.reply(sweep.token, sweep.met)
+
+    def _next(self, sweep: Sweep) -> None:
+        if not sweep.spans:
+            self._end(sweep)
+        elif sweep.verb == "cancel":
+            self._book.ask(LiveAfter(sweep.spans[0][0] - 1, sweep.spans[0][1], _PIECE), partial(self._piece, sweep))
+        else:
+            # What was called off one by one, in many places and at any time, does not come back with all the rest.
+            states = _REPLAYABLE if sweep.scope.kind == "batch" else _BROKEN
+            question = EndedAfter(sweep.spans[0][0] - 1, sweep.spans[0][1], states, _PIECE)
+            self._book.ask(question, partial(self._piece, sweep))
+
+    def _piece(self, sweep: Sweep, answer: Answer) -> None:
+        if self._sweeps.get(sweep.key) is not sweep:
+            return
+        if sweep.verb == "cancel":
+            self._cancel_piece(sweep, answer)
+        else:
+            self._replay_piece(sweep, answer)
+
+    def _cancel_piece(self, sweep: Sweep, answer: Answer) -> None:
+        for task in self._book.adopt(answer.tasks):
+            if self._concerns(sweep, task.shard) and not _replayed_since(task, sweep):
+                self._cancel_for(sweep, task)
+        self._advance(sweep, [task.id for task in answer.tasks])
+
+    def _cancel_for(self, sweep: Sweep, task: Task) -> None:
+        self.cancel(task, sweep.reason or "cancelled")
+        sweep.met += 1
+
+    def _replay_piece(self, sweep: Sweep, answer: Answer) -> None:
+        if self._missing(answer.outcomes):
+            self._next(sweep)
+            return
+        for outcome in answer.outcomes:
+            if _is_wanted(outcome) and not sweep.before(outcome.ended_us) and self._concerns(sweep, outcome.shard):
+                self._again(outcome)
+                sweep.met += 1
+        self._advance(sweep, [outcome.id for outcome in answer.outcomes])
+
+    def _advance(self, sweep: Sweep, ids: list[int]) -> None:
+        if len(ids) < _PIECE:
+            sweep.spans.pop(0)
+        else:
+            sweep.spans[0] = (ids[-1] + 1, sweep.spans[0][1])
+        self._next(sweep)
+
+    def _concerns(self, sweep: Sweep, shard: int) -> bool:
+        return self._meets(sweep.scope, shard) and not any(self._meets(scope, shard) for scope in sweep.but)
+
+    def _meets(self, scope: Scope, number: int) -> bool:
+        shard = self._book.shards.get(number)
+        if shard is None:
+            return False
+        if scope.kind == "batch":
+            return shard.batch == scope.number
+        if scope.kind == "lane":
+            return lane_of(shard, self._book.executor.handlers) == scope.name
+        return True
+
+
+def _is_wanted(outcome: Outcome) -> bool:
+    """Whether it runs again with others: a run does so as a whole, and what a queue gave up is wanted no more."""
+    return outcome.body.step is None and not _lacks(outcome) and not (outcome.body.reason or "").startswith(DROPPED)
+
+
+def _lacks(outcome: Outcome) -> bool:
+    """Whether a task ended before all had succeeded that it depends on."""
+    return outcome.body.dependencies_left > 0
+
+
+def _replayed_since(task: Task, sweep: Sweep) -> bool:
+    lines = pairwise(task.body.history) if task.body.flags & Flag.REPLAYED else ()
+    return any(one[0] in ENDED and sweep.before(then[1]) for one, then in lines)

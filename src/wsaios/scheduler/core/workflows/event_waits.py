@@ -1,0 +1,373 @@
+"""Steps that wait for an event: who waits for which, until when, and what becomes of an event that comes."""
+
+from collections import deque
+from collections.abc import Callable, Generator, Iterable, Sequence
+from heapq import heappop, heappush
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput, MissingExtra, NotPossible
+from wsaios.kernel.run import EARLY, Early, RunState, StepState
+from wsaios.kernel.task import Failure
+from wsaios.kernel.trigger import Emitted
+from wsaios.planning.workflow.definition import Step
+from wsaios.ports.events import Signal
+from wsaios.ports.ledger import Answer, IdempotencyOf, IdempotencyRow, ResultsOf
+from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.tasks.admission import CLIENT_WINDOW_US
+from wsaios.scheduler.core.workflows.event_matching import Pause, Search, Sifting
+from wsaios.scheduler.core.workflows.live_run import Course
+from wsaios.scheduler.core.workflows.steps import Refused, Steps, Told
+
+_AT_ONCE: Final = 1000
+EARLY_EVENTS: Final = 1000
+EARLY_BYTES: Final = 4 << 20
+SIGNALLED: Final = "\0signal"
+"""The tenant of the keys of events that clients sent: each stands for how many took it, where others have a task."""
+_NAMED: Final = 5
+_PIECE: Final = 100
+"""For so many steps the results that their filters read are asked for at once."""
+_EACH: Final = 500
+"""What a filter costs beside its expression and what that reads, in steps of expressions."""
+Place = tuple[int, int]
+"""A run, and the number of a step."""
+
+
+class Waits:
+    """Tells events to the steps that wait for them; what is sent to a run before one does is kept with the run."""
+
+    def __init__(self, book: Book, steps: Steps, courses: dict[int, Course], absent: Callable[[Signal], None]) -> None:
+        """`absent` answers an event for a run that is not among the `courses`."""
+        self._book = book
+        self._steps = steps
+        self._courses = courses
+        self._absent = absent
+        self._by_event: dict[str, dict[Place, int]] = {}
+        self._until: dict[Place, int] = {}
+        self._times: list[tuple[int, int, int]] = []
+        self._aside: list[tuple[int, int, int]] = []
+        self._came_us: deque[int] = deque()
+        self.sifting = Sifting(book)
+        self._told: dict[str, int] = {}
+
+    def add(self, course: Course, number: int, since_us: int | None = None) -> None:
+        """A step waits from now on, or since then."""
+        wait_for = course.plan.steps[number].wait_for
+        assert wait_for is not None  # such steps alone come here
+        place = (course.run.id, number)
+        since_us = self._book.now_us if since_us is None else since_us
+        self._by_event.setdefault(wait_for.event, {})[place] = since_us
+        if wait_for.timeout_s is not None:
+            self._until[place] = until_us = since_us + int(wait_for.timeout_s * 1e6)
+            heappush(self._times, (until_us, *place))
+
+    def begin(self, course: Course, number: int) -> None:
+        """A step waits from now on; it takes the first event that is kept for it."""
+        self.add(course, number)
+        self.look(course, number)
+
+    def look(self, course: Course, number: int) -> None:
+        """Give a step that waits the first event that is kept for it and that its filter takes."""
+        if course.early or self.sifting.busy(course.run.id):
+            self.sifting.add(course.run.id, self._look(course, number))
+
+    def _look(self, course: Course, number: int) -> Search:
+        place, step = (course.run.id, number), course.plan.steps[number]
+        told: dict[int, bytes] = {}
+        for item, early in list(course.early.items()):
+            if not _meant_for(early.event, early.step, step):
+                continue
+            takes = yield from self._chosen([place], msgspec.json.decode(early.data), told)
+            if self._waiting(place) is not course:
+                return
+            if takes:
+                del course.early[item]
+                self._steps.remove((course.run.id, EARLY, item))
+                self._tell(course, number, early.data)
+                return
+
+    def next_us(self) -> int | None:
+        """When somebody has waited long enough."""
+        if len(self._times) > 2 * len(self._until) + _AT_ONCE:
+            self._times = sorted((until_us, *place) for place, until_us in self._until.items())
+        while self._times and not self._holds(*self._times[0]):
+            heappop(self._times)
+        return self._times[0][0] if self._times else None
+
+    def run(self) -> None:
+        """End what has waited long enough; not what may be told an event that came then and is not told yet."""
+        book, aside = self._book, self._aside
+        self._aside = []
+        for each in aside:
+            heappush(self._times, each)
+        for _ in range(_AT_ONCE):
+            due = self.next_us()
+            if due is None or due > book.now_us:
+                return
+            each = heappop(self._times)
+            _, run, number = each
+            if self.sifting.busy(run) or (self._came_us and due > self._came_us[0]):
+                self._aside.append(each)
+                continue
+            course = self._courses[run]
+            wait_for = course.plan.steps[number].wait_for
+            assert wait_for is not None  # it waits
+            self._leave(course, number)
+            why = f"no event {wait_for.event!r} came within {wait_for.timeout_s:g} s"
+            self._steps.put(course, number, StepState.FAILED, failure=Failure("TimedOut", why))
+            self._steps.over(course, number, StepState.FAILED, why)
+
+    def signal(self, event: Signal) -> None:
+        """Tell an event to those who wait for it, once what came before it for the same run is told.
+
+        What is sent to one run is taken by one step, the one that has waited longest, or kept for the first that will.
+        """
+        now_us = self._book.now_us
+        if event.run:
+            self.sifting.add(event.run, self._signal(event, now_us))
+        else:
+            self._for_all(self._signal(event, now_us), now_us)
+
+    def _signal(self, event: Signal, came_us: int) -> Search:
+        if event.again:
+            # In its turn: the first one may have waited for its own.
+            answer = yield IdempotencyOf(((SIGNALLED, event.client_token),), self._book.now_us)
+            took = answer.keys[0].task if answer.keys else self._told.get(event.client_token)
+            if took is not None:
+                self._book.reply(event.token, took)
+                return
+        if event.run and event.run not in self._courses:
+            self._absent(event)
+            return
+        data = msgspec.json.decode(event.data)
+        if not event.run:
+            waiting = [place for place in self._by_event.get(event.event, ()) if self._in_time(place, came_us)]
+            takers = yield from self._takers(waiting, data)
+            self.tell(takers, event.data)
+            self._say(event, len(takers))
+            return
+        places = self._meant(event, came_us)
+        for place in places or ():
+            try:
+                takes = yield from self._chosen([place], data, {}, strict=True)
+            except (Refused, ExpressionFailed) as error:
+                self._book.reply(event.token, error=InvalidInput("event", f"its filter fails: {error}"))
+                return
+            course = self._waiting(place)
+            if takes and course is not None:
+                self._tell(course, place[1], event.data)
+                self._say(event, 1)
+                return
+        if event.run not in self._courses:
+            self._absent(event)
+        elif places is not None:
+            self._keep(event, self._courses[event.run], places)
+
+    def hear(self, event: Emitted, found: Callable[[list[Place]], None]) -> None:
+        """`found` is told which steps take an event, of those that waited for it when it was emitted."""
+        self._for_all(self._hear(event, found), event.at_us)
+
+    def _hear(self, event: Emitted, found: Callable[[list[Place]], None]) -> Search:
+        waiting = self._by_event.get(event.name, {})
+        places = [
+            place
+            for place, since_us in waiting.items()
+            if since_us <= event.at_us and self._in_time(place, event.at_us)
+        ]
+        found((yield from self._takers(places, event.data)))
+
+    def _for_all(self, search: Search, came_us: int) -> None:
+        """Search the steps of all runs; until that is over, none that waited at that time ends for lack of an event."""
+
+        def whole() -> Search:
+            yield from search
+            self._came_us.popleft()
+
+        self._came_us.append(came_us)
+        self.sifting.add(0, whole())
+
+    def tell(self, places: Iterable[Place], data: str) -> None:
+        """Tell an event to these steps, as far as they still wait."""
+        for place in places:
+            course = self._waiting(place)
+            if course is not None:
+                self._tell(course, place[1], data)
+
+    def _takers(self, places: Sequence[Place], data: Any) -> Generator[Pause, Answer, list[Place]]:
+        """Those that wait and whose filter takes an event."""
+        takers: list[Place] = []
+        for first in range(0, len(places), _PIECE):
+            takers += yield from self._chosen(places[first : first + _PIECE], data, {})
+        return takers
+
+    def settle(self) -> None:
+        """What was said to clients is found by the rows of their tokens from this commit on."""
+        self._told.clear()
+
+    def _chosen(
+        self, places: Sequence[Place], data: Any, told: dict[int, bytes], *, strict: bool = False
+    ) -> Generator[Pause, Answer, list[Place]]:
+        """The same for a few; `told` are results that were asked for, and becomes more.
+
+        Raises:
+            Refused, ExpressionFailed: with `strict`, a filter has no value; otherwise it takes nothing.
+        """
+        takes: list[Place] = []
+        while places:
+            wanting: list[Place] = []
+            missing: list[int] = []
+            for place in places:
+                if self._waiting(place) is None:
+                    continue
+                try:
+                    asked = self._takes(place, data, told)
+                except (Refused, ExpressionFailed) as error:
+                    if strict:
+                        raise
+                    course = self._courses[place[0]]
+                    step = f"{course.id_of(place[1])!r} of {course.name}"
+                    self._book.warn("the filter of a step has no value over an event", step=step, reason=str(error))
+                    asked = False
+                if isinstance(asked, list):
+                    wanting.append(place)
+                    missing += asked
+                elif asked:
+                    takes.append(place)
+                yield None
+            if missing:
+                answer = yield ResultsOf(tuple(sorted(set(missing))))
+                told.update(dict.fromkeys(missing, b"null"))
+                told.update((payload.id, payload.data) for payload in answer.results)
+            places = wanting
+        return takes
+
+    def _keep(self, event: Signal, course: Course, refused: list[Place]) -> None:
+        """Keep an event that nobody takes now, if a step of its run may take it later."""
+        hint, now = "", {number for _, number in refused}
+        # Who has begun to wait since then looks at what is kept when it has its turn.
+        if now.issuperset(self._among(course, event, StepState.PENDING, StepState.WAITING)):
+            hint = "the filter of the step refuses it"
+        elif len(course.early) >= EARLY_EVENTS:
+            hint = f"{len(course.early):,} events are kept for its steps, and no more until they take some"
+        elif len(event.data.encode()) + sum(len(each.data.encode()) for each in course.early.values()) > EARLY_BYTES:
+            hint = f"{EARLY_BYTES >> 20} MiB of events are kept for its steps at most; send it when the step waits"
+        if hint:
+            state = RunState(course.run.state).word
+            self._book.reply(event.token, error=NotPossible("signal", course.name, state, hint))
+            return
+        item = next(reversed(course.early), -1) + 1
+        early = course.early[item] = Early(event.event, event.step, event.data)
+        self._steps.put(course, EARLY, StepState.TOLD, item, data=msgspec.json.encode(early).decode())
+        self._say(event, 0)
+
+    def _say(self, event: Signal, took: int) -> None:
+        book, token = self._book, event.client_token
+        if token:
+            self._told[token] = took
+            book.commit.keys.append(IdempotencyRow(SIGNALLED, token, took, "", book.now_us + CLIENT_WINDOW_US))
+        book.reply(event.token, took)
+
+    def _meant(self, event: Signal, came_us: int) -> list[Place] | None:
+        """Who waits for it in its run, the longest first; None: it was refused, for nobody ever will."""
+        course = self._courses[event.run]
+        if event.step and event.step not in course.plan.index:
+            known = ", ".join(step.id for step in course.plan.steps if step.wait_for is not None) or "none"
+            reason = f"{course.name} has no step {event.step!r}; those that wait for events: {known}"
+            self._book.reply(event.token, error=InvalidInput("step", reason))
+            return None
+        waiting = [(event.run, number) for number in self._among(course, event, StepState.WAITING)]
+        now = [place for place in waiting if self._in_time(place, came_us)]
+        if not now and not self._among(course, event, StepState.PENDING):
+            what = f"step {event.step!r}" if event.step else f"event {event.event!r}"
+            hint = f"nothing of it will wait for {what}; {_awaited(course)}"
+            if waiting:
+                hint = f"the time to wait for {what} is over"
+            state = RunState(course.run.state).word
+            self._book.reply(event.token, error=NotPossible("signal", course.name, state, hint))
+            return None
+        since = self._by_event.get(event.event, {})
+        return sorted(now, key=lambda place: since.get(place, 0))
+
+    def _among(self, course: Course, event: Signal, *among: StepState) -> list[int]:
+        """The steps in one of these states that an event is meant for; in a run that cannot go on there are none."""
+        if course.stopping:
+            return []
+        numbers = [course.plan.index[event.step]] if event.step else course.sheet.hearers(event.event)
+        steps, states = course.plan.steps, course.states
+        return [number for number in numbers if states[number] in among and steps[number].wait_for is not None]
+
+    def _in_time(self, place: Place, came_us: int) -> bool:
+        """Whether a step had not waited long enough when an event came; it may have been over while nobody ran."""
+        return came_us <= self._until.get(place, came_us)
+
+    def _holds(self, until_us: int, run: int, number: int) -> bool:
+        """Whether a step waits until then: it may have gone on, and may wait again in another try of its run."""
+        return self._until.get((run, number)) == until_us and self._waiting((run, number)) is not None
+
+    def _waiting(self, place: Any) -> Course | None:
+        """The course of a step, if the step waits."""
+        run, number = place
+        course = self._courses.get(run)
+        return course if course is not None and course.states[number] == StepState.WAITING else None
+
+    def _takes(self, place: Place, data: Any, told: Told) -> bool | list[int]:
+        """Whether a step takes an event, or which results must be asked for first."""
+        course, steps = self._courses[place[0]], self._steps
+        try:
+            prepared = course.sheet.prepared(place[1], steps.language)
+        except (InvalidExpression, MissingExtra) as error:
+            raise Refused(str(error)) from error
+        before = steps.spent
+        try:
+            context, missing = steps.read(course, prepared.filter_reads, told)
+            if missing:
+                return missing
+            context["event"] = prepared.heard(data)
+            return prepared.takes(context)
+        finally:
+            self.sifting.spent(_EACH + steps.spent - before)
+
+    def _tell(self, course: Course, number: int, data: str) -> None:
+        step = course.plan.steps[number]
+        self._leave(course, number)
+        if step.handler or step.http or step.model:
+            course.states[number] = StepState.TOLD
+            course.events[number] = data
+            self._steps.put(course, number, StepState.TOLD, data=data)
+            self._steps.offer(course, number)
+        else:
+            course.data[number] = data
+            course.sizes[number] = len(data)
+            self._steps.put(course, number, StepState.SUCCEEDED, data=data)
+            self._steps.over(course, number, StepState.SUCCEEDED)
+
+    def _leave(self, course: Course, number: int) -> None:
+        wait_for = course.plan.steps[number].wait_for
+        if wait_for is not None:
+            self._until.pop((course.run.id, number), None)
+            waiting = self._by_event.get(wait_for.event)
+            if waiting is not None:
+                waiting.pop((course.run.id, number), None)
+                if not waiting:
+                    del self._by_event[wait_for.event]
+
+    def forget(self, course: Course) -> None:
+        """A run ended: none of its steps waits any more."""
+        for number, step in enumerate(course.plan.steps):
+            if step.wait_for is not None:
+                self._leave(course, number)
+
+
+def _meant_for(event: str, name: str, step: Step) -> bool:
+    """Whether a step waits for this: for whatever comes for the step of that name, or for the event."""
+    return step.wait_for is not None and (step.id == name if name else step.wait_for.event == event)
+
+
+def _awaited(course: Course) -> str:
+    """What a run still waits for, or will."""
+    open_ = () if course.stopping else (StepState.WAITING, StepState.PENDING)
+    steps = [step for number, step in enumerate(course.plan.steps) if course.states[number] in open_]
+    names = [f"{step.wait_for.event!r} (step {step.id!r})" for step in steps if step.wait_for is not None]
+    more = f" and {len(names) - _NAMED} more" if len(names) > _NAMED else ""
+    return f"it waits for {', '.join(names[:_NAMED]) or 'no event'}{more}"

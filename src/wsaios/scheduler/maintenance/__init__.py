@@ -1,1 +1,0 @@
-"""Housekeepers, one a file."""

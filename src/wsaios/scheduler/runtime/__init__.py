@@ -1,0 +1,1 @@
+"""The asyncio runtime that steps the core, commits its changes and renews the lease."""

@@ -1,0 +1,1 @@
+"""Use cases on a running scheduler: submit, wait, inspect and control."""

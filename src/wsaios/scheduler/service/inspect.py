@@ -1,0 +1,331 @@
+"""What the scheduler says about tasks and batches, from the ledger and from what the core has in mind."""
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.clock import Clock
+from wsaios.kernel.errors import UnknownBatch, UnknownTask
+from wsaios.kernel.ids import IdRange, encode
+from wsaios.kernel.intake import LEFT
+from wsaios.kernel.retry import SUSPECT_DEATHS
+from wsaios.kernel.run import RunState
+from wsaios.kernel.stage import THEN, queues
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch, BatchState, Entry, Outcome, Task
+from wsaios.kernel.views import UNOWNED, BatchView, Overview, Status, Transition, Why, amount, moment, moment_or_none
+from wsaios.ports.executor import Window
+from wsaios.ports.ledger import PausedKeys, Reads, Rows, TaskView
+from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.core.state.working_set import over
+from wsaios.scheduler.service import explain
+
+AHEAD_COUNTED: Final = 10_000
+Read = Callable[..., Awaitable[Any]]
+
+
+class Inspector:
+    """Answers status, history and why. Reads go through `read`, which runs them off the loop."""
+
+    def __init__(self, reads: Reads, read: Read, core: Callable[[], Core | None], clock: Clock) -> None:
+        self._reads = reads
+        self._read = read
+        self._core = core
+        self._clock = clock
+        self._sealed: Batch | None = None
+
+    async def view(self, number: int) -> TaskView:
+        """The ledger's word on a task.
+
+        Raises:
+            UnknownTask: there is none.
+        """
+        view = await self._read(self._reads.task_view, number)
+        if view is None:
+            raise UnknownTask(encode(number))
+        assert isinstance(view, TaskView)
+        return view
+
+    async def status(self, number: int) -> Status:
+        """Where a task stands."""
+        return await self.status_of(await self.view(number))
+
+    async def status_of(self, view: TaskView) -> Status:
+        """The status in a view."""
+        shard, record = view.shard, view.row
+        body = record.body
+        state, staged = State(record.state), await self._staged(view)
+        core = self._core()
+        note = core.book.notes.get(record.id) if core is not None else None
+        outcome = view.outcome
+        # What a row waited for is over once its batch is sealed, which one row of the ledger says for all of them.
+        sealed = state == State.READY and not staged and body.history[-1][0] == State.PENDING
+        return Status(
+            id=encode(record.id),
+            state=State.PENDING.word if staged else state.word,
+            attempt=body.attempts,
+            reason=None if sealed else body.reason,
+            handler=shard.handler,
+            lane=shard.lane or self._lane_of(shard.handler),
+            tenant=shard.tenant,
+            priority=body.priority,
+            batch=encode(shard.batch, "batch") if shard.batch else None,
+            accepted_at=moment(body.accepted_us),
+            ended_at=moment(outcome.ended_us) if outcome is not None else None,
+            due_at=moment_or_none(view.live.due_us) if view.live is not None else None,
+            expires_at=moment_or_none(record.expires_us),
+            deadline=moment_or_none(body.deadline_us),
+            progress=note[0] if note else None,
+            note=note[1] if note else "",
+            failure=outcome.failure if outcome is not None else None,
+            losses=body.losses,
+            row=await self._row_of(record.id, shard.batch) if shard.batch else None,
+            then=body.then,
+        )
+
+    async def history(self, number: int) -> list[Transition]:
+        """Every change of a task, oldest first."""
+        view = await self.view(number)
+        record = view.row
+        entries: list[Entry] = []
+        for part in view.spilled:
+            entries.extend(msgspec.json.decode(part, type=list[Entry]))
+        entries.extend(record.body.history)
+        was, lines = State.NEW, []
+        for state, at_us, fence, reason in entries:
+            lines.append(Transition(was.word, State(state).word, moment(at_us), fence, reason))
+            was = State(state)
+        return lines
+
+    async def why(self, number: int) -> Why:
+        """What a task waits for, or how it ended."""
+        view = await self.view(number)
+        if view.outcome is not None:
+            return _ended(view.outcome)
+        task = view.live
+        assert task is not None
+        core = self._core()
+        rest = explain.rests(core, task) if core is not None and task.state == State.RUNNING else None
+        why = await (self._waits(view, task) if core is None or rest is None else self._rests(core, view, task, rest))
+        deadline_us = task.body.deadline_us
+        if deadline_us is not None:
+            in_time = None if core is None else explain.in_time(core, view, task, why.starts_in_s, self._clock.now_us())
+            why = msgspec.structs.replace(why, deadline=moment(deadline_us), in_time=in_time)
+        if core is not None and core.reordering.busy:
+            late = "; the order is being changed, and not all of what waits has its new place yet"
+            why = msgspec.structs.replace(why, detail=why.detail + late)
+        return why
+
+    async def _rests(self, core: Core, view: TaskView, task: Task, rest: tuple[explain.Place, int]) -> Why:
+        """Of a call that waits to go on. How long others run until they let it, nobody knows."""
+        place, since_us = rest
+        where = explain.where_kept(core, self._lane(view), view.shard.grade)
+        detail = f"attempt {task.body.attempts} stopped at a checkpoint, and waits to go on in {where}"
+        ahead, _ = await self._ahead(view, place, *explain.rivals(core, self._lane(view)))
+        kind = "order" if ahead else "slot"
+        return Why(encode(task.id), State.RUNNING.word, kind, detail, moment(since_us), ahead)
+
+    async def _waits(self, view: TaskView, task: Task) -> Why:
+        kind, detail = self._left(task) or await self._waits_for(view, task)
+        core, lane, ahead, wait_s = self._core(), self._lane(view), None, None
+        if kind in {"slot", "order", "limit"}:
+            if core is None or lane not in core.executor.lanes:
+                ahead, _ = await self._ahead(view, (task.key, task.id))
+            else:
+                ahead, wait_s = await self._turn(core, view, task, limited=kind == "limit")
+                if kind == "slot" and ahead:
+                    kind, detail = "order", f"waits for its turn in {explain.where_kept(core, lane, view.shard.grade)}"
+        word = State.PENDING.word if kind == "seal" else State(task.state).word
+        return Why(encode(task.id), word, kind, detail, moment(task.body.history[-1][1]), ahead, wait_s)
+
+    async def _turn(self, core: Core, view: TaskView, task: Task, *, limited: bool) -> tuple[int, float | None]:
+        """How many stand before a task, and in how many seconds it may start: the most of its lane, limits and key."""
+        lane, place, now_us = self._lane(view), (task.key, task.id), self._clock.now_us()
+        ahead, calls = await self._ahead(view, place, *explain.rivals(core, lane))
+        waits_s: list[float | None] = [explain.fills_for_s(core, view, now_us)]
+        if not limited or core.executor.slots.room(lane, view.shard.grade) <= 0:
+            waits_s.append(explain.starts_in_s(core, lane, view.shard.grade, calls, place, now_us))
+        for each in explain.bottlenecks(core, view, task):
+            there = await self._ahead(view, place, each.windows)
+            # The core went on while the ledger was read, and for a rate time must not go back.
+            ahead, wait_us = max(ahead, there[0]), each.wait_us(there, max(now_us, core.book.now_us))
+            waits_s.append(None if wait_us is None else wait_us / 1e6)
+        known = [wait_s for wait_s in waits_s if wait_s is not None]
+        # Who waits although there is enough for it lets a better one go first, nobody knows for how long.
+        return ahead, max(known) if len(known) == len(waits_s) and any(known) else None
+
+    async def batch(self, number: int) -> BatchView:
+        """Where a batch stands, by the last commit: what the core counts may not be durable yet.
+
+        Raises:
+            UnknownBatch: there is none.
+        """
+        batch = await self._read(self._reads.batch, number)
+        if batch is None:
+            raise UnknownBatch(encode(number, "batch"))
+        return batch_view(batch, await self._paused())
+
+    async def batches(self, limit: int) -> list[BatchView]:
+        """Batches, latest first."""
+        found = await self._read(self._reads.batch_list, limit)
+        paused = await self._paused()
+        return [batch_view(batch, paused) for batch in found]
+
+    async def tasks(self, states: Sequence[int], after: int, limit: int) -> list[Status]:
+        """Tasks with an id above `after` in one of the states (none: any), by id."""
+        return [await self.status_of(view) for view in await self._read(self._reads.task_list, states, after, limit)]
+
+    async def overview(self) -> Overview:
+        """Counts over everything, and tasks that outlived their owners too often; may take a while on large ledgers."""
+        totals = await self._read(self._reads.totals)
+        core = self._core()
+        views = await self._read(self._reads.task_list, (State.RUNNING,), 0, AHEAD_COUNTED)
+        for number in list(core.executor.suspects) if core is not None else ():
+            view = await self._read(self._reads.task_view, number)
+            views.extend([view] if view is not None else [])
+        return Overview(
+            live={State(number).word: count for number, count in sorted(totals.live.items()) if count},
+            ended={State(number).word: count for number, count in sorted(totals.ended.items()) if count},
+            size_bytes=totals.size_bytes,
+            owned=core is not None,
+            suspects=[await self.status_of(view) for view in views if view.live and self._suspect(view.live)],
+            runs={RunState(number).word: count for number, count in sorted(totals.runs.items())},
+            lacking=explain.lacking(core) if core is not None else [],
+            paused=explain.switched_off(totals.paused),
+        )
+
+    async def _paused(self) -> frozenset[str]:
+        """The keys of what was paused as a whole."""
+        return frozenset((await self._read(self._reads.asked, PausedKeys())).facts)
+
+    def _suspect(self, task: Task) -> bool:
+        """Whether it was in flight at too many deaths; what still counts as running without an owner died once more."""
+        deaths = task.body.deaths + (self._core() is None)
+        return deaths >= SUSPECT_DEATHS
+
+    def _left(self, task: Task) -> tuple[str, str] | None:
+        if task.body.reason != LEFT:
+            return None
+        return "intake", LEFT if self._core() is not None else f"{LEFT}; {UNOWNED}"
+
+    async def _waits_for(self, view: TaskView, task: Task) -> tuple[str, str]:
+        state, body = State(task.state), task.body
+        if state == State.RUNNING:
+            return self._runs(body.attempts)
+        if state == State.PAUSED:
+            return "pause", explain.put_aside(self._core(), view, task, self._lane(view))
+        if body.dependencies_left:
+            return "dependency", f"waits for {amount(body.dependencies_left, 'task')} that it depends on"
+        if task.due_us is not None:
+            what = "tried again" if state == State.RETRYING else "due"
+            return "time", f"{what} at {moment(task.due_us):%Y-%m-%d %H:%M:%S} UTC" + (
+                f" after {body.reason}" if state == State.RETRYING else ""
+            )
+        if await self._staged(view):
+            return "seal", "its batch is not sealed yet"
+        return self._line(view, task)
+
+    def _runs(self, attempt: int) -> tuple[str, str]:
+        if self._core() is None:
+            return "slot", f"attempt {attempt} was running; {UNOWNED}"
+        return "nothing", f"attempt {attempt} runs"
+
+    def _line(self, view: TaskView, task: Task) -> tuple[str, str]:
+        core = self._core()
+        if core is None:
+            return "slot", UNOWNED
+        lane = self._lane(view)
+        held = explain.missing(core, view, lane) or explain.parked(core, view, task, self._clock.now_us())
+        return held or ("slot", explain.taken(core, lane, view.shard.grade))
+
+    async def _ahead(
+        self,
+        view: TaskView,
+        place: explain.Place,
+        windows: Sequence[Window] = (),
+        rests: Sequence[tuple[explain.Place, str]] = (),
+    ) -> tuple[int, int]:
+        """How many tasks of its shard and of these stand before a place, and how many calls these are."""
+        core, lane, own = self._core(), self._lane(view), view.shard
+        fair = core is not None and core.executor.ordering.fair is not None
+        alike = [window.shard for window in windows if not fair or window.shard.tenant == own.tenant]
+        found = sum(at < place for at, tenant in rests if not fair or tenant == own.tenant)
+        together = 0
+        for size, shards in explain.by_batch_size(core, own, *alike).items():
+            rows_ahead = await self._count(Rows(shards, place, max(0, AHEAD_COUNTED - found)))
+            found, together = found + rows_ahead, together + rows_ahead - rows_ahead // size
+        if core is not None and fair:
+            others = Counter(tenant for _, tenant in rests if tenant != own.tenant)
+            known, asked = core.executor.forecast.others_before(lane, own, place, found, windows, others)
+            found += known
+            for rows in asked:
+                found += await self._count(rows._replace(most=min(rows.most, max(0, AHEAD_COUNTED - found))))
+        found = min(found, AHEAD_COUNTED)
+        return found, max(0, found - together)
+
+    async def _count(self, rows: Rows) -> int:
+        return int(await self._read(self._reads.ahead, rows.shards, *rows.place, rows.most)) if rows.most else 0
+
+    async def _staged(self, view: TaskView) -> bool:
+        if view.live is None or view.live.state != State.READY or not view.shard.batch:
+            return False
+        core = self._core()
+        known = core.book.batches.get(view.shard.batch) if core is not None else None
+        batch = known or await self._read(self._reads.batch, view.shard.batch)
+        return batch is not None and batch.state == BatchState.STAGING
+
+    async def _row_of(self, number: int, batch_number: int) -> int | None:
+        """The place of a task in its batch, from 1."""
+        batch, core = self._sealed, self._core()
+        if batch is None or batch.id != batch_number:
+            known = core.book.batches.get(batch_number) if core is not None else None
+            batch = known or await self._read(self._reads.batch, batch_number)
+            if batch is None:
+                return None
+            # The ranges of a sealed one never change, and lists ask for the same batch again and again.
+            self._sealed = batch if batch.state == BatchState.SEALED else None
+        before = 0
+        for part in (IdRange(*each) for each in batch.ranges):
+            place = part.place_of(number)
+            if place is not None:
+                return before + place + 1
+            before += part.length
+        return None
+
+    def _lane(self, view: TaskView) -> str:
+        return view.shard.lane or self._lane_of(view.shard.handler)
+
+    def _lane_of(self, handler: str) -> str:
+        core = self._core()
+        spec = core.executor.handlers.get(handler) if core is not None else None
+        return spec.lane if spec is not None else ""
+
+
+def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
+    """A batch as people see it; `paused` are the keys of what was paused as a whole, which one that is over ignores."""
+    return BatchView(
+        id=encode(batch.id, "batch"),
+        state=BatchState(batch.state).name.lower(),
+        handler=batch.handler,
+        tenant=batch.tenant,
+        rows=batch.rows,
+        ended={State(number).word: count for number, count in sorted(batch.ended.items()) if count},
+        created_at=moment(batch.created_us),
+        keep=batch.keep,
+        meta={name: value for name, value in batch.meta.items() if name != THEN},
+        then=tuple(msgspec.structs.replace(queue) for queue in queues(batch.meta)),
+        paused=f"batch:{batch.id}" in paused and not over(batch),
+    )
+
+
+def _ended(outcome: Outcome) -> Why:
+    word = State(outcome.state).word
+    detail = outcome.body.reason or f"ended after {amount(outcome.body.attempts, 'attempt')}"
+    why = Why(encode(outcome.id), word, "nothing", detail, moment(outcome.ended_us))
+    deadline_us = outcome.body.deadline_us
+    if deadline_us is None:
+        return why
+    in_time = outcome.state == State.SUCCEEDED and outcome.ended_us <= deadline_us
+    return msgspec.structs.replace(why, deadline=moment(deadline_us), in_time=in_time)

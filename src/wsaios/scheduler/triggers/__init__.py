@@ -1,1 +1,0 @@
-"""Triggers: what starts work by itself."""

@@ -1,0 +1,1 @@
+"""Ledger administration: health checks, backups, copies and pruning."""

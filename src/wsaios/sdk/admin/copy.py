@@ -1,0 +1,51 @@
+"""Moving a project from one ledger to another, on either database."""
+
+from wsaios.bootstrap import ledger_url
+from wsaios.kernel.errors import InvalidInput, MissingExtra
+from wsaios.ledger.copying import WHO, Copied, Listener
+from wsaios.ledger.copying import copy as copied
+from wsaios.ledger.location import files_of, locate
+from wsaios.ledger.postgres.driver.address import address_of
+from wsaios.ledger.sqlite.copy import SqliteSide
+from wsaios.ledger.transfer import Side
+from wsaios.ports.failpoints import Failpoint, nothing
+
+
+def copy(source: str, target: str, listener: Listener, failpoint: Failpoint = nothing) -> Copied:
+    """Copy a ledger to one that is not there yet, or is empty, or holds an unfinished copy of the same.
+
+    Both are owned while it lasts: no scheduler may live on either.
+
+    Raises:
+        InvalidInput: an address names no ledger, or both the same, or one a file of the other.
+        LedgerOwned, NotPossible, Fenced, LedgerBroken, LedgerTooNew, LedgerUnavailable: as in `ledger.copying`.
+    """
+    ends = _side(ledger_url(source), nothing), _side(ledger_url(target), failpoint)
+    if _place(source) == _place(target):
+        raise InvalidInput("TO", f"{ends[1].name} is FROM itself; name another ledger")
+    first, second = locate(source).path, locate(target).path
+    if first is not None and second is not None and files_of(first) & files_of(second):
+        raise InvalidInput("TO", f"one of {first.name} and {second.name} is a file of the other; name another ledger")
+    return copied(*ends, listener, failpoint)
+
+
+def _side(url: str, failpoint: Failpoint) -> Side:
+    place = locate(url)
+    if not place.remote:
+        if place.path is None:
+            raise InvalidInput("ledger", "one in memory is inside its process; name a file")
+        return SqliteSide(place, WHO, failpoint)
+    try:
+        # Its driver is an extra, and takes 0.1 s to import.
+        from wsaios.ledger.postgres.copy import PostgresSide  # noqa: PLC0415  # see above
+    except ModuleNotFoundError as error:
+        raise MissingExtra("asyncpg, the driver of PostgreSQL,", "postgres") from error
+    return PostgresSide(url, WHO, failpoint)
+
+
+def _place(url: str) -> object:
+    place = locate(url)
+    if not place.remote:
+        return place.path
+    address = address_of(url)
+    return address.dsn, address.schema

@@ -1,0 +1,1 @@
+"""Batch runs from an input file to result files."""

@@ -1,0 +1,106 @@
+"""What keeps rows of a batch from running, told to who runs it: nobody else can ask this ledger meanwhile."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from wsaios.bootstrap import Parts
+from wsaios.kernel.errors import NotPossible
+from wsaios.kernel.ids import IdRange, decode, encode
+from wsaios.kernel.limit import EACH, Limit
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch
+from wsaios.kernel.views import rate_words
+from wsaios.sdk.batch.plan import Plan
+
+_NAMED: Final = 10
+_WAITING: Final = (State.PENDING, State.READY, State.PAUSED)
+_PASSING: Final = frozenset({"slot", "order", "nothing"})
+
+
+async def refuse_paused(parts: Parts, url: str, plan: Plan, batch: Batch) -> None:
+    """Nobody could resume it: a run lets no clients in.
+
+    Raises:
+        NotPossible: the batch, one of its rows, its lane or everything is paused; says how to go on.
+    """
+    core, name = parts.loop.core, encode(batch.id, "batch")
+    places = {"all:*": "all", **{f"lane:{spec.lane}": f"lane:{spec.lane}" for spec in plan.specs}}
+    places[f"batch:{batch.id}"] = name
+    for key in places.keys() & (core.book.paused if core is not None else set()):
+        call = f"Client({url!r}).resume({places[key]!r})"
+        ends = f"wsaios batch resume {name}" if places[key] == name else call
+        raise NotPossible("run", name, "paused", f"end that first with `{ends}`, or use another --ledger")
+    rows = await _rows(parts, batch, (State.PAUSED,), _NAMED)
+    if rows:
+        more = "; more may be paused: `wsaios task list --state paused`" if len(rows) == _NAMED else ""
+        hint = f"end that first with `wsaios task resume {' '.join(rows)}`{more}"
+        raise NotPossible("run", name, "held up by rows that are paused", hint)
+
+
+async def limits_told(parts: Parts, plan: Plan, batch: Batch) -> list[str]:
+    """The limits of the ledger that hold for the rows, and the options of this run that they go before."""
+    known = {view.limit.on: view.limit for view in await parts.service.limit(())}
+    own = {f"handler:{spec.name}": spec.limit for spec in plan.specs if spec.limit is not None}
+    names = [f"{kind}:{name}" for spec in plan.specs for kind, name in (("handler", spec.name), ("lane", spec.lane))]
+    told = []
+    for on in dict.fromkeys([*names, f"tenant:{batch.tenant}"]):
+        each = f"{on.partition(':')[0]}:{EACH}"
+        limit, said = known.get(on) or known.get(each), own.get(on, Limit(on))
+        if limit is not None and (bounds := ", ".join(_bounds(limit, said))):
+            options = " and ".join(_overruled(limit, said))
+            before = f"; that goes before {options}" if options else ""
+            told.append(f"this ledger limits {on} to {bounds}{before} (`wsaios limit remove {limit.on}` ends it)")
+    return told
+
+
+async def why_still(parts: Parts, batch: Batch) -> str:
+    """Why no row has ended for a while; "": they run, and are slow."""
+    core = parts.loop.core
+    if core is None:
+        return ""
+    shards = core.book.shards
+    rows = [task for task in core.book.tasks.values() if shards[task.shard].batch == batch.id]
+    # Those that are tried again soonest are in memory, and not all where they are many.
+    again = [task for task in rows if task.state == State.RETRYING]
+    if again:
+        soonest = min(again, key=lambda task: task.due_us or 0)
+        reason, *_ = (soonest.body.reason or "").splitlines() or [""]
+        return f"rows wait to be tried again; the next one: {reason:.200}"
+    waiting = [] if any(task.state == State.RUNNING for task in rows) else await _rows(parts, batch, _WAITING, 1)
+    if not waiting:
+        return ""
+    why = await parts.service.inspector.why(decode(waiting[0]))
+    if why.waits_for in _PASSING:
+        return ""
+    return f"nothing runs: {why.id} is {why.state}: {why.detail}; to change that, stop this run first"
+
+
+async def _rows(parts: Parts, batch: Batch, states: tuple[State, ...], most: int) -> list[str]:
+    """The first rows of a batch in one of the states."""
+    found: list[str] = []
+    for part in (IdRange(*each) for each in batch.ranges):
+        if len(found) < most:
+            listed = await parts.service.inspector.tasks(states, part.first - 1, most - len(found))
+            found += [each.id for each in listed if decode(each.id) <= part.last]
+    return found
+
+
+def _bounds(limit: Limit, own: Limit) -> Iterator[str]:
+    """What a limit says beyond what a handler says of itself."""
+    for unit, most in limit.running.items():
+        if own.running.get(unit) != most:
+            yield f"{most:g} {unit} at a time"
+    for unit, rate in limit.rates.items():
+        if own.rates.get(unit) != rate:
+            yield rate_words(unit, rate)
+    if limit.learn not in {None, own.learn}:
+        yield "as many at a time as it learns"
+
+
+def _overruled(limit: Limit, own: Limit) -> Iterator[str]:
+    if any(limit.rates.get(unit) != rate for unit, rate in own.rates.items()):
+        yield "--rate"
+    if any(limit.running.get(unit) != most for unit, most in own.running.items()):
+        yield "--running"
+    if own.learn not in {None, limit.learn}:
+        yield "--learn"

@@ -1,0 +1,213 @@
+"""What one ``batch run`` is to do, checked from the first byte of its input to the last, before anything is created."""
+
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from wsaios.bootstrap import Settings, check_lane, lanes_of, spec_of
+from wsaios.engines.invoke.handlers import Handler, Handlers
+from wsaios.inference.models import resolve
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.limit import REQUESTS, Limit
+from wsaios.kernel.stage import BUFFER, MOST_WAITING, OVERFLOWS
+from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
+from wsaios.planning.calls import retries, stages_of, whole
+from wsaios.planning.inputs.batch_key import batch_key
+from wsaios.planning.inputs.mapping import Mapping as Columns
+from wsaios.planning.inputs.mapping import row_id
+from wsaios.planning.inputs.reader import Checked, Intake, check, entries, kind_of, read_rows
+from wsaios.planning.limits import of_handler, rate_of
+from wsaios.sdk.batch.input_file import InputFile, OnBytes
+from wsaios.sdk.batch.result_files import Paths, RowId
+from wsaios.sdk.handler_import import import_function
+
+MAX_WAIT_S = 0.01
+
+
+class Request(msgspec.Struct, frozen=True, kw_only=True):
+    """What a person asks for; exactly one of `handler` and `model`."""
+
+    source: str
+    out: str
+    handler: str | None = None
+    model: str | None = None
+    mapping: tuple[str, ...] = ()
+    id_column: str | None = None
+    limit: int | None = None
+    lane: str | None = None
+    batch_size: int | None = None
+    max_attempts: int | None = None
+    then: tuple[str, ...] = ()
+    buffer: int = BUFFER
+    overflow: str = "wait"
+    running: int | None = None
+    rate: str | None = None
+    learn: bool = False
+    resume: bool = False
+    fresh: bool = False
+
+    @property
+    def callee(self) -> str:
+        """The name that the handler has in the ledger."""
+        return self.handler if self.handler is not None else f"{MODEL}{self.model}"
+
+    def but(self, *, accepted: bool) -> str:
+        """What must be different in the command that goes on with this batch, once that was accepted."""
+        return " without --fresh" if self.fresh and accepted else ""
+
+    @property
+    def way(self) -> list[dict[str, object]] | None:
+        """The handlers behind it as the ledger keeps them; None: there are none."""
+        way = [{"handler": each, "buffer": self.buffer, "overflow": self.overflow} for each in self.then]
+        return way or None
+
+
+class Plan(msgspec.Struct, frozen=True):
+    """A batch that can run. `key` is equal for equal input, mapping, handlers and options.
+
+    `specs` are the handlers that a row goes through; `folder` is where it was asked for.
+    """
+
+    request: Request
+    file: InputFile
+    intake: Intake
+    checked: Checked
+    paths: Paths
+    handlers: Handlers
+    specs: tuple[HandlerSpec, ...]
+    key: str
+    folder: Path
+
+    def meta(self) -> dict[str, Any]:
+        """What the ledger keeps beside the batch, so that people can tell it from others."""
+        request = self.request
+        return {
+            "name": self.file.path.name,
+            "key": self.key,
+            "input": str(self.file.path),
+            "out": str(self.paths.results),
+            "digest": self.checked.digest,
+            "map": dict(self.intake.mapping.pairs),
+            "id": request.id_column,
+            "limit": request.limit,
+            "handler": request.callee,
+            "lane": request.lane,
+            "batch_size": request.batch_size,
+            "max_attempts": request.max_attempts,
+            "way": request.way,
+        }
+
+    def arguments(self) -> Iterator[Mapping[str, object]]:
+        """The arguments of every row, in order.
+
+        Raises:
+            InputError: the file is no longer what was checked.
+        """
+        chunks = self.file.unchanged(self.checked.digest)
+        for entry in entries(chunks, self.intake):
+            yield entry.arguments
+        chunks.prove()
+
+    def row_ids(self) -> Iterator[RowId]:
+        """The id of every row, in order.
+
+        Raises:
+            InputError: the file is no longer what was checked.
+        """
+        column = self.request.id_column
+        if column is None:
+            yield from range(1, self.checked.rows + 1)
+            return
+        chunks = self.file.unchanged(self.checked.digest)
+        rows = read_rows(chunks, source=self.file.source, kind=self.intake.kind)
+        for _, row in zip(range(self.checked.rows), rows, strict=False):
+            yield row_id(row, column, source=self.file.source)
+        chunks.prove()
+
+
+def prepare(request: Request, folder: Path, on_size: Callable[[int], None], on_bytes: OnBytes) -> Plan:
+    """Check all of it; creates nothing.
+
+    `folder` is where modules of handlers are looked for first. `on_size` is told before how many bytes are to be read,
+    `on_bytes` how many were read so far.
+
+    Raises:
+        InvalidInput, InputError: names the option, or the place in the input.
+        UnknownHandler, UnknownModel, MissingExtra: as they say.
+    """
+    if (request.handler is None) == (request.model is None):
+        raise InvalidInput("--handler", "give either --handler module:function or --model NAME")
+    if request.resume and request.fresh:
+        raise InvalidInput("--fresh", "it runs anew, and --resume goes on; give one of them")
+    columns = Columns.parse(request.mapping)
+    file = InputFile(request.source)
+    kind = kind_of(request.source)
+    paths = Paths.of(request.out)
+    if file.path.resolve() in {paths.results, paths.errors}:
+        raise InvalidInput("--out", f"{request.out} would write over the input; name another file")
+    handlers = Handlers()
+    handler, size, required, accepted = _callee(request, handlers, folder)
+    if request.overflow not in OVERFLOWS:
+        raise InvalidInput("--overflow", f"must be one of {', '.join(OVERFLOWS)}, not {request.overflow!r:.80}")
+    whole("--buffer", request.buffer, 1, MOST_WAITING)
+    stages_of(request.callee, request.way or (), "--then")
+    behind = [_behind(each, handlers, folder) for each in request.then]
+    tries = retries({"max_attempts": request.max_attempts} if request.max_attempts is not None else {})
+    lanes = lanes_of(Settings())
+    specs = tuple(
+        spec_of(each, check_lane(each, lanes), rows, MAX_WAIT_S, tries) for each, rows in ((handler, size), *behind)
+    )
+    specs = (msgspec.structs.replace(specs[0], limit=_limit(request)), *specs[1:])
+    intake = Intake(file.source, kind, columns, request.id_column, request.limit, required, accepted)
+    on_size(file.size_bytes)
+    checked = check(lambda: file.chunks(on_bytes), intake)
+    return Plan(request, file, intake, checked, paths, handlers, specs, _key(request, columns, checked), folder)
+
+
+def _callee(
+    request: Request, handlers: Handlers, folder: Path
+) -> tuple[Handler, int, frozenset[str], frozenset[str] | None]:
+    """The handler with its batch size, and the arguments that a row must and may give."""
+    size = request.batch_size
+    if size is not None:
+        whole("--batch-size", size, 1, MAX_BATCH_SIZE)
+    if request.model is not None:
+        model = resolve(request.model)
+        handler = handlers.add(request.callee, model.function, lane=request.lane or model.lane, batched=True)
+        names = frozenset({model.argument})
+        return handler, size or model.batch_size, names, names
+    function = import_function(request.callee, folder)
+    handler = handlers.add(request.callee, function, lane=request.lane, batched=size is not None)
+    return handler, size or 1, frozenset(handler.required if not handler.batched else ()), handler.accepts
+
+
+def _limit(request: Request) -> Limit | None:
+    """What bounds the calls of the first handler; not in the key of the batch, so that its next run may change it."""
+    rates = None if request.rate is None else {REQUESTS: rate_of("--rate", request.rate)}
+    return of_handler(request.callee, request.running, rates, request.learn)
+
+
+def _behind(stage: str, handlers: Handlers, folder: Path) -> tuple[Handler, int]:
+    """A handler that gets results, with its batch size."""
+    if not stage.startswith(MODEL):
+        return handlers.add(stage, import_function(stage, folder, "--then")), 1
+    model = resolve(stage.removeprefix(MODEL))
+    return handlers.add(stage, model.function, lane=model.lane, batched=True), model.batch_size
+
+
+def _key(request: Request, columns: Columns, checked: Checked) -> str:
+    return batch_key(
+        content_digest=checked.digest,
+        mapping=columns,
+        id_column=request.id_column,
+        handler=request.callee,
+        options={
+            "lane": request.lane,
+            "batch_size": request.batch_size,
+            "max_attempts": request.max_attempts,
+            "way": request.way,
+        },
+        limit=request.limit,
+    )

@@ -1,0 +1,1 @@
+"""Clients that use a ledger from another process."""

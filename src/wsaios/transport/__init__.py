@@ -1,0 +1,1 @@
+"""Transports that carry requests from clients to the scheduler that owns a ledger."""

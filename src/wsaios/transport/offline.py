@@ -1,0 +1,183 @@
+"""What a client does while no owner lives: it reads the ledger, and holds it for the moment of a commit."""
+
+import asyncio
+import os
+from collections import deque
+from collections.abc import Awaitable, Callable
+from typing import Any, Literal, NamedTuple
+
+from wsaios.api.dispatcher import Desk
+from wsaios.api.requests import A, ActOn, Ask, Asker, LimitBy, ListTriggers, OrderBy, SignalOn, TriggerAct
+from wsaios.bootstrap import Parts, Settings
+from wsaios.engines.invoke.handlers import Handlers
+from wsaios.kernel.errors import LedgerUnavailable, NoOwner, NotRunning, WsaiosError
+from wsaios.ledger.location import locate
+from wsaios.ledger.sqlite.forks import inherited
+
+Errand = Callable[[Asker], Awaitable[A]]
+
+
+About = Literal["", "tasks", "runs"]
+"""Which of those that are there already an errand changes."""
+
+
+class _Waiting(NamedTuple):
+    """What a visit is to do."""
+
+    errand: Errand[Any]
+    answer: "asyncio.Future[Any]"
+    about: About
+
+
+class Alone:
+    """Answers as an owner would, as far as nothing must run for that."""
+
+    def __init__(
+        self,
+        url: str,
+        name: str,
+        identity: Callable[[], str],
+        first: Callable[[Parts], Awaitable[None]] | None = None,
+    ) -> None:
+        """`name` is what messages call the ledger; `identity` tells it from others under its name, empty: none.
+
+        `first` is done in a visit before its errands, when one of them is about tasks.
+        """
+        self._first = first
+        self._url = url
+        self._path = locate(url).path
+        self._identity = identity
+        self._name = name
+        self._reading: tuple[str, Parts, Desk] | None = None
+        self._errands: deque[_Waiting] = deque()
+        self._worker: asyncio.Task[None] | None = None
+
+    async def ask(self, ask: Ask[A]) -> A:
+        """The answer.
+
+        Raises:
+            NoOwner: only a live scheduler can give it.
+            LedgerOwned: a scheduler has come, ask that one.
+            LedgerUnavailable: there is no such ledger, or it cannot be read.
+        """
+        if ask.writes:
+            if isinstance(ask, ActOn | LimitBy | OrderBy | TriggerAct | ListTriggers | SignalOn):
+                self._check(ask)
+            return await self.visit(lambda desk: desk.ask(ask), about=_about(ask))
+        reader = self.reader()
+        try:
+            return await reader.ask(ask)
+        except NotRunning:
+            raise NoOwner(self._name, "not everything that was asked for has ended") from None
+
+    def reader(self) -> Desk:
+        """A desk that reads.
+
+        Raises:
+            NoOwner: this process cannot use the file.
+        """
+        self._check_fork()
+        now = self._identity()
+        if self._reading is not None and self._reading[0] != now:
+            self._stop_reading()
+        if self._reading is None:
+            parts = self._parts()
+            parts.reader.start()
+            self._reading = (now, parts, Desk(parts.service))
+        return self._reading[2]
+
+    async def visit(self, errand: Errand[A], *, about: About = "") -> A:
+        """Run the errand while this process holds the ledger; errands that come together share a visit.
+
+        Raises:
+            LedgerOwned: a scheduler has it.
+        """
+        self._check_fork()
+        future: asyncio.Future[A] = asyncio.get_running_loop().create_future()
+        self._errands.append(_Waiting(errand, future, about))
+        if self._worker is None:
+            self._worker = asyncio.get_running_loop().create_task(self._work(), name="wsaios-client-visit")
+        return await future
+
+    async def close(self) -> None:
+        """Finish what was begun."""
+        if self._worker is not None:
+            await asyncio.wait((self._worker,))
+        self._stop_reading()
+
+    def _check_fork(self) -> None:
+        if self._path is not None and inherited(self._path):
+            raise NoOwner(self._name, "this process was forked while the file was open and cannot use it")
+
+    def _check(self, ask: Ask[Any]) -> None:
+        if self._identity() == "" and not (isinstance(ask, LimitBy) and ask.bounds):
+            raise LedgerUnavailable.missing(self._name)
+        if isinstance(ask, ActOn) and ask.scope.kind == "lane":
+            raise NoOwner(self._name, "only a scheduler knows what belongs to a lane")
+
+    def _parts(self, *, on_runs: bool = False) -> Parts:
+        return Parts(self._url, Settings(only_client=True, carries=on_runs), Handlers(), {})
+
+    def _stop_reading(self) -> None:
+        reading, self._reading = self._reading, None
+        if reading is not None:
+            _, parts, desk = reading
+            desk.close()
+            parts.reader.stop()
+            parts.ledger.close()
+
+    async def _work(self) -> None:
+        try:
+            while self._errands:
+                await self._visit()
+        finally:
+            self._worker = None
+            self._fail(NotRunning("what would have written to the ledger"))
+
+    async def _visit(self) -> None:
+        on_runs = self._errands[0].about == "runs"
+        parts = self._parts(on_runs=on_runs)
+        try:
+            await parts.loop.start(f"client, process {os.getpid()}")
+        except WsaiosError as error:
+            self._fail(error)
+            return
+        parts.reader.start()
+        desk = Desk(parts.service)
+        errands = [each for each in self._errands if (each.about == "runs") == on_runs]
+        self._errands = deque(each for each in self._errands if (each.about == "runs") != on_runs)
+        answers: list[Any] = [NotRunning("what would have written to the ledger")] * len(errands)
+        try:
+            if self._first is not None and any(each.about == "tasks" for each in errands):
+                await self._first(parts)
+            answers = await asyncio.gather(*(each.errand(desk) for each in errands), return_exceptions=True)
+        finally:
+            desk.close()
+            await parts.loop.stop()
+            parts.reader.stop()
+            # Told only now: whoever asked may start an owner next, which must not find this holder.
+            for each, answer in zip(errands, answers, strict=True):
+                _settle(each.answer, answer)
+
+    def _fail(self, error: Exception) -> None:
+        errands, self._errands = self._errands, deque()
+        for each in errands:
+            _settle(each.answer, error)
+
+
+def _about(ask: Ask[Any]) -> About:
+    if isinstance(ask, SignalOn):
+        return "runs"
+    if not isinstance(ask, ActOn) or (ask.verb in {"pause", "resume"} and ask.scope.kind == "all"):
+        # To pause everything is one switch, also for what comes later.
+        return ""
+    return "runs" if ask.scope.kind == "run" else "tasks"
+
+
+def _settle(future: "asyncio.Future[Any]", answer: object) -> None:
+    if future.done():
+        return
+    if isinstance(answer, BaseException):
+        future.set_exception(answer)
+    else:
+        future.set_result(answer)

@@ -1,0 +1,1 @@
+"""Transport through the intake table of a PostgreSQL ledger."""

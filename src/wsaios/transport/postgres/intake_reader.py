@@ -1,0 +1,289 @@
+"""From the intake of a ledger on a server into its scheduler."""
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.errors import InvalidInput, NotRunning
+from wsaios.kernel.ids import IdRange
+from wsaios.kernel.intake import LANE_OF, Kind, Leaving
+from wsaios.kernel.task import Batch, NewTask, lane_of
+from wsaios.ledger.postgres.connection import Link
+from wsaios.ledger.postgres.intake import batch_of, calls_of, leavings_of, tasks_like
+from wsaios.planning.intake import arrive
+from wsaios.planning.lanes import check_kind
+from wsaios.ports.events import Barrier, Scope, TakeBatch, TakeIn
+from wsaios.scheduler.runtime.loop import Loop
+
+_ROWS: Final = 512
+_TASKS: Final = 5000
+_BYTES: Final = 16 << 20
+_TURN_ROWS: Final = 4
+_OUT_OF_TURN: Final = 4
+
+
+class Taking:
+    """Reads rows of the intake in their order; the commit that accepts one takes it out.
+
+    Where there are many, tasks of their own and the first rows of batches go before the rest, and later batches take
+    turns beside the oldest: they may be urgent, and who left them may wait for them. Those that are worked on and would
+    run out of rows get more out of turn; so whatever the policy prefers, comes in first.
+
+    `unread` are places of rows that this version cannot read, and why: they stay for one that can.
+    """
+
+    def __init__(self, link: Link, loop: Loop, max_payload_bytes: int) -> None:
+        self._link = link
+        self._loop = loop
+        self._max_payload_bytes = max_payload_bytes
+        self.unread: dict[int, str] = {}
+        self._awaited: list[tuple[int, asyncio.Future[None]]] = []
+        # First and last id of each of them.
+        self._barred: list[tuple[int, int]] = []
+        self._over = False
+        self._ahead: list[int] = []
+        # Behind this place there may be more; 0: there is no more.
+        self._seen = 0
+        # The batch that had the last turn.
+        self._turn = 0
+
+    async def some(self) -> bool:
+        """Take in what is there, up to some thousand tasks; whether there was anything.
+
+        Raises:
+            NotRunning: the scheduler stops.
+            LedgerUnavailable: the server cannot be asked.
+        """
+        if self._ahead:
+            ahead, self._ahead = self._ahead, []
+            await self._take(await self._free(await self._with_parents(ahead)))
+            await self._tell()
+        if self._seen:
+            single = await self._waiting(self._seen, single=True)
+            self._seen = single[-1].place if single else self._seen
+            await self._take(await self._free(single))
+        rows = await self._waiting()
+        await self._take(rows)
+        full = len(rows) == _ROWS or sum(each.length for each in rows) >= _TASKS
+        full = full or sum(len(each.body) for each in rows) >= _BYTES
+        if full and self._seen:
+            await self._take_turn(rows[-1].batch)
+            await self._supply(self._running_low())
+        self._seen = max(self._seen, rows[-1].place) if full else 0
+        if self._awaited:
+            await self._tell()
+        return bool(rows)
+
+    async def _take_turn(self, oldest: int) -> None:
+        for after in dict.fromkeys((self._turn, 0)):
+            unread = list(self.unread)
+            if found := await self._link.rows("intake_turn", after=after, but=oldest, rows=_TURN_ROWS, unread=unread):
+                self._turn = found[-1][0]
+                await self._take(await self._with_parents([first for _, first in found]))
+                return
+
+    def _running_low(self) -> list[int]:
+        """Batches of which rows have ended and no more wait than are in memory, that with the fewest first."""
+        core, waiting = self._loop.core, dict[int, int]()
+        if core is None:
+            return []
+        for window in core.executor.windows.values():
+            batch = core.book.batches.get(window.shard.batch)
+            if batch is not None and batch.ended and window.complete and window.shard.handler == batch.handler:
+                waiting[batch.id] = len(window)
+        return sorted(waiting, key=waiting.__getitem__)
+
+    async def _supply(self, batches: list[int]) -> None:
+        if batches:
+            asked = {"most": _OUT_OF_TURN, "rows": _TURN_ROWS, "unread": list(self.unread)}
+            found = await self._link.rows("intake_supply", batches=batches, **asked)
+            await self._take(await self._with_parents([first for (first,) in found]))
+
+    async def _waiting(self, after: int = 0, *, single: bool = False) -> list[Leaving]:
+        unread = list(self.unread)
+        found = await self._link.rows(
+            "intake_waiting", rows=_ROWS, most=_TASKS, bytes=_BYTES, unread=unread, after=after, single=single
+        )
+        return leavings_of(found)
+
+    async def _with_parents(self, ids: list[int]) -> list[Leaving]:
+        """What holds these ids, and all that it depends on and is there as well, in their order."""
+        found: dict[int, Leaving] = {}
+        while ids:
+            rows = leavings_of(await self._link.rows("intake_ahead", ids=ids, unread=list(self.unread)))
+            ids = list({parent for row in rows if row.place not in found for parent in _parents(row)})
+            found.update((row.place, row) for row in rows)
+        return sorted(found.values(), key=lambda row: (row.kind != Kind.BATCH, row.place))
+
+    async def call_off(self, link: Link, scope: Scope, reason: str) -> int:
+        """Have all that is there of a lane or a batch, or everything, be cancelled when it is taken in; how many tasks.
+
+        Raises:
+            LedgerUnavailable: the server cannot be asked.
+            NotRunning, Unacknowledged: the scheduler stops, or cannot commit; nothing was noted.
+        """
+        if scope.kind == "lane":
+            await self._core_ready()
+        core = self._loop.core if scope.kind == "lane" else None
+        if core is not None and scope.name not in core.executor.lanes:
+            return 0
+        reason = reason or "cancelled"
+        found = leavings_of(await link.rows("intake_call_off", scope=scope.key, batch=scope.number, reason=reason))
+        # Each task is counted for the first cancel that it meets.
+        rows = [
+            row
+            for row in found
+            if not {"all:*", f"batch:{row.batch}", scope.key}.intersection(before for before, _ in row.called_off[:-1])
+        ]
+        if core is None:
+            return sum(row.length for row in rows if row.kind != Kind.BATCH)
+        # Whoever takes them in may not know in which lane a handler was.
+        for name, places in _by_handler(found, core.book.batches).items():
+            if (spec := core.executor.handlers.get(name)) is not None and spec.lane == scope.name:
+                await link.change("intake_call_off_at", scope=LANE_OF + name, reason=reason, places=places)
+        # Rows of one batch are alike; where its head was taken in before them, some are known.
+        lanes = {shard.batch: lane_of(shard, core.executor.handlers) for shard in core.book.shards.values()}
+        count = 0
+        for row in sorted(rows, key=lambda row: row.kind):
+            tasks = tasks_like(row)
+            if row.kind == Kind.BATCH:
+                lanes.update((row.batch, lane_of(task, core.executor.handlers)) for task in tasks)
+            elif row.kind == Kind.ROWS:
+                count += row.length * (lanes.get(row.batch) == scope.name)
+            else:
+                count += sum(lane_of(task, core.executor.handlers) == scope.name for task in tasks)
+        return count
+
+    async def _core_ready(self) -> None:
+        """Wait for a core that has taken a step: one that is built anew knows no lanes and handlers before that."""
+        while self._loop.running():
+            token: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+            self._loop.post(Barrier(token))
+            await token
+            if self._loop.core is not None:
+                return
+        raise self._loop.not_running()
+
+    async def _free(self, rows: list[Leaving]) -> list[Leaving]:
+        """Those whose tasks depend on nothing that stays in the intake when these are taken in, in their order."""
+        parents = {row.place: _parents(row) for row in rows}
+        ids = list({parent for each in parents.values() for parent in each})
+        left = {number for (number,) in await self._link.rows("intake_left", ids=ids, unread=[])} if ids else set()
+        free = []
+        for row in rows:
+            if left.isdisjoint(parents[row.place]):
+                free.append(row)
+                last = IdRange(row.first, row.length).last
+                left = {number for number in left if not row.first <= number <= last}
+        return free
+
+    def taken(self, number: int) -> "asyncio.Future[None]":
+        """Done when this task or batch is in the intake no more, before others if it waits for none of them.
+
+        Also when nothing more is taken in here.
+        """
+        told: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        if self._over:
+            told.set_result(None)
+        else:
+            self._awaited.append((number, told))
+            self._ahead.append(number)
+        return told
+
+    def end(self) -> None:
+        """Nothing more is taken in here: what is left waits for the next owner, and nobody for that."""
+        self._over = True
+        self._release(set())
+
+    async def _tell(self) -> None:
+        ids = [number for number, _ in self._awaited]
+        # Who begins to wait during the question is not part of it.
+        asked = set(ids)
+        left = {number for (number,) in await self._link.rows("intake_left", ids=ids, unread=list(self.unread))}
+        self._release(left | {number for number, _ in self._awaited if number not in asked})
+
+    def _release(self, left: set[int]) -> None:
+        awaited, self._awaited = self._awaited, []
+        for number, told in awaited:
+            if number in left:
+                self._awaited.append((number, told))
+            elif not told.done():
+                told.set_result(None)
+
+    async def _take(self, rows: list[Leaving]) -> None:
+        # What was not committed is still there at the next look, whatever the reason.
+        told = await asyncio.gather(*(self._posted(leaving) for leaving in rows), return_exceptions=True)
+        for each in told:
+            if isinstance(each, NotRunning):
+                raise each
+        if any(isinstance(each, BaseException) for each in told):
+            await asyncio.sleep(0.05)
+
+    async def _posted(self, leaving: Leaving) -> None:
+        try:
+            needs = {leaving.batch, *_parents(leaving)} if self._barred else ()
+            if any(first <= number <= last for number in needs for first, last in self._barred):
+                self._pass_over(leaving, "what it belongs to, or depends on, cannot be read")
+                return
+            token = self._post(leaving)
+        except (msgspec.DecodeError, msgspec.ValidationError) as error:
+            self._pass_over(leaving, str(error))
+        else:
+            await token
+
+    def _pass_over(self, leaving: Leaving, reason: str) -> None:
+        self.unread[leaving.place] = reason
+        self._barred.append((leaving.first, IdRange(leaving.first, leaving.length).last))
+
+    def _post(self, leaving: Leaving) -> "asyncio.Future[Any]":
+        if not self._loop.running():
+            raise NotRunning
+        token: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        if leaving.kind == Kind.BATCH:
+            self._loop.post(TakeBatch(token, leaving.place, batch_of(leaving)))
+            return token
+        tasks, refused = self._arrived(leaving)
+        event = TakeIn(token, leaving.place, tasks, leaving.at_us, leaving.batch, refused, leaving.called_off)
+        self._loop.post(event, len(tasks), sum(len(task.payload) for task in tasks))
+        return token
+
+    def _arrived(self, leaving: Leaving) -> tuple[list[NewTask], dict[int, str]]:
+        core = self._loop.core
+        handlers, lanes = ({}, {}) if core is None else (core.executor.handlers, core.executor.kinds)
+        tasks, refused = [], {}
+        for number, left in calls_of(leaving):
+            new = left.task
+            try:
+                spec = handlers.get(new.handler)
+                new = arrive(left, spec, self._max_payload_bytes, leaving.at_us)
+                check_kind(new.lane, spec, lanes)
+            except InvalidInput as error:
+                refused[number] = str(error)
+            except msgspec.DecodeError as error:
+                refused[number] = str(InvalidInput("arguments", f"must be a JSON object: {error}"))
+            new.id = number
+            tasks.append(new)
+        return tasks, refused
+
+
+def _by_handler(rows: list[Leaving], batches: Mapping[int, Batch]) -> dict[str, list[int]]:
+    """The places of rows that have tasks of each handler; `batches` are those whose heads were taken in."""
+    of_batch = {number: {batch.handler} for number, batch in batches.items()}
+    places: dict[str, list[int]] = {}
+    for row in sorted(rows, key=lambda row: row.kind):
+        names = {task.handler for task in tasks_like(row)}
+        for name in of_batch.setdefault(row.batch, names) if row.batch else names:
+            places.setdefault(name, []).append(row.place)
+    return places
+
+
+def _parents(leaving: Leaving) -> set[int]:
+    """What the tasks of a row depend on."""
+    if leaving.kind != Kind.TASKS:
+        return set()
+    try:
+        return {parent for _, left in calls_of(leaving) for parent in left.task.depends_on}
+    except msgspec.MsgspecError:
+        return set()

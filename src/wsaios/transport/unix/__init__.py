@@ -1,0 +1,1 @@
+"""Transport over a Unix socket beside a SQLite ledger."""

@@ -1,0 +1,13 @@
+"""Which steps of a long run are drawn while it goes on."""
+
+import pytest
+
+from wsaios.cli.workflow.follow import _telling
+from wsaios.kernel.views import StepView
+
+
+@pytest.mark.parametrize("state, shown", [("running", "s30"), ("retrying", "s30"), ("succeeded", "s0")])
+def test_a_step_that_waits_for_an_event_hides_none_that_is_at_work(state: str, shown: str) -> None:
+    states = ["waiting", *["succeeded"] * 29, state, *["pending"] * 20]
+    steps = [StepView(f"s{number}", each, "work", ()) for number, each in enumerate(states)]
+    assert shown in [step.id for step in _telling(steps, 8)]

@@ -1,0 +1,32 @@
+"""Blocking calls into the loop of the driver."""
+
+import asyncio
+import signal
+
+import pytest
+
+from wsaios.ledger.postgres.driver.bridge import Bridge
+
+
+def test_ctrl_c_ends_the_call_in_order_and_the_next_one_finds_nothing_of_it() -> None:
+    async def interrupted() -> None:
+        try:
+            signal.raise_signal(signal.SIGINT)
+            seen.append("whole message")
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.sleep(0)
+            seen.append("undone")
+
+    async def alone() -> int:
+        return len(asyncio.all_tasks())
+
+    bridge, seen = Bridge(), list[str]()
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            bridge.run(interrupted())
+        assert (seen, bridge.run(alone())) == (["whole message", "undone"], 1)
+    finally:
+        signal.signal(signal.SIGINT, before)
+        bridge.close()

@@ -1,0 +1,87 @@
+"""Tasks under one concurrency key that let different numbers run beside them."""
+
+from collections import Counter
+
+import pytest
+
+from tests.unit.scheduler.rig import Rig
+from wsaios.components.executor.limits.limiter import Gate
+from wsaios.kernel.limit import amounts
+from wsaios.kernel.task import Batch, Effective, HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.ports.engine import Ended, Verdict
+from wsaios.ports.events import Act, Only, OpenBatch, Reported, Scope, SealBatch, StageRows
+
+
+def beside(limit: int, priority: int = 0) -> NewTask:
+    """It starts while fewer than `limit` run."""
+    return NewTask("echo", b"{}", concurrency_key="door", priority=priority, options=Options(concurrency_limit=limit))
+
+
+@pytest.mark.parametrize("case", ["the one before it is cancelled", "it is better"])
+def test_who_may_start_beside_what_runs_waits_for_no_other(case: str) -> None:
+    rig = Rig()
+    rig.submit(beside(2))
+    (patient,) = rig.submit(beside(1))
+    rig.submit(beside(2, priority=5 if case == "it is better" else 0))
+    if case != "it is better":
+        assert len(rig.works) == 1
+        rig.step(Act(None, "cancel", Scope("task", patient)))
+    assert len(rig.works) == 2
+
+
+def test_who_waits_behind_one_that_may_not_start_any_more_starts() -> None:
+    rig = Rig()
+    rig.submit(beside(2))
+    rig.submit(beside(1, priority=5))
+    batch = rig.ask(lambda token: OpenBatch(token, Batch(0, 0, "echo", "default", 0)))
+    rig.ask(lambda token: StageRows(token, batch, beside(2), [b"{}"]))
+    rig.ask(lambda token: SealBatch(token, batch))
+    assert len(rig.works) == 1
+    rig.step(Only(batch))
+    assert len(rig.works) == 2
+
+
+def test_under_one_key_the_best_of_all_lanes_is_next() -> None:
+    rig = Rig(
+        [LaneSpec("default", 4), LaneSpec("side", 4), HandlerSpec("echo", "default"), HandlerSpec("mail", "side")]
+    )
+    worst = NewTask("echo", b"{}", priority=-100, concurrency_key="door")
+    rig.submit(worst)
+    rig.submit(worst, NewTask("mail", b"{}", priority=100, concurrency_key="door"))
+    rig.end()
+    assert [work.handler for work in rig.works] == ["mail"]
+
+
+def test_what_a_process_ended_for_keeps_its_place_under_a_key() -> None:
+    rig = Rig([
+        LaneSpec("default", 1, "process"),
+        LaneSpec("side", 1),
+        HandlerSpec("long", "default", preemptible=True),
+        HandlerSpec("echo", "default"),
+        HandlerSpec("mail", "side"),
+    ])  # fmt: skip
+    rig.submit(NewTask("long", b"{}", priority=-60))
+    rig.submit(NewTask("echo", b"{}", priority=80, concurrency_key="door"))
+    (long,) = rig.cancels
+    rig.submit(NewTask("mail", b"{}", priority=-100, concurrency_key="door"))
+    rig.step(Reported(None, [Ended(*long, Verdict.CANCELLED)]))
+    assert [work.handler for work in rig.works] == ["long", "echo"]
+
+
+def test_who_waits_for_a_key_is_not_held_against_all_others_that_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+    looks, never = Counter[int](), Gate.never
+
+    def counted(self: Gate, options: Effective) -> str | None:
+        looks[many] += 1
+        return never(self, options)
+
+    for many in (50, 200):
+        rig = Rig([LaneSpec("default", 100, resources={"gpu": 4.0}), HandlerSpec("embed", "default")])
+        for number in range(many):
+            options = Options(resources=amounts({"gpu": 1 + number % 3}))
+            rig.submit(NewTask("embed", b"{}", tenant=f"{number}", concurrency_key="model", options=options))
+        with monkeypatch.context() as patched:
+            patched.setattr(Gate, "never", counted)
+            rig.end()
+    # In proportion it is four times as many, and sixteen times with each beside all others.
+    assert looks[200] < 6 * looks[50]

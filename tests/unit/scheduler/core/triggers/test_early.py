@@ -1,0 +1,184 @@
+"""Events that are sent to a run before a step of it waits for them."""
+
+from typing import Any
+
+import pytest
+
+from tests.unit.scheduler.core.triggers.alarm import Alarm
+from wsaios.kernel.run import EARLY, Run, RunState
+from wsaios.ports.engine import Verdict
+from wsaios.ports.events import Act, Scope, Signal
+from wsaios.scheduler.core.workflows import event_waits
+from wsaios.scheduler.core.workflows.live_run import Memory
+from wsaios.sdk.workflows import Workflow
+
+
+def asks(filter_: str = "", **wait_for: Any) -> Workflow:
+    """Works, and then waits for two approvals, one after the other."""
+    flow = Workflow("asks", output="${[steps.one.result, steps.two.result]}")
+    flow.step("first", handler="echo")
+    event = {"event": "go"} | ({"filter": filter_} if filter_ else {}) | wait_for
+    flow.step("one", wait_for=event, depends_on="first")
+    flow.step("two", wait_for={"event": "go"}, depends_on="one")
+    return flow
+
+
+def send(alarm: Alarm, run: int, data: str, event: str = "go", step: str = "") -> Any:
+    return alarm.ask(lambda token: Signal(token, event, data, run, step))
+
+
+def kept(alarm: Alarm) -> int:
+    return sum(number == EARLY for _, number, _ in alarm.ledger.tables.steps)
+
+
+def only(alarm: Alarm) -> Run:
+    (run,) = alarm.runs()
+    return run
+
+
+@pytest.mark.parametrize("dies", [False, True])
+def test_what_comes_early_is_taken_in_its_order_by_one_step_each(*, dies: bool) -> None:
+    alarm = Alarm()
+    run = alarm.start(asks())
+    assert [send(alarm, run, data) for data in ("1", "2", "3")] == [0, 0, 0]
+    if dies:
+        alarm.restart(1000)
+    assert kept(alarm) == 3
+    alarm.end()
+    assert (only(alarm).output, kept(alarm)) == ("[1,2]", 0)
+
+
+def test_who_is_told_that_an_event_is_kept_is_told_so_after_its_commit() -> None:
+    alarm = Alarm()
+    run = alarm.start(asks())
+    effects = alarm.core.step([Signal("token", "go", "1", run)], alarm.now_us)
+    assert ([reply.value for reply in effects.replies], len(effects.commit.steps)) == ([0], 1)
+    alarm.restart(1000)
+    assert kept(alarm) == 0
+    alarm.end()
+    assert alarm.steps()["one"] == "waiting"
+
+
+def test_of_steps_that_wait_the_one_that_has_waited_longest_takes_what_is_sent_to_their_run() -> None:
+    alarm = Alarm()
+    flow = Workflow("both")
+    flow.step("first", handler="echo")
+    flow.step("a", wait_for={"event": "go"}, depends_on="first")
+    flow.step("b", wait_for={"event": "go"})
+    run = alarm.start(flow)
+    alarm.now_us += 1000
+    alarm.end()
+    assert send(alarm, run, "1") == 1
+    assert alarm.steps() == {"first": "succeeded", "a": "waiting", "b": "succeeded"}
+    alarm.restart(1000)
+    assert send(alarm, run, "2") == 1
+    assert (only(alarm).state, kept(alarm)) == (6, 0)
+
+
+def test_an_event_for_a_step_is_kept_for_that_step() -> None:
+    alarm = Alarm()
+    run = alarm.start(asks())
+    assert send(alarm, run, "2", "", "two") == 0
+    alarm.end()
+    assert alarm.steps()["one"] == "waiting"
+    assert send(alarm, run, "1") == 1
+    assert only(alarm).output == "[1,2]"
+
+
+@pytest.mark.parametrize("memory", [1 << 20, 0])
+def test_a_filter_chooses_among_what_was_kept_also_when_it_reads_what_is_not_in_memory(memory: int) -> None:
+    alarm = Alarm()
+    run = alarm.start(asks("event.data > steps.first.result"))
+    for data in ("1", "5", "6"):
+        send(alarm, run, data)
+    alarm.core.runs._steps.memory = Memory(memory)  # noqa: SLF001  # no setting says it
+    alarm.end()
+    assert only(alarm).output == "[5,1]"
+
+
+def test_what_was_kept_is_taken_although_the_time_passes_before_its_filter_can_be_read() -> None:
+    alarm = Alarm()
+    run = alarm.start(asks("event.data > steps.first.result", timeout_s=10))
+    send(alarm, run, "5")
+    alarm.core.runs._steps.memory = Memory(0)  # noqa: SLF001  # as above
+    answer = alarm.ledger.commit(alarm.core.step([alarm.ended()], alarm.now_us).commit)
+    alarm.ledger.commit(alarm.core.step([], alarm.now_us, answer).commit)
+    assert alarm.steps()["one"] == "waiting"
+    alarm.restart(20_000_000)
+    assert alarm.steps()["one"] == "succeeded"
+
+
+def test_a_run_that_is_paused_takes_events_and_goes_on_with_them_later() -> None:
+    alarm = Alarm()
+    run = alarm.start(asks())
+    alarm.ask(lambda token: Act(token, "pause", Scope("run", run)))
+    assert [send(alarm, run, data) for data in ("1", "2")] == [0, 0]
+    alarm.end()
+    alarm.restart(1000)
+    alarm.ask(lambda token: Act(token, "resume", Scope("run", run)))
+    assert only(alarm).output == "[1,2]"
+
+
+def test_what_no_step_will_ever_take_is_refused_and_says_what_the_run_waits_for() -> None:
+    alarm = Alarm()
+    run = alarm.start(asks("event.data > 1"))
+    for event, step in (("come", ""), ("go", "first")):
+        told = str(send(alarm, run, "1", event, step))
+        assert told.endswith("; it waits for 'go' (step 'one'), 'go' (step 'two')")
+        assert f"nothing of it will wait for {'step' if step else 'event'} '{step or event}'" in told
+    alarm.end()
+    send(alarm, run, "2")
+    assert send(alarm, run, "3") == 1
+    assert "it has ended" in str(send(alarm, run, "4"))
+    again = alarm.start(asks())
+    alarm.ask(lambda token: Act(token, "pause", Scope("run", again)))
+    send(alarm, again, "1")
+    alarm.ask(lambda token: Act(token, "cancel", Scope("run", again)))
+    assert "it has ended" in str(send(alarm, again, "2"))
+
+
+@pytest.mark.parametrize("dies", [False, True])
+@pytest.mark.parametrize("how", ["fails", "is cancelled"])
+def test_what_no_step_took_is_there_when_the_run_is_tried_once_more(how: str, *, dies: bool) -> None:
+    alarm = Alarm()
+    run = alarm.start(asks())
+    assert [send(alarm, run, data) for data in ("1", "2", "3")] == [0, 0, 0]
+    if how == "fails":
+        alarm.end(Verdict.GIVEN_UP)
+    else:
+        alarm.ask(lambda token: Act(token, "cancel", Scope("run", run)))
+        alarm.end(Verdict.CANCELLED)
+    assert (RunState(only(alarm).state).ended, kept(alarm)) == (True, 3)
+    if dies:
+        alarm.restart(1000)
+    alarm.ask(lambda token: Act(token, "replay", Scope("run", run)))
+    alarm.end()
+    assert (only(alarm).output, kept(alarm)) == ("[1,2]", 0)
+
+
+def test_so_much_is_kept_for_a_run_and_no_more(monkeypatch: pytest.MonkeyPatch) -> None:
+    alarm = Alarm()
+    run = alarm.start(asks())
+    monkeypatch.setattr(event_waits, "EARLY_EVENTS", 2)
+    large = f'"{"é" * (event_waits.EARLY_BYTES // 2)}"'
+    assert "4 MiB of events are kept for its steps at most" in str(send(alarm, run, large))
+    for data in ("1", "2"):
+        send(alarm, run, data)
+    assert "2 events are kept for its steps, and no more until they take some" in str(send(alarm, run, "3"))
+    alarm.end()
+    assert only(alarm).output == "[1,2]"
+
+
+def test_what_is_sent_again_is_kept_once_also_when_nobody_knows_of_the_first_time() -> None:
+    alarm = Alarm()
+    run = alarm.start(asks())
+
+    def sent(token: str, *, again: bool) -> Signal:
+        return Signal(token, "go", "1", run, "", "client 1", again)
+
+    alarm.step(sent("a", again=False), sent("b", again=True))
+    alarm.step(sent("c", again=True))
+    alarm.restart(1000)
+    alarm.step(sent("d", again=True))
+    assert [alarm.replies[token] for token in "abcd"] == [0] * 4
+    assert kept(alarm) == 1

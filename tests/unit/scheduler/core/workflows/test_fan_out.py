@@ -1,0 +1,72 @@
+"""Dear expressions of steps take a little of each step of the core: nobody else waits for them."""
+
+import pytest
+
+from tests.unit.scheduler.core.triggers.alarm import Alarm
+from wsaios.kernel.task import NewTask
+from wsaios.ports.ledger import Commit
+from wsaios.sdk.workflows import Workflow
+from wsaios.simulation.ledger import SimLedger
+
+NUMBERS = list(range(500))
+FEW = 25
+
+
+@pytest.fixture
+def begun(monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """How many tasks each step of the core began."""
+    sizes: list[int] = []
+    prepare = SimLedger.prepare
+
+    def counted(ledger: SimLedger, commit: Commit) -> object:
+        sizes.append(len(commit.payloads))
+        return prepare(ledger, commit)
+
+    monkeypatch.setattr(SimLedger, "prepare", counted)
+    return sizes
+
+
+def fan(argument: str) -> Workflow:
+    flow = Workflow("fan", input={"x": {"type": "array"}})
+    flow.step("each", handler="echo", foreach="input.x", args={"v": argument})
+    return flow
+
+
+def choices(count: int) -> Workflow:
+    flow = Workflow("choices", input={"x": {"type": "array"}})
+    for number in range(count):
+        flow.step(f"s{number}", handler="echo", when=f"input.x.exists(x, x == {number})")
+    return flow
+
+
+@pytest.mark.parametrize(
+    "flow, given, count",
+    [
+        (fan("${input.x.exists(x, x == item)}"), NUMBERS, 500),
+        (fan("${input.x}"), ["x" * 1000] * 200, 200),
+        (choices(100), NUMBERS, 100),
+    ],
+    ids=["expressions of items", "large arguments", "conditions"],
+)
+def test_what_is_dear_to_begin_begins_a_few_in_each_step(
+    begun: list[int], flow: Workflow, given: list[object], count: int
+) -> None:
+    alarm = Alarm()
+    alarm.start(flow, {"x": given})
+    alarm.until(alarm.now_us)
+    assert sum(begun) == count
+    assert max(begun) < FEW
+
+
+def test_other_work_begins_between_the_items_of_a_dear_fan_out(begun: list[int]) -> None:
+    alarm = Alarm()
+    alarm.start(fan("${input.x.exists(x, x == item)}"), {"x": NUMBERS})
+    alarm.submit(NewTask("echo", b"{}"))
+    assert {} in alarm.started()
+    assert sum(begun) < len(NUMBERS)
+
+
+def test_cheap_items_begin_at_once(begun: list[int]) -> None:
+    alarm = Alarm()
+    alarm.start(fan("${item}"), {"x": NUMBERS})
+    assert max(begun) == len(NUMBERS)
