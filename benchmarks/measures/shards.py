@@ -6,7 +6,7 @@ from typing import Final
 
 from benchmarks.figures import Values
 from benchmarks.processes import Given
-from wsaios.components.executor.executor import TaskExecutor
+from wsaios.components.executor.executor import Executor
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, HandlerSpec, LaneSpec, Shard, Task
@@ -23,7 +23,7 @@ def measure(given: Given) -> Values:
     What came out goes in again as a new task, so that no record is made and none is older than the standing ones.
     """
     n_shards, depth, rounds = given.number("shards"), given.number("depth"), given.number("rounds")
-    executor = TaskExecutor(Ordering())
+    executor = Executor(Ordering())
     executor.lane(LaneSpec(LANE, BATCH))
     executor.handler(HandlerSpec("noop", LANE))
     shards = [Shard(number, "", f"tenant-{number}", "noop", 0, "") for number in range(1, n_shards + 1)]
@@ -53,7 +53,7 @@ def _made(spread: int, rng: random.Random) -> list[Task]:
     return [Task(0, 0, State.READY, 1, 0, None, None, body) for body in bodies]
 
 
-def _push(executor: TaskExecutor, shard: Shard, tasks: list[Task], first: int) -> None:
+def _push(executor: Executor, shard: Shard, tasks: list[Task], first: int) -> None:
     """As intake does it: a number, a time, a place, and in."""
     place, offer = executor.place, executor.offer
     for number, task in enumerate(tasks, first):
@@ -63,7 +63,7 @@ def _push(executor: TaskExecutor, shard: Shard, tasks: list[Task], first: int) -
         offer(task, shard)
 
 
-def _take(executor: TaskExecutor, now_us: int) -> list[Task]:
+def _take(executor: Executor, now_us: int) -> list[Task]:
     """As the cycle does it: the best window, and from it all that no other window has anything better than."""
     taken: list[Task] = []
     while len(taken) < BATCH:

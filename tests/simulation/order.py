@@ -13,11 +13,11 @@ from tests.simulation.red import Check, require
 from tests.simulation.scenario import US_PER_POINT, limit_of
 from tests.simulation.stages import held_back
 from wsaios.components.executor.suspended import Resting
+from wsaios.components.executor.values import Ref
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Flag, Shard, Task
-from wsaios.ports.executor import Ref
 from wsaios.ports.ledger import ReadyAfter
 from wsaios.scheduler.core.dispatch.reorder import ORDER
 from wsaios.scheduler.core.tasks.control import Sweep

@@ -11,7 +11,7 @@ from tests.simulation.driver import Flight
 from tests.simulation.fate import Fate
 from tests.simulation.mishaps import Mishap
 from tests.simulation.red import Check
-from wsaios.components.executor.executor import TaskExecutor
+from wsaios.components.executor.executor import Executor
 from wsaios.components.executor.limits.arbiter import Queues
 from wsaios.components.executor.limits.limiter import Gate
 from wsaios.components.executor.limits.sliding_window import Sliding
@@ -22,6 +22,7 @@ from wsaios.components.executor.ordering.timers import TimerWindow
 from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.components.executor.prefetch import Lent
 from wsaios.components.executor.slots import Slots
+from wsaios.components.executor.values import Span
 from wsaios.kernel import policy
 from wsaios.kernel.policy import Plain, Priority
 from wsaios.kernel.states import State
@@ -29,7 +30,6 @@ from wsaios.kernel.task import Flag, Outcome, Task, clamp_priority
 from wsaios.planning.triggers.due import Due, due
 from wsaios.ports.engine import Work
 from wsaios.ports.events import Reply
-from wsaios.ports.executor import Span
 from wsaios.ports.ledger import Commit, Committed
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.cycle import Cycle
@@ -368,6 +368,6 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
         "calm",
         _patched(Callbacks, "run", _told_twice),
     ),
-    "windows wake nobody": ({Check.IDLE}, "calm", _patched(TaskExecutor, "awake", lambda *_: None)),
+    "windows wake nobody": ({Check.IDLE}, "calm", _patched(Executor, "awake", lambda *_: None)),
 }
 """What is broken: the check that must turn red (or two that both see it), the scenario in which it shows, the break."""

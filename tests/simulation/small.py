@@ -9,7 +9,7 @@ import msgspec
 
 from tests.simulation.language import LANGUAGE
 from tests.simulation.scenario import US_PER_POINT, Scenario
-from wsaios.components.executor.executor import TaskExecutor
+from wsaios.components.executor.executor import Executor
 from wsaios.components.executor.ordering import timers
 from wsaios.kernel.policy import Ordering, Priority
 from wsaios.kernel.task import HandlerSpec, LaneSpec
@@ -32,7 +32,7 @@ class Known:
         self.handlers: dict[str, HandlerSpec] = {}
 
 
-class SmallExecutor(TaskExecutor):
+class SmallExecutor(Executor):
     """Keeps few rows of a shard, and fewer when there are many shards."""
 
     def __init__(self, rows: int, ordering: Ordering) -> None:

@@ -11,7 +11,7 @@ import msgspec
 
 from tests.acceptance.crash.work import Answer, Work
 from wsaios import Context
-from wsaios.components.executor.executor import TaskExecutor
+from wsaios.components.executor.executor import Executor
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Effective, Task
 from wsaios.ledger.postgres.ledger import PostgresLedger
@@ -63,9 +63,9 @@ def acknowledges_early() -> None:
 
 def repeats_at_most_once() -> None:
     """Forget that some tasks may run at most once, and die inside the first of them."""
-    options, once = TaskExecutor.options, Work.once
+    options, once = Executor.options, Work.once
 
-    def careless(self: TaskExecutor, task: Task, handler: str) -> Effective:
+    def careless(self: Executor, task: Task, handler: str) -> Effective:
         return msgspec.structs.replace(options(self, task, handler), at_most_once=False)
 
     async def deadly(self: Work, call: str, context: Context) -> Answer:
@@ -74,7 +74,7 @@ def repeats_at_most_once() -> None:
             os.kill(os.getpid(), signal.SIGKILL)
         return answer
 
-    TaskExecutor.options = careless  # type: ignore[method-assign]
+    Executor.options = careless  # type: ignore[method-assign]
     Work.once = deadly  # type: ignore[method-assign]
 
 

@@ -19,7 +19,6 @@ from wsaios.kernel.policy import Facts, Fcfs, Multifactor, Ordering, Plain, Prio
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Effective, Flag, HandlerSpec, LaneSpec, Options, Shard, Task, effective
-from wsaios.ports.executor import Executor
 
 _OPTIONS_KEPT: Final = 4096
 _READY: Final = int(State.READY)
@@ -28,7 +27,7 @@ _TIMED: Final = frozenset({State.PENDING, State.RETRYING})
 _UNSTARTED: Final = frozenset({State.PENDING, State.READY, State.PAUSED})
 
 
-class TaskExecutor(Shelf):
+class Executor(Shelf):
     """The ready, the waiting-for-a-time and the running, as far as they are in memory."""
 
     def __init__(self, ordering: Ordering) -> None:
@@ -211,7 +210,3 @@ def expiry_of(task: Task) -> int | None:
     if task.state in _UNSTARTED and not task.body.flags & Flag.STARTED:
         return task.expires_us
     return None
-
-
-def _fits(executor: TaskExecutor) -> Executor:
-    return executor

@@ -6,11 +6,11 @@ from itertools import chain, repeat, takewhile
 
 from wsaios.components.executor.limits.limiter import cost_of
 from wsaios.components.executor.ordering.fair_share import Place
+from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.components.executor.ready_index import Shelf
 from wsaios.components.executor.reservation import Seat
 from wsaios.kernel.limit import MANY, REQUESTS
 from wsaios.kernel.task import Effective, Shard
-from wsaios.ports.executor import Window
 from wsaios.ports.ledger import LAST, Rows
 
 
@@ -21,7 +21,7 @@ class Forecast:
         self._shelf = shelf
 
     def others_before(
-        self, lane: str, shard: Shard, place: Place, own: int, windows: Iterable[Window], rests: Mapping[str, int]
+        self, lane: str, shard: Shard, place: Place, own: int, windows: Iterable[ShardWindow], rests: Mapping[str, int]
     ) -> tuple[int, list[Rows]]:
         """Each other tenant starts tasks until it has had what this one will have had when `own` of its tasks began.
 
@@ -31,9 +31,9 @@ class Forecast:
         shares = self._shelf.lanes[lane].shares
         if shares is None:
             return 0, []
-        mine: list[Window] = []
-        better: dict[str, list[Window]] = {}
-        tenants: dict[str, list[Window]] = {tenant: [] for tenant in rests}
+        mine: list[ShardWindow] = []
+        better: dict[str, list[ShardWindow]] = {}
+        tenants: dict[str, list[ShardWindow]] = {tenant: [] for tenant in rests}
         for window in windows:
             first, above = window.place(), window.shard.grade - shard.grade
             if first is None:
@@ -91,7 +91,7 @@ class Forecast:
             return None
         return ends / (places * _mean([1 / max(each) for each in took]))
 
-    def _turns(self, windows: Sequence[Window], rests: int, left_us: float) -> tuple[int, int]:
+    def _turns(self, windows: Sequence[ShardWindow], rests: int, left_us: float) -> tuple[int, int]:
         """How many calls a tenant begins in this time: those known, and up to how many that the ledger has to count."""
         known: list[float] = []
         for us in chain(repeat(0.0, rests), self._calls_us(windows, LAST)):
@@ -103,7 +103,7 @@ class Forecast:
             return len(known), 0
         return rests, len(known) - rests + 1 + int(left_us / max(_mean(known[rests:]), 1.0))
 
-    def _calls_us(self, windows: Iterable[Window], until: Place) -> Iterator[float]:
+    def _calls_us(self, windows: Iterable[ShardWindow], until: Place) -> Iterator[float]:
         """How long each of the tasks in memory that stand before this place is expected to run, the first one first."""
         expected = self._shelf.meter.expected_us
         rows = merge(*(zip(each, repeat(expected(each.shard.handler))) for each in windows))

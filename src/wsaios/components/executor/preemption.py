@@ -6,12 +6,12 @@ from typing import Final, NamedTuple
 
 from wsaios.components.executor.limits.arbiter import Queues
 from wsaios.components.executor.ordering.heads import Head
+from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.components.executor.ready_index import Shelf
 from wsaios.components.executor.reservation import Seat
+from wsaios.components.executor.values import Claim, Ref, Turn
 from wsaios.components.executor.yields import Yields
 from wsaios.kernel.task import Effective, Task
-from wsaios.ports.executor import Claim, Ref, Turn, Window
-from wsaios.ports.executor import Evictions as PortEvictions
 
 _SLACK: Final = 64
 PATIENCE_US: Final = 100_000
@@ -44,7 +44,7 @@ class Evictions:
         self._found: list[_Seated] = []
         self._coming = self._soonest_us = 0
 
-    def inherit(self, old: PortEvictions) -> None:
+    def inherit(self, old: "Evictions") -> None:
         """Take over which calls may have to make room."""
         self.preemptible = old.preemptible
 
@@ -67,7 +67,7 @@ class Evictions:
         """When another call is to be asked, where one that was asked did not react; None: never."""
         return self._again_us
 
-    def waiting(self, lane: str, now_us: int) -> Iterator[Window]:
+    def waiting(self, lane: str, now_us: int) -> Iterator[ShardWindow]:
         """The windows of a lane in which calls may have to give their slots away, best first.
 
         One that is parked when it was looked at hides none of the others.
@@ -88,7 +88,7 @@ class Evictions:
         """Look at all lanes anew."""
         self._again_us = None
 
-    def victims(self, lane: str, window: Window, ahead: int, calls: int, now_us: int) -> tuple[list[Ref], bool]:
+    def victims(self, lane: str, window: ShardWindow, ahead: int, calls: int, now_us: int) -> tuple[list[Ref], bool]:
         """Calls of lower classes that must give their slots to so many better ones at the front of this window.
 
         Or to one that goes on before them: what is taken from a call must not go to another one that is no better.
@@ -110,7 +110,7 @@ class Evictions:
             self._again_us = min(self._again_us or self._soonest_us, self._soonest_us)
         return [each.ref for each in chosen], not claim.goes_on and len(chosen) >= wanted
 
-    def displaced(self, now_us: int) -> tuple[Window, list[tuple[str, Ref]]] | None:
+    def displaced(self, now_us: int) -> tuple[ShardWindow, list[tuple[str, Ref]]] | None:
         """A window that waits for a limit, and the processes of lower classes, with their lanes, that end for it.
 
         Only the best that waits for a limit is served, and only where it can start as soon as they have ended.
@@ -125,7 +125,7 @@ class Evictions:
                 return window, [(seat.lane, seat.refs[0]) for seat in victims]
         return None
 
-    def _in_the_way(self, window: Window, seats: list[Seat], now_us: int) -> list[Seat]:
+    def _in_the_way(self, window: ShardWindow, seats: list[Seat], now_us: int) -> list[Seat]:
         """Those that must end for the first of a window, beside those that do; the highest and oldest are spared."""
         head, shard, slots = window.head(), window.shard, self._shelf.slots
         if head is None:

@@ -9,8 +9,8 @@ from wsaios.components.executor.ordering.timings import Meter
 from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.components.executor.slots import Slots
 from wsaios.components.executor.suspended import Resting
+from wsaios.components.executor.values import Span
 from wsaios.kernel.task import HandlerSpec, LaneKind, Shard, keyed, lane_of
-from wsaios.ports.executor import Span, Window
 
 ROOM: Final = 4096
 ROWS_IN_MEMORY: Final = 65_536
@@ -21,18 +21,18 @@ class Shelf:
 
     def __init__(self) -> None:
         self.handlers: dict[str, HandlerSpec] = {}
-        self.windows: dict[int, Window] = {}
+        self.windows: dict[int, ShardWindow] = {}
         self.lanes: dict[str, Line] = {}
         self.meter = Meter(self.lanes.get)
         self.slots = Slots(self.meter)
         self.resting = Resting()
         self.kinds: dict[str, LaneKind] = {}
         self.queue_slots: dict[str, int] = {}
-        self._touched: dict[int, Window] = {}
+        self._touched: dict[int, ShardWindow] = {}
         self._awake: set[str] = set()
         self._numbers: dict[str, int] = {}
 
-    def open(self, shard: Shard, *, complete: bool) -> Window:
+    def open(self, shard: Shard, *, complete: bool) -> ShardWindow:
         """The window of a shard, made when there is none; `complete` False: the ledger holds rows of it."""
         window = self.windows.get(shard.id)
         if window is None:
@@ -41,23 +41,23 @@ class Shelf:
             self.settle(window)
         return window
 
-    def awake(self, window: Window) -> None:
+    def awake(self, window: ShardWindow) -> None:
         """Say that a window may have something to start."""
         if window.lane and not window.parked:
             self.lanes[window.lane].push(window)
             self._awake.add(window.lane)
 
-    def unpark(self, window: Window) -> None:
+    def unpark(self, window: ShardWindow) -> None:
         """Let a parked window be looked at again."""
         window.parked = ""
         self._touched[window.shard.id] = window
         self.awake(window)
 
-    def touch(self, window: Window) -> None:
+    def touch(self, window: ShardWindow) -> None:
         """Have a window looked at when the step ends."""
         self._touched[window.shard.id] = window
 
-    def touched(self) -> list[Window]:
+    def touched(self) -> list[ShardWindow]:
         """The windows to look at, once."""
         touched, self._touched = self._touched, {}
         return list(touched.values())
@@ -70,7 +70,7 @@ class Shelf:
             awake.update(self.resting.lanes())
         return sorted(awake, key=self._numbers.__getitem__) if len(awake) > 1 else list(awake)
 
-    def choose(self, lane: str) -> Window | None:
+    def choose(self, lane: str) -> ShardWindow | None:
         """The window whose head the policy starts next in a lane; None: there is none."""
         line = self.lanes[lane]
         if line.sole is not None and lane not in self.slots.reserved:
@@ -95,12 +95,12 @@ class Shelf:
         count = len(self.windows)
         return ROOM if count * ROOM <= ROWS_IN_MEMORY else max(64, ROWS_IN_MEMORY // count)
 
-    def drop(self, window: Window) -> None:
+    def drop(self, window: ShardWindow) -> None:
         """Forget a window that has nothing in it nor in the ledger."""
         self.windows.pop(window.shard.id, None)
         self._touched.pop(window.shard.id, None)
 
-    def settle(self, *windows: Window) -> None:
+    def settle(self, *windows: ShardWindow) -> None:
         """Find the lane and the concurrency key of windows; park those whose handler or lane is not there."""
         for window in windows:
             spec = self.handlers.get(window.shard.handler)

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import msgspec
 
+from wsaios.components.executor.values import Ref, Turn
 from wsaios.kernel.task import Effective, Shard
-from wsaios.ports.executor import Ref, Turn
 
 
 class Seat(msgspec.Struct, eq=False, gc=False):

@@ -5,9 +5,8 @@ from collections.abc import Iterator, Mapping
 from wsaios.components.executor.limits.limiters import Gates
 from wsaios.components.executor.ordering.timings import Meter
 from wsaios.components.executor.reservation import Seat
+from wsaios.components.executor.values import AWAITS
 from wsaios.kernel.task import GRADES, Effective, Shard
-from wsaios.ports.executor import AWAITS
-from wsaios.ports.executor import Slots as PortSlots
 
 Ref = tuple[int, int]
 
@@ -140,7 +139,7 @@ class Slots:
             seat.charged += more
             self.meter.undo(seat.lane, seat.shard, -more)
 
-    def inherit(self, old: PortSlots) -> None:
+    def inherit(self, old: "Slots") -> None:
         """Take over who sits, not how many may."""
         for ref in old:
             seat = old.seat(ref)

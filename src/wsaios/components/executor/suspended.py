@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from heapq import heappop, heappush
 
-from wsaios.ports.executor import Ref, Rest
+from wsaios.components.executor.values import Ref, Rest
 
 
 class Resting:

@@ -2,11 +2,11 @@
 
 from collections.abc import Callable
 
+from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.components.executor.ready_index import Shelf
+from wsaios.components.executor.values import RESTS, Claim, Ref, Rest, Span, Turn
 from wsaios.kernel.policy import Facts, Mlfq, Ordering
 from wsaios.kernel.task import Shard, Task
-from wsaios.ports.executor import RESTS, Claim, Ref, Rest, Span, Turn, Window
-from wsaios.ports.executor import Yields as PortYields
 
 
 class Yields:
@@ -82,7 +82,7 @@ class Yields:
             self._line_up(ref, turn)
         return turn
 
-    def inherit(self, old: PortYields) -> None:
+    def inherit(self, old: "Yields") -> None:
         """Take over which calls stand in line: by the ordering of now."""
         self.lifted = old.lifted
         for ref in self._shelf.slots:
@@ -98,7 +98,7 @@ class Yields:
         firsts = self._firsts(lane)
         return self._next(lane, self._shelf.choose(lane) if firsts else None, firsts)
 
-    def _next(self, lane: str, window: Window | None, firsts: dict[int, Rest]) -> Rest | None:
+    def _next(self, lane: str, window: ShardWindow | None, firsts: dict[int, Rest]) -> Rest | None:
         place = None if window is None else window.place()
         if window is None or place is None:
             return min(firsts.values(), default=None)
@@ -127,7 +127,7 @@ class Yields:
         most = 1 if self._shelf.lanes[lane].shares is not None else most
         return Span(rest.place if until is None else min(until, rest.place), most)
 
-    def claim(self, lane: str, window: Window) -> Claim:
+    def claim(self, lane: str, window: ShardWindow) -> Claim:
         """What takes the next slot of this lane: a call that stopped, or what is first in this window."""
         rest, head = self._next(lane, window, self._firsts(lane, free=False)), window.head()
         if rest is None:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from wsaios.components.executor.executor import TaskExecutor
+from wsaios.components.executor.executor import Executor
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.task import HandlerSpec, LaneSpec
@@ -22,7 +22,7 @@ def assemble(
     recover: bool = True,
 ) -> Core:
     """A core over what the ledger says; `died` and `recover` as in `Core`."""
-    executor = TaskExecutor(ordering)
+    executor = Executor(ordering)
     for spec in specs:
         if isinstance(spec, LaneSpec):
             executor.lane(spec)

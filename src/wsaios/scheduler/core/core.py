@@ -5,6 +5,9 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Final
 
+from wsaios.components.executor.executor import Executor
+from wsaios.components.executor.ordering.timers import TimerWindow
+from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import Ordering
@@ -15,7 +18,6 @@ from wsaios.kernel.trigger import TriggerSpec
 from wsaios.ports import events as ev
 from wsaios.ports.components import Hub
 from wsaios.ports.engine import AttemptRef, Report, Work
-from wsaios.ports.executor import Executor, Timer, Window
 from wsaios.ports.ledger import Answer, Committed, DueAfter, ExpiringAfter, Opening, ReadyAfter
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.dispatch.limits import Bounds
@@ -425,7 +427,7 @@ class Core:
                 book.forget(task)
         self._leftovers.sweep()
 
-    def _loaded(self, window: Window, limit: int, answer: Answer) -> None:
+    def _loaded(self, window: ShardWindow, limit: int, answer: Answer) -> None:
         tasks, executor = answer.tasks, self.executor
         if executor.windows.get(window.shard.id) is not window:
             return
@@ -443,7 +445,7 @@ class Core:
         executor.touch(window)
         executor.awake(window)
 
-    def _timed(self, timer: Timer, answer: Answer) -> None:
+    def _timed(self, timer: TimerWindow, answer: Answer) -> None:
         tasks, bound = answer.tasks, None
         if len(tasks) >= timer.refill:
             last = tasks[-1]

@@ -2,11 +2,14 @@
 
 from collections.abc import Iterable, Sequence
 
+from wsaios.components.executor.executor import Executor
+from wsaios.components.executor.preemption import Evictions
+from wsaios.components.executor.values import RESTS
+from wsaios.components.executor.yields import Yields
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Task
 from wsaios.ports.engine import AttemptRef, Ended, Freed, Report, Resumed, Unbegun, Work, WorkerLost
 from wsaios.ports.events import Effects
-from wsaios.ports.executor import RESTS, Evictions, Executor, Yields
 from wsaios.scheduler.core.state.task_table import Book
 
 Ref = tuple[int, int]

@@ -8,13 +8,13 @@ from operator import attrgetter
 from statistics import fmean
 from typing import Final, NamedTuple
 
+from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import TOO_MUCH, Held
 from wsaios.kernel.states import State
 from wsaios.kernel.task import CALLBACK_HANDLER, GRADES, Shard, Task, keyed
 from wsaios.kernel.views import amount, moment
 from wsaios.planning.callbacks import HOW_TO_SIGN
-from wsaios.ports.executor import Window
 from wsaios.ports.ledger import TaskView
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
@@ -48,7 +48,7 @@ def rests(core: Core, task: Task) -> tuple[Place, int] | None:
 class Bottleneck(NamedTuple):
     """A limit or a concurrency key: the windows under it, and the wait in µs behind so many (tasks, calls)."""
 
-    windows: list[Window]
+    windows: list[ShardWindow]
     wait_us: Callable[[tuple[int, int], int], float | None]
 
 
@@ -74,7 +74,7 @@ def bottlenecks(core: Core, view: TaskView, task: Task) -> list[Bottleneck]:
     return found
 
 
-def rivals(core: Core, lane: str) -> tuple[list[Window], list[tuple[Place, str]]]:
+def rivals(core: Core, lane: str) -> tuple[list[ShardWindow], list[tuple[Place, str]]]:
     """What may go before a task in a lane: the windows, and the calls that wait to go on, with places and tenants."""
     windows = core.executor.windows
     seats = ((ref, core.executor.slots.seat(ref)) for ref in core.executor.resting.refs())

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import UnknownBatch, UnknownTask
 from wsaios.kernel.ids import IdRange, encode
@@ -16,7 +17,6 @@ from wsaios.kernel.stage import THEN, queues
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, Entry, Outcome, Task
 from wsaios.kernel.views import UNOWNED, BatchView, Overview, Status, Transition, Why, amount, moment, moment_or_none
-from wsaios.ports.executor import Window
 from wsaios.ports.ledger import PausedKeys, Reads, Rows, TaskView
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.state.working_set import over
@@ -244,7 +244,7 @@ class Inspector:
         self,
         view: TaskView,
         place: explain.Place,
-        windows: Sequence[Window] = (),
+        windows: Sequence[ShardWindow] = (),
         rests: Sequence[tuple[explain.Place, str]] = (),
     ) -> tuple[int, int]:
         """How many tasks of its shard and of these stand before a place, and how many calls these are."""

@@ -4,7 +4,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from wsaios.components.executor.suspended import Resting
-from wsaios.ports.executor import Ref, Rest
+from wsaios.components.executor.values import Ref, Rest
 
 LANES = ("default", "other")
 TENANTS = ("", "a", "b")

@@ -3,12 +3,13 @@
 import pytest
 
 from tests.unit.components.executor.tasks import ready
-from wsaios.components.executor.executor import TaskExecutor
+from wsaios.components.executor.executor import Executor
+from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.components.executor.preemption import PATIENCE_US
+from wsaios.components.executor.values import Span
 from wsaios.kernel.policy import FairShare, Mlfq, Ordering
 from wsaios.kernel.states import State
 from wsaios.kernel.task import GRADES, HandlerSpec, LaneKind, LaneSpec, Shard, Task, effective
-from wsaios.ports.executor import Span, Window
 
 MLFQ = Mlfq(quanta_ms=(4.0, 8.0), boost_s=1.0)
 FENCE = 1
@@ -19,7 +20,7 @@ class Hall:
     """An executor with one lane, in which calls sit and tasks wait."""
 
     def __init__(self, slots: int, ordering: Ordering | None = None, kind: LaneKind = "async") -> None:
-        self.executor = TaskExecutor(ordering or Ordering())
+        self.executor = Executor(ordering or Ordering())
         self.executor.lane(LaneSpec("lane", slots, kind))
         self.executor.handler(HandlerSpec("work", "lane", preemptible=True))
         self.yields = self.executor.yields
@@ -42,7 +43,7 @@ class Hall:
         shard = next(shard for shard in self.shards.values() if shard.id == task.shard)
         self.yields.rest((task.id, task.fence), task, shard, now_us, used_up=used_up)
 
-    def waits(self, number: int, key: int, grade: int = DEFAULT, *, tenant: str = "default") -> Window:
+    def waits(self, number: int, key: int, grade: int = DEFAULT, *, tenant: str = "default") -> ShardWindow:
         task, shard = ready(number, key), self.shard(grade, tenant)
         task.shard = shard.id
         self.executor.offer(task, shard)

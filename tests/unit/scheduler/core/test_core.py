@@ -3,7 +3,7 @@
 from random import Random
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.components.executor.executor import TaskExecutor
+from wsaios.components.executor.executor import Executor
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, HandlerSpec, LaneSpec, NewTask, Options
@@ -17,7 +17,7 @@ NOW_US = 1_800_000_000_000_000
 
 
 def new_core(ledger: SimLedger, *handlers: HandlerSpec, slots: int = 10) -> Core:
-    executor = TaskExecutor(Ordering())
+    executor = Executor(Ordering())
     executor.lane(LaneSpec("default", slots))
     for handler in handlers:
         executor.handler(handler)

@@ -13,9 +13,10 @@ from wsaios.components.executor.limits.limiters import Gates
 from wsaios.components.executor.limits.reasons import behind, too_much, words
 from wsaios.components.executor.limits.wait_list import LIMIT, Place, Waiting
 from wsaios.components.executor.ordering.fair_share import passes
+from wsaios.components.executor.ordering.window import ShardWindow
+from wsaios.components.executor.reservation import Seat
 from wsaios.kernel.limit import MANY, NEVER, REQUESTS, TASKS, Held
 from wsaios.kernel.task import Effective, HandlerSpec, Shard, Task
-from wsaios.ports.executor import Seat, Window
 
 _UNKNOWN_US: Final = 60_000_000
 """So long a call is taken to last while none of its handler has ended."""
@@ -40,14 +41,14 @@ class Queues:
     def __init__(
         self,
         gates: Gates,
-        windows: Mapping[int, Window],
+        windows: Mapping[int, ShardWindow],
         options: Callable[[Task, str], Effective],
         slot_us: Callable[[str, int, int], int],
     ) -> None:
         """`options` finds those that apply to a task, `slot_us` when a slot of a lane may be free."""
         self.gates = gates
         self.moved = False
-        self.heeds: Callable[[Window], bool] = lambda _: True
+        self.heeds: Callable[[ShardWindow], bool] = lambda _: True
         self.waiting = Waiting(gates, windows, options)
         self._windows = windows
         self._options = options
@@ -60,7 +61,7 @@ class Queues:
         self._again = False
         self._rest: dict[str, int] = {}
 
-    def rows(self, window: Window, spec: HandlerSpec, now_us: int) -> int:
+    def rows(self, window: ShardWindow, spec: HandlerSpec, now_us: int) -> int:
         """How many of the tasks at the front may start now; 0: it must wait, and is in line for that.
 
         NEVER: it asks for more than there is.
@@ -102,7 +103,7 @@ class Queues:
                 return False
         return True
 
-    def started(self, window: Window) -> None:
+    def started(self, window: ShardWindow) -> None:
         """Some of a window started, or it may be under other limits now: it waits no longer, and others may be next."""
         number = window.shard.id
         self.waiting.remove(number)
@@ -111,7 +112,7 @@ class Queues:
                 self.gates.stirred[gate.name] = None
                 self.moved, self._again = True, False
 
-    def claim(self, window: Window, now_us: int) -> None:
+    def claim(self, window: ShardWindow, now_us: int) -> None:
         """A process ends for the first task of this window: what that needs of limits is left to it from now on."""
         number = window.shard.id
         for gate in self.gates.of(window.shard, window.lane):
@@ -141,7 +142,7 @@ class Queues:
                 self.gates.stirred[each.name] = None
                 self.moved = True
 
-    def wake(self, now_us: int) -> list[Window]:
+    def wake(self, now_us: int) -> list[ShardWindow]:
         """The windows that may have something to start since some of a limit is free, best first.
 
         When none of them did, twice as many the next time.
@@ -192,7 +193,7 @@ class Queues:
             heappop(times)
         return times[0][0] if times else None
 
-    def let_go(self) -> list[Window]:
+    def let_go(self) -> list[ShardWindow]:
         """Other limits hold: nobody waits for the old ones."""
         for number in list(self._at):
             self.waiting.remove(number)
@@ -212,7 +213,7 @@ class Queues:
                 return too_much(gate, options, unit)
         return ""
 
-    def lacks(self, window: Window, now_us: int) -> Gate | None:
+    def lacks(self, window: ShardWindow, now_us: int) -> Gate | None:
         """The limit of which a window waits for something that calls give back when they end; None: for none."""
         gate, head = self._at.get(window.shard.id), window.head()
         if gate is None or head is None:
@@ -220,7 +221,7 @@ class Queues:
         lacks = gate.lacks(self._options(head, window.shard.handler), now_us)
         return gate if any(unit == TASKS or gate.capacity(unit) is not None for unit in lacks) else None
 
-    def why(self, window: Window, now_us: int) -> Held | None:
+    def why(self, window: ShardWindow, now_us: int) -> Held | None:
         """For which limit the first of a window waits; None: it does not."""
         gate, head = self._at.get(window.shard.id), window.head()
         if gate is None or head is None or window.parked != LIMIT:
@@ -230,7 +231,7 @@ class Queues:
         detail = words(gate, options, now_us) or behind(gate, self._lack_of_better(gate, window, head, now_us))
         return Held(gate.name, detail, tuple(dict.fromkeys(task for task, _ in refs)))
 
-    def _lack_of_better(self, gate: Gate, window: Window, head: Task, now_us: int) -> str:
+    def _lack_of_better(self, gate: Gate, window: ShardWindow, head: Task, now_us: int) -> str:
         """What the best of those waits for that go first under a limit."""
         found = [
             (best.key, best.id, other, best)
@@ -246,12 +247,12 @@ class Queues:
         lack = "" if at is None else words(at, self._needs(at, other, best), now_us)
         return lack or f"a slot of lane {other.lane!r}"
 
-    def _needs(self, gate: Gate, window: Window, head: Task) -> Effective:
+    def _needs(self, gate: Gate, window: ShardWindow, head: Task) -> Effective:
         """What the next call of a window waits for under a limit."""
         wait, options = gate.queue.get(window.shard.id), self._options(head, window.shard.handler)
         return options if wait is None else gathered(gate, options, _together(window, options, wait.rows))
 
-    def _wait(self, gate: Gate, window: Window, head: Task, rows: int, now_us: int) -> None:
+    def _wait(self, gate: Gate, window: ShardWindow, head: Task, rows: int, now_us: int) -> None:
         number = window.shard.id
         wait = gate.queue.get(number)
         if wait is None:
@@ -352,7 +353,7 @@ class Queues:
                 left = [each for each in left if each]
         return found
 
-    def _goes_first(self, other: Window, best: Task, window: Window, head: Task) -> bool:
+    def _goes_first(self, other: ShardWindow, best: Task, window: ShardWindow, head: Task) -> bool:
         """Whether another window starts its first before this one, as their lane chooses."""
         theirs, mine = (best.key, best.id), (head.key, head.id)
         if self.waiting.had is None or other.lane != window.lane:
@@ -378,7 +379,7 @@ class Queues:
                 if count >= rows << self._looks and not passed:
                     break
 
-    def _better(self, gate: Gate, window: Window, head: Task) -> Iterator[tuple[Window, Task]]:
+    def _better(self, gate: Gate, window: ShardWindow, head: Task) -> Iterator[tuple[ShardWindow, Task]]:
         """Those in the queue of a limit that go before this window, each with its first task."""
         # Where all need the same nobody lacks what this one finds.
         for line in self.waiting.lines(gate) if gate.varied else ():
@@ -394,7 +395,7 @@ class Queues:
             if other is not None and best is not None and self._goes_first(other, best, window, head):
                 yield other, best
 
-    def _beside(self, gate: Gate, window: Window, head: Task, rows: int, now_us: int, *, single: bool) -> int:
+    def _beside(self, gate: Gate, window: ShardWindow, head: Task, rows: int, now_us: int, *, single: bool) -> int:
         """How many of `rows` may start beside what better ones that wait for this limit need of it."""
         mine, took_us = self._options(head, window.shard.handler), self.gates.run_us(window.shard.handler)
         for other, best in self._better(gate, window, head):
@@ -422,7 +423,7 @@ class Queues:
                 return 0
         return rows
 
-    def _back_in_time(self, gate: Gate, other: Window, theirs: Effective, took_us: int, now_us: int) -> set[str]:
+    def _back_in_time(self, gate: Gate, other: ShardWindow, theirs: Effective, took_us: int, now_us: int) -> set[str]:
         """What a call that takes so long has given back of a limit before a better task has all else that it needs."""
         wait, at = gate.queue[other.shard.id], self._at.get(other.shard.id)
         if other.parked == LIMIT and at is not None:
@@ -439,7 +440,7 @@ class Queues:
         return back
 
 
-def _together(window: Window, options: Effective, most: int) -> int:
+def _together(window: ShardWindow, options: Effective, most: int) -> int:
     """For how many rows of a window, up to `most`, its next call would pay."""
     if window.shard.concurrency_key:
         most = min(most, options.concurrency_limit)

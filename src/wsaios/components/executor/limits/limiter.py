@@ -10,9 +10,9 @@ from wsaios.components.executor.limits.adaptive import Learner
 from wsaios.components.executor.limits.sliding_window import Sliding, Used
 from wsaios.components.executor.limits.token_bucket import Bucket
 from wsaios.components.executor.reservation import Seat
+from wsaios.components.executor.values import AWAITS
 from wsaios.kernel.limit import MANY, MILLION, REQUESTS, TASKS, Limit, Rate, millionths
 from wsaios.kernel.task import Effective
-from wsaios.ports.executor import AWAITS
 
 HOLD_US: Final = 1_000_000
 """After so long worse ones leave what a task needs of one limit, while it waits for its slot or for another limit."""

@@ -6,9 +6,9 @@ from typing import Final
 from wsaios.components.executor.limits.limiter import Gate, cost_of
 from wsaios.components.executor.limits.usage import Usage
 from wsaios.components.executor.reservation import Seat
+from wsaios.components.executor.values import Ref
 from wsaios.kernel.limit import EACH, MILLION, TASKS, Limit, LimitView
 from wsaios.kernel.task import CALLBACK_HANDLER, Shard
-from wsaios.ports.executor import Ref
 
 _KEPT: Final = 4096
 Under = tuple[str, str, str, str]

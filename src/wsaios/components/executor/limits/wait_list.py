@@ -7,8 +7,8 @@ from typing import Final, NamedTuple
 
 from wsaios.components.executor.limits.limiter import Gate
 from wsaios.components.executor.limits.limiters import Gates
+from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.kernel.task import Effective, Task
-from wsaios.ports.executor import Window
 
 LIMIT: Final = "limit"
 Place = tuple[tuple[int, int], int]
@@ -32,7 +32,9 @@ class Waiting:
     `at` is the limit that each shard is parked for; `had` None: tenants do not share.
     """
 
-    def __init__(self, gates: Gates, windows: Mapping[int, Window], options: Callable[[Task, str], Effective]) -> None:
+    def __init__(
+        self, gates: Gates, windows: Mapping[int, ShardWindow], options: Callable[[Task, str], Effective]
+    ) -> None:
         self.at: dict[int, Gate] = {}
         self.had: Had | None = None
         self._gates = gates
@@ -72,7 +74,7 @@ class Waiting:
         for number in self.at:
             self.changed(number)
 
-    def lines(self, gate: Gate) -> Iterator[Iterator[Window]]:
+    def lines(self, gate: Gate) -> Iterator[Iterator[ShardWindow]]:
         """For each sort the windows that are parked for a limit, as their lane would choose among them."""
         for number in self._stale.pop(gate, ()):
             self._file(gate, number)
@@ -85,7 +87,7 @@ class Waiting:
             if window is None or window.place() is None:
                 self._forget(gate, number)
 
-    def _line(self, lane: str, tenants: dict[str, list[Place]]) -> Iterator[Window]:
+    def _line(self, lane: str, tenants: dict[str, list[Place]]) -> Iterator[ShardWindow]:
         for tenant in tenants if self.had is None else sorted(sorted(tenants), key=self.had(lane)):
             for place, number in tenants[tenant]:
                 window = self._windows.get(number)

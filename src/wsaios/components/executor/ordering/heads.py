@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from heapq import heapify, heappop, heappush, heapreplace
 from typing import Final
 
-from wsaios.ports.executor import Window
+from wsaios.components.executor.ordering.window import ShardWindow
 
 _SLACK: Final = 64
 
@@ -15,12 +15,12 @@ Head = tuple[int, int, int]
 class Heads:
     """A heap with one living entry for each window that may start something; parked windows are not in it."""
 
-    def __init__(self, windows: Mapping[int, Window], lane: str) -> None:
+    def __init__(self, windows: Mapping[int, ShardWindow], lane: str) -> None:
         self._windows = windows
         self._lane = lane
         self._heap: list[Head] = []
 
-    def push(self, window: Window) -> None:
+    def push(self, window: ShardWindow) -> None:
         """Say that the head of the window may have become better, or that it is no longer parked."""
         place = window.place()
         if place is None or (window.queued is not None and window.queued <= place):

@@ -5,14 +5,15 @@ from functools import partial
 
 from wsaios.components.executor.ordering.fair_share import Place, Shares, Turns, passes
 from wsaios.components.executor.ordering.heads import Head, Heads
+from wsaios.components.executor.ordering.window import ShardWindow
+from wsaios.components.executor.values import Span
 from wsaios.kernel.limit import MANY
-from wsaios.ports.executor import Span, Window
 
 
 class Group:
     """The windows of one class of work in a lane, tenant by tenant where they share, else all together."""
 
-    def __init__(self, windows: Mapping[int, Window], lane: str, shares: Shares | None) -> None:
+    def __init__(self, windows: Mapping[int, ShardWindow], lane: str, shares: Shares | None) -> None:
         self._windows = windows
         self._lane = lane
         self._shares = shares
@@ -21,7 +22,7 @@ class Group:
         self._turns = None if shares is None else Turns(shares, self._waits)
         self._chosen = ""
 
-    def push(self, window: Window) -> None:
+    def push(self, window: ShardWindow) -> None:
         """Say that the head of the window may have become better, or that it is no longer parked."""
         if self._turns is None:
             self.all.push(window)
@@ -85,7 +86,7 @@ class Group:
 class Line:
     """The groups of one lane. `sole`: there is one, and tenants do not matter: its heads are all there is to choose."""
 
-    def __init__(self, windows: Mapping[int, Window], lane: str, shares: Shares | None) -> None:
+    def __init__(self, windows: Mapping[int, ShardWindow], lane: str, shares: Shares | None) -> None:
         """`shares` None: tenants do not matter."""
         self._new = partial(Group, windows, lane, shares)
         self._groups: dict[int, Group] = {}
@@ -94,7 +95,7 @@ class Line:
         self._at = 0
         self._place: Place = (0, 0)
 
-    def push(self, window: Window) -> None:
+    def push(self, window: ShardWindow) -> None:
         """Say that the head of the window may have become better, or that it is no longer parked."""
         grade = window.shard.grade
         group = self._groups.get(grade)

@@ -5,11 +5,12 @@ from collections.abc import Iterable
 from collections.abc import Set as AbstractSet
 from typing import Final
 
+from wsaios.components.executor.ordering.window import ShardWindow
+from wsaios.components.executor.values import Ref
 from wsaios.kernel.limit import MANY, NEVER
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Effective, Flag, Shard, Task
 from wsaios.ports.engine import AttemptRef, Resumed, Work
-from wsaios.ports.executor import Ref, Window
 from wsaios.scheduler.core.dispatch.batch_budget import Purse
 from wsaios.scheduler.core.dispatch.priority_inheritance import Lifting
 from wsaios.scheduler.core.dispatch.quarantine import Quarantine, pause_for_want
@@ -124,7 +125,7 @@ class Cycle:
                 self._executor.unpark(window)
                 self._goes_first(window)
 
-    def _goes_first(self, window: Window) -> None:
+    def _goes_first(self, window: ShardWindow) -> None:
         """What becomes free is for the best, in whatever lane that waits."""
         place = window.place()
         if place is not None:
@@ -155,7 +156,7 @@ class Cycle:
         opened = set(self._open()) if lanes else set()
         return [lane for lane in lanes if lane in opened]
 
-    def _heeds(self, window: Window) -> bool:
+    def _heeds(self, window: ShardWindow) -> bool:
         """Whether people let the tasks of a window start."""
         return self._lets(window.shard, window.lane)
 
@@ -224,7 +225,7 @@ class Cycle:
             return False
         return not self._executor.options(task, shard.handler).at_most_once
 
-    def _best(self, lane: str) -> Window | None:
+    def _best(self, lane: str) -> ShardWindow | None:
         """The window whose head starts next, after calls that go on before it."""
         if self._executor.resting:
             self._go_on(lane)
@@ -283,7 +284,7 @@ class Cycle:
     def _preempt(self, lane: str) -> None:
         """Have calls of lower classes make room for better ones that wait; which they do when their engine says so."""
         executor = self._executor
-        asked, claims = Counter[object](), list[Window]()
+        asked, claims = Counter[object](), list[ShardWindow]()
         ahead, slots = 0, executor.slots.slots(lane)
         for window in executor.evictions.waiting(lane, self._book.now_us):
             calls = 0 if self._blocked(window) else self._calls(window, lane, asked)
@@ -317,7 +318,7 @@ class Cycle:
         self._queues.moved = True
         return True
 
-    def _calls(self, window: Window, lane: str, asked: Counter[object]) -> int:
+    def _calls(self, window: ShardWindow, lane: str, asked: Counter[object]) -> int:
         """How many slots a window can make use of now; `asked` is what was let before: calls by limit, tasks by key."""
         executor, shard, head, key = self._executor, window.shard, window.head(), window.shard.concurrency_key
         if head is None:
@@ -356,7 +357,7 @@ class Cycle:
         book.move(task, State.READY, GAVE_WAY, fence=True)
         executor.offer(task, book.shards[task.shard])
 
-    def _blocked(self, window: Window) -> bool:
+    def _blocked(self, window: ShardWindow) -> bool:
         paused, shard = self._book.paused, window.shard
         self._places = self._places_after(shard) if shard.batch else MANY
         if paused and shard.batch and f"batch:{shard.batch}" in paused:
@@ -398,7 +399,7 @@ class Cycle:
                 return True
         return False
 
-    def _could_start(self, window: Window, head: Task) -> bool:
+    def _could_start(self, window: ShardWindow, head: Task) -> bool:
         """Whether the first of a window could start if it went before all others."""
         shard, lane, executor = window.shard, window.lane, self._executor
         if not self._lets(shard, lane) or (shard.batch and not self._places_after(shard)):
@@ -423,12 +424,12 @@ class Cycle:
         self._keyed.setdefault((shard.batch, queue.handler), []).append(shard.id)
         return 0
 
-    def _set_aside(self, window: Window) -> None:
+    def _set_aside(self, window: ShardWindow) -> None:
         """The first asks for more than there is."""
         (task,) = window.take(1, self._book.now_us)
         pause_for_want(self._book, task, self._queues.never(task, window.shard, window.lane))
 
-    def _start(self, window: Window, head: Task, lane: str, *, lent: bool) -> None:
+    def _start(self, window: ShardWindow, head: Task, lane: str, *, lent: bool) -> None:
         book, executor, shard = self._book, self._executor, window.shard
         spec = executor.handlers[shard.handler]
         options = executor.options(head, shard.handler)
@@ -449,7 +450,7 @@ class Cycle:
         if self._gates.any:
             self._queues.started(window)
 
-    def _room_of_key(self, window: Window, head: Task) -> int:
+    def _room_of_key(self, window: ShardWindow, head: Task) -> int:
         """How many may start under the concurrency key of a window; 0: it waits for that."""
         shard, executor = window.shard, self._executor
         if not shard.concurrency_key:
@@ -462,14 +463,14 @@ class Cycle:
         self._queues.left(shard.id)
         return 0
 
-    def _key_is_taken(self, window: Window) -> bool:
+    def _key_is_taken(self, window: ShardWindow) -> bool:
         shard, head = window.shard, window.head() if window.shard.concurrency_key else None
         if head is None:
             return False
         options = self._executor.options(head, shard.handler)
         return self._executor.slots.key_room(shard.concurrency_key, options.concurrency_limit) <= 0
 
-    def _wait_for_key(self, window: Window) -> None:
+    def _wait_for_key(self, window: ShardWindow) -> None:
         window.parked, self._waits = "key", True
         self._keyed.setdefault(window.shard.concurrency_key, []).append(window.shard.id)
 
@@ -542,7 +543,7 @@ class Cycle:
             if unit not in known:
                 self._book.warn(UNLIMITED, handler=shard.handler, unit=unit, limited=sorted(known))
 
-    def _fills_up(self, window: Window, most: int, max_wait_us: int) -> bool:
+    def _fills_up(self, window: ShardWindow, most: int, max_wait_us: int) -> bool:
         """Whether an under-filled micro-batch should still wait for more rows."""
         if not window.complete or len(window) >= most * 2 or window.ready(most) >= most:
             return False

@@ -1,7 +1,8 @@
 """Calls that stopped at a checkpoint and keep what a better task waits for go on from the place of that one."""
 
+from wsaios.components.executor.reservation import Seat
+from wsaios.components.executor.values import Ref
 from wsaios.kernel.task import Shard, Task
-from wsaios.ports.executor import Ref, Seat
 from wsaios.scheduler.core.state.task_table import Book
 
 Place = tuple[int, int, str]

@@ -4,12 +4,12 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.components.executor.values import RESTS
 from wsaios.kernel.ids import IdRange
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.task import Batch
 from wsaios.ports.engine import AttemptRef
 from wsaios.ports.events import Reorder
-from wsaios.ports.executor import RESTS
 from wsaios.ports.ledger import Answer, LiveAfter
 from wsaios.scheduler.core.state.task_table import Book
 

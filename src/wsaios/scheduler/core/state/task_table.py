@@ -5,6 +5,9 @@ from typing import Final
 
 import msgspec
 
+from wsaios.components.executor.executor import Executor
+from wsaios.components.executor.reservation import Seat
+from wsaios.components.executor.values import Ref
 from wsaios.kernel.errors import IllegalTransition
 from wsaios.kernel.ids import encode
 from wsaios.kernel.stage import THEN
@@ -12,7 +15,6 @@ from wsaios.kernel.states import ALLOWED, State
 from wsaios.kernel.task import CALLBACK_HANDLER, HISTORY_KEPT, Batch, Codec, Failure, Flag, Outcome, Shard, Task, keyed
 from wsaios.ports.engine import Attempt, AttemptRef, Resumed
 from wsaios.ports.events import Closed
-from wsaios.ports.executor import Executor, Ref, Seat
 from wsaios.ports.ledger import Opening, Passed, Payload
 from wsaios.scheduler.core.state.stage_counts import Key, Standing
 from wsaios.scheduler.core.state.working_set import Draft, finished

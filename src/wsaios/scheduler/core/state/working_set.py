@@ -4,12 +4,12 @@ from collections import Counter, deque
 from collections.abc import Iterable
 from typing import Any, Final
 
+from wsaios.components.executor.executor import Executor
 from wsaios.kernel.ids import IdMaker
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, NewTask, Shard, Task, grade_of
 from wsaios.planning.callbacks import Ended
 from wsaios.ports.events import Effects, Reply, Token
-from wsaios.ports.executor import Executor
 from wsaios.ports.ledger import Commit, Opening, Payload, Question, ReadyAfter
 
 SEALED: Final = "its batch was sealed"

@@ -7,12 +7,12 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.kernel.errors import NotPossible, UnknownBatch, UnknownLane, UnknownTask
 from wsaios.kernel.ids import IdRange, encode, of_ledger
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, BatchState, Flag, Outcome, Task, lane_of
 from wsaios.ports.events import Act, Scope, Token
-from wsaios.ports.executor import Window
 from wsaios.ports.ledger import Answer, BatchById, ById, EndedAfter, LiveAfter
 from wsaios.scheduler.core.state.task_table import Book, free_keys
 from wsaios.scheduler.core.state.working_set import CALLED_OFF, finished
@@ -121,7 +121,7 @@ class Verbs:
                 break
         return frozenset(lanes)
 
-    def empties(self, window: Window) -> bool:
+    def empties(self, window: ShardWindow) -> bool:
         """Whether a cancel under way will end the tasks of a shard; until it is over, none of them is loaded in vain.
 
         Nor does a batch stand in the way of others meanwhile, if all of it is cancelled.

@@ -6,6 +6,8 @@ Those whose fence is over are counted and refused.
 from collections.abc import Sequence
 from typing import Final
 
+from wsaios.components.executor.reservation import Seat
+from wsaios.components.executor.values import HANGS
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.limit import REFUSALS, millionths
@@ -40,7 +42,6 @@ from wsaios.ports.engine import (
     Yielded,
 )
 from wsaios.ports.events import Event, Reported
-from wsaios.ports.executor import HANGS, Seat
 from wsaios.ports.ledger import Payload
 from wsaios.scheduler.core.state.task_table import Book
 from wsaios.scheduler.core.tasks.stages import Stages

@@ -8,7 +8,6 @@ from wsaios.components.executor.ordering.heads import Heads
 from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Shard
-from wsaios.ports.executor import Window
 
 SHARDS = st.integers(1, 4)
 LANE = "default"
@@ -19,12 +18,12 @@ class HeadsMachine(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.windows: dict[int, Window] = {number: self.window(number, complete=True) for number in range(1, 5)}
+        self.windows: dict[int, ShardWindow] = {number: self.window(number, complete=True) for number in range(1, 5)}
         self.heads = Heads(self.windows, LANE)
         self.number = 0
 
     @staticmethod
-    def window(number: int, *, complete: bool) -> Window:
+    def window(number: int, *, complete: bool) -> ShardWindow:
         window = ShardWindow(Shard(number, LANE, "default", "echo", 0, ""), complete=complete)
         window.lane = LANE
         return window

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wsaios.components.executor.executor import TaskExecutor
+from wsaios.components.executor.executor import Executor
 from wsaios.kernel.policy import FairShare, Fcfs, Ordering
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, HandlerSpec, LaneSpec, Shard, Task, effective
@@ -18,7 +18,7 @@ class Rig:
     """An executor with a lane of some slots, and a clock that is moved by hand."""
 
     def __init__(self, slots: int, fair: FairShare | None = None, reserved: dict[str, int] | None = None) -> None:
-        self.executor = TaskExecutor(Ordering(Fcfs(), fair))
+        self.executor = Executor(Ordering(Fcfs(), fair))
         self.executor.lane(LaneSpec(LANE, slots, reserved=reserved or {}))
         self.executor.handler(HandlerSpec("work", LANE))
         self.shards: dict[tuple[str, int], Shard] = {}

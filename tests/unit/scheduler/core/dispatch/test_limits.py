@@ -6,13 +6,13 @@ from typing import Any
 import pytest
 
 from tests.unit.scheduler.rig import NOW_US, Rig
+from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.kernel.limit import Learn, Limit, LimitView, Rate, amounts
 from wsaios.kernel.stage import Stage
 from wsaios.kernel.states import State
 from wsaios.kernel.task import CALLBACK_HANDLER, Batch, Failure, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.ports.engine import Aside, AttemptRef, Ended, Noted, Unbegun, Verdict, Work, WorkerLost
 from wsaios.ports.events import Act, OpenBatch, Reported, Scope, SealBatch, SetLimits, StageRows
-from wsaios.ports.executor import Window
 
 SPECS: tuple[LaneSpec | HandlerSpec, ...] = (
     LaneSpec("default", 100),
@@ -52,7 +52,7 @@ def view(made: Rig, on: str) -> LimitView:
     return next(each for each in made.core.executor.slots.gates.views(made.now_us) if each.limit.on == on)
 
 
-def window_of(made: Rig, number: int) -> Window:
+def window_of(made: Rig, number: int) -> ShardWindow:
     return made.core.executor.windows[made.core.book.tasks[number].shard]
 
 
