@@ -23,32 +23,32 @@ if __name__ == "__main__":
 from benchmarks.loops import FACTORIES, run
 from wsaios import Scheduler
 from wsaios.engines.local.engine import LocalEngine
-from wsaios.engines.local.tracker import Register
+from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.planning.calls import Calls
+from wsaios.planning.calls import TaskBuilder
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.cycle import Cycle
-from wsaios.scheduler.core.state.task_table import Book
-from wsaios.scheduler.core.tasks.admission import Intake
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.reports import Reports
-from wsaios.scheduler.runtime.waiters import Watch
+from wsaios.scheduler.runtime.waiters import Waiters
 
 LEDGER: Final = "statements and COMMIT (ledger's thread)"
 STAGES: Final[list[tuple[str, type, str]]] = [
     ("arguments and results to JSON", JsonWriter, "write"),
-    ("check the call and its options", Calls, "build"),
-    ("accept it: record, place, window", Intake, "submit"),
+    ("check the call and its options", TaskBuilder, "build"),
+    ("accept it: record, place, window", Admission, "submit"),
     ("choose what runs next, reserve", Cycle, "run"),
     ("take in events, timers", Core, "take"),
-    ("gather what changed", Book, "finish"),
+    ("gather what changed", TaskTable, "finish"),
     ("refill windows", Core, "finish"),
     ("rows for the ledger", SqliteLedger, "prepare"),
     (LEDGER, SqliteLedger, "_commit"),
     ("start the handler", LocalEngine, "_take"),
-    ("hand its end in", Register, "finish"),
+    ("hand its end in", Tracker, "finish"),
     ("end the task: history, outcome, slot", Reports, "take"),
-    ("tell who waits", Watch, "closed"),
+    ("tell who waits", Waiters, "closed"),
 ]
 REST: Final = "asyncio, futures, the handler itself"
 

@@ -28,7 +28,7 @@ from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.task import HandlerSpec, LaneKind, LaneSpec, Options, Processes
-from wsaios.kernel.trigger import Languages, TriggerSpec
+from wsaios.kernel.trigger import TriggerParsers, TriggerSpec
 from wsaios.ledger.failpoint_exit import from_environment
 from wsaios.ledger.location import locate
 from wsaios.ledger.ownership import LEASE_S
@@ -36,10 +36,10 @@ from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.planning.calls import amounts_of, seconds, whole
 from wsaios.planning.limits import kept_slots, limits_of
 from wsaios.planning.ordering import ordering_of
-from wsaios.ports.components import Changes, Hub, by_component, load
-from wsaios.ports.events import HandlerKnown
+from wsaios.ports.components import Changes, CoreComponents, by_component, load
+from wsaios.ports.events import HandlerRegistered
 from wsaios.ports.failpoints import Failpoint, nothing
-from wsaios.ports.ledger import Ledger, Opening, Reads
+from wsaios.ports.ledger import Ledger, Reads, RecoveryState
 from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.limits import unlike
@@ -48,7 +48,7 @@ from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
 from wsaios.scheduler.runtime.loop import Log, Loop
 from wsaios.scheduler.runtime.prune import MAX_RETENTION_S, Pruning
-from wsaios.scheduler.runtime.state_watchers import Notices
+from wsaios.scheduler.runtime.state_watchers import StateWatchers
 from wsaios.scheduler.service.inspect import Read
 from wsaios.scheduler.service.service import Limits, Service
 
@@ -60,7 +60,7 @@ MAX_SLOTS: Final = 100_000
 MAX_NICE: Final = 19
 MIN_IMPORT_S: Final = 0.01
 MAX_LIMIT: Final = 1 << 40
-LANGUAGES: Final = Languages(ZoneInfo, Cel())
+LANGUAGES: Final = TriggerParsers(ZoneInfo, Cel())
 CEL_STEPS: Final = 1_000_000
 """How much an expression of a run may cost: about 50 ms, in which nothing else is decided."""
 CEL_PIECE_STEPS: Final = 20_000_000
@@ -143,7 +143,7 @@ class SystemClock:
         return max(0, behind_us) / 1e6
 
 
-class Stderr:
+class StderrLog:
     """A log that needs nothing: one line on standard error for each message."""
 
     def warning(self, event: str, **fields: Any) -> None:
@@ -161,15 +161,15 @@ class Stderr:
             sys.stderr.write(f"wsaios {level}: {event} {told}".rstrip() + "\n")
 
 
-class VisitedLedger(SqliteLedger):
+class TemporaryLedger(SqliteLedger):
     """A ledger that a client holds for a moment while no owner lives."""
 
-    def open(self, now_us: int, who: str) -> Opening:
+    def open(self, now_us: int, who: str) -> RecoveryState:
         """As `Ledger.open`, but a starting owner waits for this holder; ids are made in the ledger's own slot."""
         return self.open_as_client(now_us, who)
 
 
-class Lazy:
+class LazyReads:
     """A ledger's reads, opened at the first question, in the thread that asks."""
 
     def __init__(self, ledger: Ledger) -> None:
@@ -189,7 +189,7 @@ class Lazy:
         self._reads = None
 
 
-class Tuning:
+class InterpreterTuning:
     """The interpreter's settings while a scheduler runs; the last one to leave puts them back."""
 
     def __init__(self) -> None:
@@ -215,13 +215,13 @@ class Tuning:
             gc.set_threshold(*self._thresholds)
 
 
-_TUNING: Final = Tuning()
+_TUNING: Final = InterpreterTuning()
 
 
-class Components:
+class DefaultComponents:
     """The five components that the hub asks, all saying their changes to one sink."""
 
-    def __init__(self, changes: Changes, notices: Notices) -> None:
+    def __init__(self, changes: Changes, notices: StateWatchers) -> None:
         self.goals = GoalQueue(sink=changes)
         self.state = StateStore(sink=changes, notify=notices)
         self.relations = RelationStore(sink=changes)
@@ -229,7 +229,7 @@ class Components:
         self.optimizer = ParamOptimizer(sink=changes)
 
 
-class Api:
+class HttpHandler:
     """The handler of actions of type ``api``: one guarded HTTP call."""
 
     def __init__(self, *, allow_private: bool) -> None:
@@ -277,7 +277,7 @@ class Api:
             await client.aclose()
 
 
-class Parts:
+class Wiring:
     """One scheduler, wired."""
 
     def __init__(self, url: str, settings: Settings, handlers: Handlers, specs: Mapping[str, HandlerSpec]) -> None:
@@ -285,14 +285,14 @@ class Parts:
         _check(settings)
         self.settings = settings
         self.clock = SystemClock()
-        self.log: Log = Stderr()
+        self.log: Log = StderrLog()
         self._specs = specs
         lanes = lanes_of(settings)
         self.lanes: dict[str, LaneSpec] = {} if settings.only_client else lanes
         self.failpoint = failpoint = from_environment(os.environ.get("WSAIOS_FAILPOINT"))
         self.ledger = ledger_of(url, settings, failpoint)
         self.engine = LocalEngine(handlers, self.lanes, now_us=self.clock.now_us, warn=self.log.warning)
-        self.notices = Notices(self._watcher_failed)
+        self.notices = StateWatchers(self._watcher_failed)
         self.loop = Loop(
             self.ledger,
             self.engine,
@@ -303,9 +303,9 @@ class Parts:
             notices=self.notices,
         )
         self.changes = Changes(self.loop.wake, self.clock.now_us)
-        self.components = Components(self.changes, self.notices)
+        self.components = DefaultComponents(self.changes, self.notices)
         self.reader = reader = CallThread("wsaios-reader")
-        self._reads = reads = cast("Any", Lazy(self.ledger))
+        self._reads = reads = cast("Any", LazyReads(self.ledger))
         read: Read = reader.call
         self.service = Service(self.loop, reads, read, self.clock, settings.limits, LANGUAGES)
         self.service.workflows.language = Cel()
@@ -321,7 +321,7 @@ class Parts:
         self._loaded = False
         self._declared: Sequence[TriggerSpec] = ()
 
-    async def start(self, who: str, declared: Sequence[TriggerSpec] = ()) -> Opening:
+    async def start(self, who: str, declared: Sequence[TriggerSpec] = ()) -> RecoveryState:
         """Own the ledger and begin, with the triggers that the code has `declared`; also again after `stop`."""
         refuse_while_loading()
         self._declared = declared
@@ -342,7 +342,7 @@ class Parts:
     def know(self, spec: HandlerSpec) -> None:
         """Make a handler known to the running core."""
         if self.loop.core is not None:
-            self.loop.post(HandlerKnown(spec))
+            self.loop.post(HandlerRegistered(spec))
 
     def load(self, facts: Iterable[tuple[str, str, object]]) -> None:
         """Give the components what the ledger has of them, and over it what was said here and is not in it yet."""
@@ -355,7 +355,7 @@ class Parts:
         self._loaded = True
         load(self.components, loaded)
 
-    def _core(self, opening: Opening, *, died: bool) -> Core:
+    def _core(self, opening: RecoveryState, *, died: bool) -> Core:
         behind_s = self.clock.not_before(opening.clock_us)
         if behind_s > _BEHIND_S:
             does = "times come too early for twice as long as it is behind; see that the clock is right"
@@ -373,7 +373,7 @@ class Parts:
             stored,
             self._rng,
             specs=(*self.lanes.values(), *self._specs.values()),
-            hub=Hub(self.components, self.changes, LANGUAGES) if pursues else None,
+            hub=CoreComponents(self.components, self.changes, LANGUAGES) if pursues else None,
             died=died,
             recover=self.settings.carries or not self.settings.only_client,
         )
@@ -407,7 +407,7 @@ def allows_private(settings: Settings) -> bool:
     return settings.http_allow_private or os.environ.get("WSAIOS_HTTP_ALLOW_PRIVATE") == "1"
 
 
-def _ordering_of(opening: Opening) -> Ordering:
+def _ordering_of(opening: RecoveryState) -> Ordering:
     """By which policy this ledger orders its work."""
     for component, key, value in opening.facts:
         if (component, key) == ORDER:
@@ -423,13 +423,13 @@ def ledger_of(url: str, settings: Settings, failpoint: Failpoint = nothing) -> L
         MissingExtra: what its database needs is not installed.
     """
     if not locate(url).remote:
-        return (VisitedLedger if settings.only_client else SqliteLedger)(url, failpoint=failpoint)
+        return (TemporaryLedger if settings.only_client else SqliteLedger)(url, failpoint=failpoint)
     try:
         # Its driver is an extra, and takes 0.1 s to import.
-        from wsaios.ledger.postgres.ledger import PostgresLedger, VisitedPostgresLedger  # noqa: PLC0415  # see above
+        from wsaios.ledger.postgres.ledger import PostgresLedger, TemporaryPostgresLedger  # noqa: PLC0415  # see above
     except ModuleNotFoundError as error:
         raise MissingExtra("asyncpg, the driver of PostgreSQL,", "postgres") from error
-    kind = VisitedPostgresLedger if settings.only_client else PostgresLedger
+    kind = TemporaryPostgresLedger if settings.only_client else PostgresLedger
     return kind(url, failpoint=failpoint, lease_s=settings.lease_s)
 
 

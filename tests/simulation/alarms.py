@@ -17,27 +17,27 @@ from wsaios.kernel.ids import decode
 from wsaios.kernel.run import RunState, StoredDefinition
 from wsaios.kernel.task import Flag
 from wsaios.kernel.trigger import (
-    Languages,
     OnChange,
     OnCron,
     OnEvent,
     OnTime,
-    Standing,
+    PendingFiring,
     StartBatch,
     StartTask,
     StartWorkflow,
+    TriggerParsers,
     TriggerSpec,
-    Waiting,
+    TriggerState,
 )
 from wsaios.planning.triggers.cron import Cron, zone_of
 from wsaios.planning.triggers.due import due
-from wsaios.planning.workflow.plan import Plan
+from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.ports.events import ActOnTrigger, Emit, Event, Publish, PutTrigger, Route
 from wsaios.ports.ledger import Commit
 from wsaios.sdk.workflows import Workflow
 from wsaios.simulation.ledger_store import Tables
 
-LANGUAGES: Final = Languages(ZoneInfo, Cel())
+LANGUAGES: Final = TriggerParsers(ZoneInfo, Cel())
 _TAG: Final[dict[str, Any]] = {"order": 0, "trigger": "${ trigger.name }", "key": "${ trigger.key }"}
 _ROWS: Final = [_TAG, {**_TAG, "row": 1}, {**_TAG, "row": 2}]
 _CLOCKS: Final = ("skips", "queues", "replaces", "allows", "runs", "renews")
@@ -73,7 +73,7 @@ def _specs(start_us: int) -> tuple[TriggerSpec, ...]:
     )
 
 
-def _flows() -> tuple[Plan, ...]:
+def _flows() -> tuple[WorkflowPlan, ...]:
     """Two versions of one workflow."""
     found = []
     for last in ("echo", "late"):
@@ -163,7 +163,7 @@ class Alarms:
 
         self._world.ask("emit", lambda token: Emit(token, "e", number, f"event {number}", again=again), told, unheard)
 
-    def _publish(self, plan: Plan) -> None:
+    def _publish(self, plan: WorkflowPlan) -> None:
         def told(_: object, error: Exception | None) -> None:
             require(error is None, Check.ANSWERED, "a workflow was refused: {!r}", error)
 
@@ -196,7 +196,7 @@ class Law:
         self._tables = tables
         self._started: dict[str, dict[str, set[int]]] = {}
         self._rows: dict[int, Told] = {}
-        self._before: dict[str, tuple[TriggerSpec, Standing]] = {}
+        self._before: dict[str, tuple[TriggerSpec, TriggerState]] = {}
         self._value: list[Any] = []
         self._runs: dict[int, Told] = {}
         self._known: set[int] = set()
@@ -270,9 +270,9 @@ class Law:
 
     def _check_times(
         self,
-        before: tuple[TriggerSpec, Standing],
+        before: tuple[TriggerSpec, TriggerState],
         spec: TriggerSpec,
-        standing: Standing,
+        standing: TriggerState,
         commit: Commit,
         fresh: list[Told],
         now_us: int,
@@ -285,7 +285,7 @@ class Law:
             return
         passed = set(self._cron(spec).between(was.through_us, standing.through_us))
         waits = {
-            _time_of(msgspec.convert(value, Waiting).moment.key)
+            _time_of(msgspec.convert(value, PendingFiring).moment.key)
             for component, _, value in commit.facts
             if component == "trigger_waiting" and value is not None and value["trigger"] == spec.name
         }
@@ -340,12 +340,12 @@ class Law:
         found = {number: live[number] for number, told in self._rows.items() if told.trigger == name and number in live}
         return {number: row for number, row in found.items() if not row.body.flags & Flag.REPLAYED}
 
-    def _standings(self) -> dict[str, tuple[TriggerSpec, Standing]]:
+    def _standings(self) -> dict[str, tuple[TriggerSpec, TriggerState]]:
         facts = self._tables.facts
         return {
             name: (
                 msgspec.json.decode(text, type=TriggerSpec),
-                msgspec.json.decode(facts["trigger_standing", name][0], type=Standing),
+                msgspec.json.decode(facts["trigger_standing", name][0], type=TriggerState),
             )
             for (component, name), (text, _) in facts.items()
             if component == "trigger"

@@ -16,7 +16,7 @@ from tests.simulation.scenario import LANES, POLICIES, VARIANTS
 from wsaios.kernel.policy import FairShare, Ordering
 from wsaios.kernel.states import State
 from wsaios.kernel.task import LaneSpec
-from wsaios.ports.events import HandlerKnown, Hold, LaneKnown, Only, Reorder, Scope
+from wsaios.ports.events import HandlerRegistered, Hold, LaneRegistered, Reorder, RestrictToBatch, Scope
 
 PRUNE_AGE_US: Final = 5_000_000
 _TAKES: Final = 0.3
@@ -133,7 +133,7 @@ class Day:
 
     def _let_all_go(self) -> None:
         driver = self.driver
-        for event in (*driver.missing(), Hold(held=False), Only(0)):
+        for event in (*driver.missing(), Hold(held=False), RestrictToBatch(0)):
             driver.post(event)
         for component, key in list(driver.tables.facts):
             if component == "pause":
@@ -206,7 +206,7 @@ class Day:
             self.driver.post(self._rng.choice(missing))
         else:
             name = self._rng.choice(sorted(VARIANTS))
-            self.driver.post(HandlerKnown(self._rng.choice(VARIANTS[name])))
+            self.driver.post(HandlerRegistered(self._rng.choice(VARIANTS[name])))
 
     def _resize(self) -> None:
         lane = self._rng.choice(LANES)
@@ -214,7 +214,7 @@ class Day:
         reserved = {}
         if self.driver.scenario.weights.get("order") and slots > 1:
             reserved = {self._rng.choice(("interactive", "default")): self._rng.randint(0, slots - 1)}
-        self.driver.post(LaneKnown(LaneSpec(lane.name, slots, lane.kind, reserved=reserved)))
+        self.driver.post(LaneRegistered(LaneSpec(lane.name, slots, lane.kind, reserved=reserved)))
 
     def _hold(self, held: bool) -> None:
         self.driver.post(Hold(held))
@@ -222,9 +222,9 @@ class Day:
     def _only(self) -> None:
         batches = self.batching.sealed()
         if batches and self._rng.random() < 0.4:
-            self.driver.post(Only(self._rng.choice(batches)))
+            self.driver.post(RestrictToBatch(self._rng.choice(batches)))
         else:
-            self.driver.post(Only(0))
+            self.driver.post(RestrictToBatch(0))
 
     def _order(self) -> None:
         fair = self._rng.choice((None, FairShare(), FairShare({"acme": 3.0})))

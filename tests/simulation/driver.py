@@ -24,15 +24,15 @@ from wsaios.kernel.errors import Fenced, LedgerBroken, LedgerUnavailable, Unackn
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, LaneSpec, effective
 from wsaios.ports.engine import Attempt, Ended, Receipt, Report, Verdict, Work, Yielded
-from wsaios.ports.events import Effects, Event, HandlerKnown, Hold, LaneKnown, Only, Reported
-from wsaios.ports.ledger import Commit, Committed, Ledger, Opening, Question
+from wsaios.ports.events import Effects, Event, HandlerRegistered, Hold, LaneRegistered, Reported, RestrictToBatch
+from wsaios.ports.ledger import Commit, Committed, Ledger, Query, RecoveryState
 from wsaios.scheduler.core.core import Core
 from wsaios.simulation.clock import SimClock
 from wsaios.simulation.engine import SimEngine
 from wsaios.simulation.ledger_store import Tables
 
 _FETCH: Final = -1
-Standing = Hold | Only | HandlerKnown | LaneKnown
+Standing = Hold | RestrictToBatch | HandlerRegistered | LaneRegistered
 
 
 class Flight:
@@ -88,7 +88,7 @@ class Driver:
         self.engine = SimEngine(Random(f"engine {seed}"), scenario.faults, script=script, lanes=self.lanes)
         self._print = blake2b(digest_size=16)
         self._answers: list[Committed] = []
-        self._asked: list[Question] = []
+        self._asked: list[Query] = []
         self._visiting = False
         self.core: Core
 
@@ -106,7 +106,7 @@ class Driver:
         """Hand an event to the next step."""
         self.inbox.append(event)
 
-    def begin(self, opening: Opening, *, died: bool, recover: bool = True) -> None:
+    def begin(self, opening: RecoveryState, *, died: bool, recover: bool = True) -> None:
         """Go on with a new core over what the ledger says."""
         self.world.generation += 1
         if self.world.generation > 1:
@@ -234,13 +234,13 @@ class Driver:
         self._together = 1
         events, self.inbox = self.inbox[:cut], self.inbox[cut:]
         for event in events:
-            if isinstance(event, HandlerKnown):
+            if isinstance(event, HandlerRegistered):
                 self.known.handlers[event.spec.name] = event.spec
-            elif isinstance(event, LaneKnown):
+            elif isinstance(event, LaneRegistered):
                 self.known.lanes[event.spec.name] = self.lanes[event.spec.name] = event.spec
             elif isinstance(event, Hold):
                 self.held = event.held
-            elif isinstance(event, Only):
+            elif isinstance(event, RestrictToBatch):
                 self.only = event.batch
         return events
 
@@ -277,7 +277,7 @@ class Driver:
         )
         self._hear(events)
         again = Reported(None, [report for report in heard if not isinstance(report, Yielded)])
-        standing: list[Event] = [Hold(self.held), Only(self.only), again]
+        standing: list[Event] = [Hold(self.held), RestrictToBatch(self.only), again]
         self.inbox[:0] = standing
         # A core that is built anew hears all that holds on in its first step, as from the live loop.
         self._together = len(standing)

@@ -12,7 +12,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import BatchState, HandlerSpec, LaneSpec, Shard, Task
 from wsaios.ports.engine import Work
 from wsaios.ports.events import Effects
-from wsaios.ports.ledger import Question
+from wsaios.ports.ledger import Query
 from wsaios.scheduler.core.core import Core
 from wsaios.simulation.engine import SimEngine
 from wsaios.simulation.ledger_store import Tables
@@ -28,7 +28,7 @@ class After(msgspec.Struct):
     core: Core
     effects: Effects
     started: Sequence[Work]
-    asked: Sequence[Question]
+    asked: Sequence[Query]
     again: bool
     did: bool
     tables: Tables

@@ -14,7 +14,7 @@ from wsaios.kernel.errors import Fenced, LedgerUnavailable
 from wsaios.kernel.states import State
 from wsaios.kernel.task import BatchState, HandlerSpec
 from wsaios.ports.engine import Report, WorkerLost
-from wsaios.ports.events import Effects, HandlerKnown, LaneKnown, Recall, Reported
+from wsaios.ports.events import Effects, HandlerRegistered, LaneRegistered, Reported, RequeueRunning
 from wsaios.simulation.ledger import CommitFault, SimLedger
 from wsaios.simulation.ledger_store import Tables
 
@@ -102,7 +102,7 @@ class Fate(Driver):
     def recall(self) -> None:
         """Stop in good order and start again: what still runs goes back into the queue."""
         generation, calm, ends = self.world.generation, self.calm, self.steps + _FAULTY_STEPS
-        self.post(Recall())
+        self.post(RequeueRunning())
         self._closing = True
         while self.inbox or self.again:
             self.step_or_die()
@@ -153,10 +153,10 @@ class Fate(Driver):
         self._line_up()
         self.begin(opening, died=True)
 
-    def missing(self) -> list[HandlerKnown | LaneKnown]:
+    def missing(self) -> list[HandlerRegistered | LaneRegistered]:
         """What this process has not made known yet."""
-        handlers = [HandlerKnown(spec) for name, spec in self.specs.items() if name not in self.known.handlers]
-        lanes = [LaneKnown(lane) for lane in (LATE_LANE,) if lane.name not in self.known.lanes]
+        handlers = [HandlerRegistered(spec) for name, spec in self.specs.items() if name not in self.known.handlers]
+        lanes = [LaneRegistered(lane) for lane in (LATE_LANE,) if lane.name not in self.known.lanes]
         return [*handlers, *lanes]
 
     def _forget(self) -> None:

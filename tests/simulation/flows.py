@@ -12,10 +12,10 @@ from tests.simulation.red import Check, require
 from tests.simulation.world import World
 from wsaios.kernel.errors import NotPossible, UnknownRun
 from wsaios.kernel.ids import encode
-from wsaios.kernel.run import EARLY, WHOLE, Early, NewRun, Run, RunState, StepRow, StepState
+from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, NewRun, Run, RunState, StepRow, StepState
 from wsaios.kernel.states import State
-from wsaios.kernel.trigger import Emitted
-from wsaios.planning.workflow.plan import Plan
+from wsaios.kernel.trigger import EmittedEvent
+from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.ports.events import Act, Effects, Emit, Scope, Signal, StartRun, Verb
 from wsaios.ports.ledger import Commit, StepsOf
 from wsaios.scheduler.core.core import Core
@@ -33,7 +33,7 @@ _ENDED: Final = int(StepState.SUCCEEDED)
 _EVEN: Final = "event.data.n % 2 == 0"
 
 
-def plan(rng: Random, number: int) -> Plan:
+def plan(rng: Random, number: int) -> WorkflowPlan:
     """A workflow of a few steps, each of any kind."""
     flow = Workflow(f"flow{number}", output=rng.choice((None, "${run.id}")))
     for step in range(rng.randint(1, 7)):
@@ -65,8 +65,8 @@ class Flows:
         self._world = world
         self._tables = tables
         self._rng = world.rng
-        self._plans: list[Plan] = []
-        self._by_version: dict[str, Plan] = {}
+        self._plans: list[WorkflowPlan] = []
+        self._by_version: dict[str, WorkflowPlan] = {}
         self._tasks: dict[tuple[int, int, int], int] = {}
         self._tries: dict[tuple[int, int, int], int] = {}
         self._told = 0
@@ -74,13 +74,13 @@ class Flows:
         self._early: set[int] = set()
         self._emitted_us: dict[int, int] = {}
         self._numbers: dict[int, int] = {}
-        self._left: dict[str, Emitted] = {}
+        self._left: dict[str, EmittedEvent] = {}
         self._commits = 0
         self._held: dict[int, int] = {}
         self.known: dict[int, None] = {}
         self.met: Counter[str] = Counter()
 
-    def know(self, plans: Iterable[Plan]) -> None:
+    def know(self, plans: Iterable[WorkflowPlan]) -> None:
         """Somebody else may begin runs of these."""
         self._by_version.update((plan.version, plan) for plan in plans)
 
@@ -192,7 +192,7 @@ class Flows:
         for component, key, value in commit.facts:
             if component != "event":
                 continue
-            event = self._left.pop(key, None) if value is None else msgspec.convert(value, Emitted)
+            event = self._left.pop(key, None) if value is None else msgspec.convert(value, EmittedEvent)
             if event is not None and event.name == "go":
                 late.add(event.id)
                 if value is not None:
@@ -226,7 +226,7 @@ class Flows:
                 refused = wait_for.filter and all(number % 2 for number in kept)
                 require(refused, Check.STEPS, "{} waits, and {} are kept", each, kept)
 
-    def _check_once(self, plan_: Plan, row: StepRow) -> None:
+    def _check_once(self, plan_: WorkflowPlan, row: StepRow) -> None:
         """What a step took, no step before it has taken; what was sent to its run alone, no other at all."""
         number = _taken(row)
         if not number:
@@ -305,7 +305,7 @@ class Flows:
                 fine = state in {StepState.SUCCEEDED, StepState.SKIPPED} or step.on_failure == "continue"
                 require(state >= _ENDED and fine, Check.STEPS, "{} succeeded, step {} is {!r}", run, number, state)
 
-    def _state(self, plan_: Plan, run: int, number: int) -> StepState:
+    def _state(self, plan_: WorkflowPlan, run: int, number: int) -> StepState:
         """Where a step is, by the ledger alone."""
         rows = answer(self._tables, StepsOf(run, number, -2, 9_999)).steps
         rows = [row for row in rows if row.number == number]
@@ -346,5 +346,5 @@ def _taken(row: StepRow) -> int:
         return 0
     said = msgspec.json.decode(row.data)
     if row.number == EARLY:
-        said = msgspec.json.decode(msgspec.convert(said, Early).data)
+        said = msgspec.json.decode(msgspec.convert(said, BufferedEvent).data)
     return int(said["n"]) if isinstance(said, dict) and "n" in said else 0

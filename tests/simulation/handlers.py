@@ -5,7 +5,7 @@ from random import Random
 import msgspec
 
 from wsaios.ports.engine import Attempt, Work
-from wsaios.simulation.script import Answer
+from wsaios.simulation.script import ScriptedOutcome
 
 
 class Tag(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -32,10 +32,10 @@ class Handlers:
         self._dice = dice
         self._longest_us = longest_us
 
-    def __call__(self, work: Work, attempt: Attempt) -> Answer:
+    def __call__(self, work: Work, attempt: Attempt) -> ScriptedOutcome:
         dice = self._dice
         said = msgspec.json.encode((attempt.task, attempt.fence, tag_of(attempt.payload)))
-        return Answer(
+        return ScriptedOutcome(
             takes_us=dice.randint(0, self._longest_us),
             result=said,
             stubborn=dice.random() < 0.1,

@@ -10,7 +10,7 @@ from tests.simulation.scenario import HANDLERS
 from tests.simulation.world import World
 from wsaios.kernel.ids import SLOTS, IdMaker
 from wsaios.kernel.task import NewTask
-from wsaios.ports.events import TakeIn
+from wsaios.ports.events import AdmitTasks
 
 _REASON: Final = "as the dice said"
 
@@ -22,7 +22,7 @@ class Shelf:
         self._world = world
         # Slot 0 is that of clients who hold the ledger for a moment, and no owner ever gets the last one.
         self._ids = IdMaker(SLOTS - 1)
-        self._rows: dict[int, TakeIn] = {}
+        self._rows: dict[int, AdmitTasks] = {}
         self._posted: set[int] = set()
 
     def leave(self) -> None:
@@ -41,7 +41,7 @@ class Shelf:
             if rng.random() < 0.1:
                 refused[new.id] = _REASON
             tasks.append(new)
-        self._rows[place] = TakeIn(0, place, tasks, now_us, 0, refused)
+        self._rows[place] = AdmitTasks(0, place, tasks, now_us, 0, refused)
         world.tables.intake[place] = None
 
     def take(self) -> None:
@@ -61,7 +61,7 @@ class Shelf:
                 there = task.id in tables.live or task.id in tables.outcomes or task.id in pruned
                 require(there or row.place in tables.intake, Check.PLACE, "{} was left and is nowhere", task.id)
 
-    def _post(self, place: int, row: TakeIn) -> None:
+    def _post(self, place: int, row: AdmitTasks) -> None:
         world = self._world
         self._posted.add(place)
 
@@ -76,7 +76,7 @@ class Shelf:
         tasks = [msgspec.structs.replace(task) for task in row.tasks]
         world.ask(
             "take in",
-            lambda token: TakeIn(token, place, tasks, row.at_us, row.batch, dict(row.refused)),
+            lambda token: AdmitTasks(token, place, tasks, row.at_us, row.batch, dict(row.refused)),
             told,
             unheard,
         )

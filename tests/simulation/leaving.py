@@ -12,7 +12,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.states import State
 from wsaios.kernel.task import BatchState, HandlerSpec, Task, effective
-from wsaios.ports.engine import Attempt, AttemptRef, Ended, Noted, Unbegun, Verdict, Work
+from wsaios.ports.engine import Attempt, AttemptRef, Ended, ProgressReport, Returned, Verdict, Work
 from wsaios.ports.events import Closed, Effects, Event, Reported
 from wsaios.simulation.ledger_store import Tables
 
@@ -41,9 +41,11 @@ class Leaving:
         saved: dict[AttemptRef, bytes] = {}
         for event in events:
             for report in event.reports if isinstance(event, Reported) else ():
-                if isinstance(report, Unbegun) or (isinstance(report, Ended) and report.verdict == Verdict.RETRY_AFTER):
+                if isinstance(report, Returned) or (
+                    isinstance(report, Ended) and report.verdict == Verdict.RETRY_AFTER
+                ):
                     self._runs[report.task] = 0
-                elif isinstance(report, Noted) and report.saved is not None:
+                elif isinstance(report, ProgressReport) and report.saved is not None:
                     saved[AttemptRef(report.task, report.fence)] = report.saved
         for ref, data in saved.items():
             if self._holds(ref):

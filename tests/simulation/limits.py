@@ -10,10 +10,10 @@ import msgspec
 from tests.simulation.facts import After
 from tests.simulation.occupancy import Call, Occupancy, scopes
 from tests.simulation.red import Check, require
-from wsaios.components.executor.limits.limiters import Gates
+from wsaios.components.executor.limits.limiters import Limiters
 from wsaios.kernel.limit import REQUESTS, TASKS, Learn, Limit, Rate, amounts, millionths
 from wsaios.kernel.task import NO_OPTIONS, Effective, HandlerSpec, Options, Shard, Task, effective
-from wsaios.ports.engine import AttemptRef, Report, Unbegun, Work
+from wsaios.ports.engine import AttemptRef, Report, Returned, Work
 from wsaios.scheduler.core.dispatch.limits import LIMITS
 from wsaios.simulation.ledger_store import Tables
 
@@ -104,7 +104,9 @@ class Limited:
     def hear(self, reports: Iterable[Report]) -> None:
         """What never began has taken nothing."""
         for report in reports:
-            if isinstance(report, Unbegun) and (start := self._starts.pop(AttemptRef(report.task, report.fence), None)):
+            if isinstance(report, Returned) and (
+                start := self._starts.pop(AttemptRef(report.task, report.fence), None)
+            ):
                 self._unbegun.append(start)
 
     def committed(self, works: Iterable[Work], specs: dict[str, HandlerSpec]) -> None:
@@ -310,9 +312,9 @@ def _needs(after: After, start: Start, unit: str, rate: Rate) -> int:
     return cost * max(1, min(after.known.handlers[start.shard.handler].batch_size, millionths(rate.burst) // cost))
 
 
-def _gates(after: After) -> Gates:
+def _gates(after: After) -> Limiters:
     gates = after.core.executor.slots.gates
-    assert isinstance(gates, Gates)
+    assert isinstance(gates, Limiters)
     return gates
 
 

@@ -11,7 +11,7 @@ from wsaios.components.executor.slots import Slots
 from wsaios.kernel.limit import Amounts
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.task import CALLBACK_HANDLER, GRADES, LaneSpec, Shard
-from wsaios.ports.engine import AtHand, AttemptRef, Ended, Freed, Report, Resumed, Unbegun, Work, WorkerLost, Yielded
+from wsaios.ports.engine import AttemptRef, Ended, Freed, Prefetch, Report, Resumed, Returned, Work, WorkerLost, Yielded
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
 
 
@@ -64,14 +64,14 @@ class Occupancy:
                 if call is not None:
                     call.aside = True
                     self.yielded += 1
-            elif isinstance(report, AtHand):
+            elif isinstance(report, Prefetch):
                 name = report.lane, report.handler
                 self._most_lent[name] = max(self._most_lent.get(name, 0), self._lent.get(name, 0), report.rows)
                 self._lent[name] = report.rows
             elif isinstance(report, WorkerLost):
                 for ref in report.held:
                     self._leave(ref)
-            elif isinstance(report, (Freed, Unbegun)) or (isinstance(report, Ended) and report.freed):
+            elif isinstance(report, (Freed, Returned)) or (isinstance(report, Ended) and report.freed):
                 self._leave(AttemptRef(report.task, report.fence))
 
     def taken(self) -> Counter[str]:

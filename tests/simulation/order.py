@@ -12,7 +12,7 @@ from tests.simulation.limits import excused
 from tests.simulation.red import Check, require
 from tests.simulation.scenario import US_PER_POINT, limit_of
 from tests.simulation.stages import held_back
-from wsaios.components.executor.suspended import Resting
+from wsaios.components.executor.suspended import SuspendedCalls
 from wsaios.components.executor.values import Ref
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.retry import SUSPECT_DEATHS
@@ -143,7 +143,7 @@ class OrderCheck:
             kinds = best.get(name, {})
             idle = any(after.occupancy.room(lane, grade) > 0 for _, grade in kinds)
             resting = after.core.executor.resting
-            assert isinstance(resting, Resting)
+            assert isinstance(resting, SuspendedCalls)
             if not {"lane:" + name, "all:*"} & after.core.book.paused:
                 rest = resting.best(name, partial(after.occupancy.room, lane))
                 known = rest is None or name in asked

@@ -14,9 +14,9 @@ from wsaios.components.relations import RelationStore
 from wsaios.components.rules import RuleEngine
 from wsaios.components.state import StateStore
 from wsaios.kernel.task import Flag
-from wsaios.kernel.trigger import Languages
-from wsaios.ports.components import Changes, Hub, by_component, load
-from wsaios.ports.ledger import Opening
+from wsaios.kernel.trigger import TriggerParsers
+from wsaios.ports.components import Changes, CoreComponents, by_component, load
+from wsaios.ports.ledger import RecoveryState
 from wsaios.simulation.ledger_store import Tables
 
 CADENCE_US = 400_000
@@ -38,7 +38,7 @@ class Faculties:
 class Purpose:
     """What a process wants: goals that it adds before it starts, and once more in every process after it."""
 
-    def __init__(self, tables: Tables, languages: Languages | None = None) -> None:
+    def __init__(self, tables: Tables, languages: TriggerParsers | None = None) -> None:
         self._tables = tables
         self._languages = languages
         self._changes = Changes(lambda: None)
@@ -47,7 +47,7 @@ class Purpose:
         self.faculties = Faculties(self._changes)
         self.met: Counter[str] = Counter()
 
-    def hub(self, opening: Opening, *, died: bool) -> Hub:
+    def hub(self, opening: RecoveryState, *, died: bool) -> CoreComponents:
         """As `bootstrap` does it: a new process loads its components, a rebuilt core says again what may be lost."""
         if died:
             self._changes = Changes(lambda: None)
@@ -61,7 +61,7 @@ class Purpose:
         else:
             self._changes.again()
             self._begun.clear()
-        return Hub(self.faculties, self._changes, self._languages)
+        return CoreComponents(self.faculties, self._changes, self._languages)
 
     def finish(self) -> None:
         """Nothing more is wanted."""

@@ -12,15 +12,15 @@ from tests.simulation.fate import Fate
 from tests.simulation.mishaps import Mishap
 from tests.simulation.red import Check
 from wsaios.components.executor.executor import Executor
-from wsaios.components.executor.limits.arbiter import Queues
-from wsaios.components.executor.limits.limiter import Gate
-from wsaios.components.executor.limits.sliding_window import Sliding
-from wsaios.components.executor.limits.token_bucket import Bucket
+from wsaios.components.executor.limits.arbiter import LimitArbiter
+from wsaios.components.executor.limits.limiter import Limiter
+from wsaios.components.executor.limits.sliding_window import SlidingWindow
+from wsaios.components.executor.limits.token_bucket import TokenBucket
 from wsaios.components.executor.limits.usage import Usage
-from wsaios.components.executor.ordering.lane_queue import Line
+from wsaios.components.executor.ordering.lane_queue import LaneQueue
 from wsaios.components.executor.ordering.timers import TimerWindow
 from wsaios.components.executor.ordering.window import ShardWindow
-from wsaios.components.executor.prefetch import Lent
+from wsaios.components.executor.prefetch import PrefetchAllowance
 from wsaios.components.executor.slots import Slots
 from wsaios.components.executor.values import Span
 from wsaios.kernel import policy
@@ -34,26 +34,26 @@ from wsaios.ports.ledger import Commit, Committed
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.dispatch.quarantine import Quarantine
-from wsaios.scheduler.core.dispatch.shard_cleanup import Leftovers
-from wsaios.scheduler.core.goal_loop import Pursuit
-from wsaios.scheduler.core.handover import Heritage
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.dispatch.shard_cleanup import ShardCleanup
+from wsaios.scheduler.core.goal_loop import GoalLoop
+from wsaios.scheduler.core.handover import Handover
+from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks import admission, reports
 from wsaios.scheduler.core.tasks.callbacks import Callbacks
-from wsaios.scheduler.core.tasks.control import Verbs
-from wsaios.scheduler.core.tasks.dependencies import Links
+from wsaios.scheduler.core.tasks.control import TaskControl
+from wsaios.scheduler.core.tasks.dependencies import Dependencies
 from wsaios.scheduler.core.tasks.reports import Reports
 from wsaios.scheduler.core.triggers import triggers
 from wsaios.scheduler.core.triggers.firing import Firing
 from wsaios.scheduler.core.workflows import runs
-from wsaios.scheduler.core.workflows.event_listener import Hearing
-from wsaios.scheduler.core.workflows.event_waits import Waits
+from wsaios.scheduler.core.workflows.event_listener import RunEventListener
+from wsaios.scheduler.core.workflows.event_waits import EventWaits
 from wsaios.scheduler.core.workflows.runs import Runs
 from wsaios.simulation.ledger import SimLedger
 
 Broken = Callable[[], AbstractContextManager[object]]
-_RISE: Final = Gate.rise
-_ROOM: Final = Sliding.room
+_RISE: Final = Limiter.rise
+_ROOM: Final = SlidingWindow.room
 _TELL: Final = Callbacks.run
 
 
@@ -255,7 +255,7 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
     "one shard goes on past the head of another": (
         {Check.ORDER},
         "crowded",
-        _patched(Line, "span", lambda *_: Span(None, None)),
+        _patched(LaneQueue, "span", lambda *_: Span(None, None)),
     ),
     "a trimmed window believes to be whole": ({Check.ORDER, Check.IDLE}, "crowded", _whole_after_a_trim),
     "priorities have no end": ({Check.BOUND}, "calm", _any_priority),
@@ -268,7 +268,7 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
     "what has just ended is pruned": ({Check.PLACE}, "wild", _pruned_too_early),
     "a slot is freed twice": ({Check.SLOTS}, "lossy", _patched(Slots, "leave", _leave_twice)),
     "what may run once waits beyond the slots": ({Check.SLOTS}, "calm", _any_run),
-    "more waits beyond the slots than may": ({Check.SLOTS}, "calm", _patched(Lent, "rows", lambda *_: 9)),
+    "more waits beyond the slots than may": ({Check.SLOTS}, "calm", _patched(PrefetchAllowance, "rows", lambda *_: 9)),
     "a rebuilt core believes every slot free": (
         {Check.SLOTS},
         "lossy",
@@ -277,7 +277,7 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
     "what was never sent runs on through a rebuild": (
         {Check.DRAIN},
         "lossy",
-        _patched(Heritage, "runs_on", lambda self, task: (task.id, task.fence) in self.alive | self.never),
+        _patched(Handover, "runs_on", lambda self, task: (task.id, task.fence) in self.alive | self.never),
     ),
     "a key counts one too few": (
         {Check.KEYS},
@@ -289,25 +289,29 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
     "a paused batch starts": ({Check.PAUSES}, "batches", _patched(Cycle, "_blocked", lambda *_: False)),
     "at most once is forgotten at a death": ({Check.ONCE}, "deadly", _patched(Core, "_again", _once_forgotten)),
     "suspects run beside others": ({Check.ALONE}, "deadly", _patched(Quarantine, "run", _start_suspects)),
-    "rows exist before their seal": ({Check.MEMORY}, "batches", _patched(Book, "_staged", lambda *_: False)),
-    "a batch counts nothing": ({Check.BATCHES}, "batches", _patched(Book, "_count", lambda *_, **__: None)),
+    "rows exist before their seal": ({Check.MEMORY}, "batches", _patched(TaskTable, "_staged", lambda *_: False)),
+    "a batch counts nothing": ({Check.BATCHES}, "batches", _patched(TaskTable, "_count", lambda *_, **__: None)),
     "releases of a dead owner are forgotten": (
         {Check.DEPENDENCIES, Check.DRAIN},
         "families",
-        _patched(Links, "recover", lambda *_: None),
+        _patched(Dependencies, "recover", lambda *_: None),
     ),
-    "sweeps of a dead owner are forgotten": ({Check.DRAIN}, "verbs", _patched(Verbs, "recover", lambda *_: None)),
+    "sweeps of a dead owner are forgotten": ({Check.DRAIN}, "verbs", _patched(TaskControl, "recover", lambda *_: None)),
     "attempts of a dead owner are forgotten": ({Check.DRAIN}, "deadly", _patched(Core, "_revive", lambda *_: None)),
     "a cancelled attempt keeps its fence": (
         {Check.HISTORY},
         "verbs",
-        _patched(Verbs, "cancel", lambda self, task, reason: self._book.close(task, State.CANCELLED, reason)),
+        _patched(TaskControl, "cancel", lambda self, task, reason: self._book.close(task, State.CANCELLED, reason)),
     ),
-    "who asked is forgotten before the commit": ({Check.ANSWERED}, "lossy", _patched(Book, "reply", _forget_who_asked)),
+    "who asked is forgotten before the commit": (
+        {Check.ANSWERED},
+        "lossy",
+        _patched(TaskTable, "reply", _forget_who_asked),
+    ),
     "checkpoints are thrown away": ({Check.EFFECTS}, "calm", _patched(Reports, "_noted", lambda *_: None)),
-    "plans of a dead owner are forgotten": ({Check.GOALS}, "deadly", _patched(Pursuit, "recover", lambda *_: None)),
-    "what is over stays in memory": ({Check.MEMORY}, "batches", _patched(Leftovers, "sweep", lambda *_: None)),
-    "a verb on many tasks meets none": ({Check.EFFECTS}, "verbs", _patched(Verbs, "_meets", lambda *_: False)),
+    "plans of a dead owner are forgotten": ({Check.GOALS}, "deadly", _patched(GoalLoop, "recover", lambda *_: None)),
+    "what is over stays in memory": ({Check.MEMORY}, "batches", _patched(ShardCleanup, "sweep", lambda *_: None)),
+    "a verb on many tasks meets none": ({Check.EFFECTS}, "verbs", _patched(TaskControl, "_meets", lambda *_: False)),
     "a core that is held wakes all the time": (
         {Check.TIMERS},
         "ways",
@@ -326,7 +330,7 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
     "an attempt that was cancelled before it left leaves": (
         {Check.EFFECTS},
         "meanwhile",
-        _patched(Book, "_take_back", lambda *_: False),
+        _patched(TaskTable, "_take_back", lambda *_: False),
     ),
     "firings of a trigger overlap": ({Check.TRIGGERS}, "alarms", _patched(Firing, "_await", lambda *_: None)),
     "a run that a trigger began is believed to be over at a death": (
@@ -349,20 +353,20 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
     "events are told before every run is loaded": (
         {Check.STEPS},
         "flows",
-        _patched(Hearing, "ready", _told_too_early),
+        _patched(RunEventListener, "ready", _told_too_early),
     ),
-    "what is kept for a run reaches no step": ({Check.STEPS}, "flows", _patched(Waits, "look", lambda *_: None)),
-    "a limit leaks a task": ({Check.LIMITS}, "limits", _patched(Gate, "rise", _rise_in_part)),
-    "a limit counts nothing": ({Check.LIMITS}, "limits", _patched(Gate, "sit", lambda *_: None)),
+    "what is kept for a run reaches no step": ({Check.STEPS}, "flows", _patched(EventWaits, "look", lambda *_: None)),
+    "a limit leaks a task": ({Check.LIMITS}, "limits", _patched(Limiter, "rise", _rise_in_part)),
+    "a limit counts nothing": ({Check.LIMITS}, "limits", _patched(Limiter, "sit", lambda *_: None)),
     "what was taken of rates is forgotten at a death": (
         {Check.LIMITS},
         "limits",
         _patched(Usage, "load", _loads_nothing),
     ),
-    "a bucket is always full": ({Check.LIMITS}, "limits", _patched(Bucket, "room", lambda self, _: self.limit)),
-    "a cell leaves a rate too early": ({Check.LIMITS}, "limits", _patched(Sliding, "room", _room_too_early)),
-    "what is free of a limit wakes nobody": ({Check.IDLE}, "limits", _patched(Queues, "wake", lambda *_: [])),
-    "time frees nothing of a limit": ({Check.TIMERS}, "limits", _patched(Queues, "next_us", lambda *_: None)),
+    "a bucket is always full": ({Check.LIMITS}, "limits", _patched(TokenBucket, "room", lambda self, _: self.limit)),
+    "a cell leaves a rate too early": ({Check.LIMITS}, "limits", _patched(SlidingWindow, "room", _room_too_early)),
+    "what is free of a limit wakes nobody": ({Check.IDLE}, "limits", _patched(LimitArbiter, "wake", lambda *_: [])),
+    "time frees nothing of a limit": ({Check.TIMERS}, "limits", _patched(LimitArbiter, "next_us", lambda *_: None)),
     "an end is told twice": (
         {Check.CALLBACKS},
         "calm",

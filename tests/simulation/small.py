@@ -14,8 +14,8 @@ from wsaios.components.executor.ordering import timers
 from wsaios.kernel.policy import Ordering, Priority
 from wsaios.kernel.task import HandlerSpec, LaneSpec
 from wsaios.planning.triggers import due
-from wsaios.ports.components import Hub
-from wsaios.ports.ledger import Opening
+from wsaios.ports.components import CoreComponents
+from wsaios.ports.ledger import RecoveryState
 from wsaios.scheduler.core import core
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch import reorder, shard_cleanup
@@ -43,7 +43,9 @@ class SmallExecutor(Executor):
         return max(4, self._rows * 6 // (len(self.windows) or 1))
 
 
-def small_core(known: Known, scenario: Scenario, opening: Opening, rng: Random, hub: Hub | None, *, died: bool) -> Core:
+def small_core(
+    known: Known, scenario: Scenario, opening: RecoveryState, rng: Random, hub: CoreComponents | None, *, died: bool
+) -> Core:
     """As `assemble` makes it, with small windows; without a hub it only takes in and acts."""
     chosen = [value for component, key, value in opening.facts if (component, key) == reorder.ORDER]
     ordering = msgspec.convert(chosen[0], Ordering) if chosen else Ordering(Priority(US_PER_POINT / 1e6))

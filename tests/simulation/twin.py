@@ -9,7 +9,7 @@ from tests.simulation.red import Check, require
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ports.failpoints import FAMILIES
-from wsaios.ports.ledger import Commit, Committed, Opening
+from wsaios.ports.ledger import Commit, Committed, RecoveryState
 from wsaios.simulation.ledger import CommitFault, SimLedger
 from wsaios.simulation.ledger_store import Tables
 
@@ -28,13 +28,13 @@ class TwinLedger(SimLedger):
         super().fail_next(*faults)
         self._next_fault = faults[0]
 
-    def open(self, now_us: int, who: str) -> Opening:
+    def open(self, now_us: int, who: str) -> RecoveryState:
         mine = super().open(now_us, who)
         # What is in memory only would be gone with a connection that is closed, so the next owner has the same one.
         theirs = self._real.open(now_us, who) if mine.epoch == 1 else self._real.reopen(now_us)
         return _same(mine, theirs, "open")
 
-    def reopen(self, now_us: int) -> Opening:
+    def reopen(self, now_us: int) -> RecoveryState:
         return _same(super().reopen(now_us), self._real.reopen(now_us), "reopen")
 
     def commit(self, batch: Commit) -> Committed:

@@ -11,7 +11,6 @@ from wsaios.api.requests import (
     MAX_NUMBER,
     A,
     ActOn,
-    Ask,
     BatchAbort,
     BatchEnd,
     BatchFind,
@@ -36,6 +35,7 @@ from wsaios.api.requests import (
     PublishedOf,
     PublishOn,
     Ranges,
+    Request,
     ResultOf,
     RouteOn,
     RunDefinition,
@@ -50,7 +50,7 @@ from wsaios.api.requests import (
     TriggerAct,
     WhyOf,
 )
-from wsaios.api.streams import Feed, Follow, arguments_of
+from wsaios.api.streams import BatchFeed, CompletionStream, arguments_of
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import Batch
@@ -58,23 +58,23 @@ from wsaios.kernel.views import BatchView, RunView, Status
 from wsaios.planning.calls import whole
 from wsaios.ports.events import Closed
 from wsaios.scheduler.service.service import Service, result_of
-from wsaios.scheduler.service.workflows import Sent
+from wsaios.scheduler.service.workflows import ClientToken
 
 OPEN_AT_ONCE: Final = 256
 _LONGEST_LIST: Final = 1000
 _LONGEST_PAGE: Final = 10_000
 _MOST_FOLLOWED: Final = 100_000_000
-S = TypeVar("S", Feed, Follow)
+S = TypeVar("S", BatchFeed, CompletionStream)
 
 
-class Desk:
+class Dispatcher:
     """Everything that comes in is checked here or by the service; nothing it is asked can harm the scheduler."""
 
     def __init__(self, service: Service) -> None:
         self._service = service
         inspector = service.inspector
-        self._feeds: dict[int, Feed] = {}
-        self._follows: dict[int, Follow] = {}
+        self._feeds: dict[int, BatchFeed] = {}
+        self._follows: dict[int, CompletionStream] = {}
         self._handles = count(1)
         self._answers: dict[type, Callable[[Any], Awaitable[Any]]] = {
             SubmitOne: self._submit,
@@ -99,7 +99,7 @@ class Desk:
             RunDefinition: self._definition,
             ListRuns: self._runs,
             SignalOn: lambda ask: service.workflows.signal(
-                ask.event, ask.data, run=ask.run, step=ask.step, sent=Sent(ask.token, ask.again)
+                ask.event, ask.data, run=ask.run, step=ask.step, sent=ClientToken(ask.token, ask.again)
             ),
             OrderBy: lambda ask: service.order_by(ask.policy, fair_share=ask.fair_share),
             LimitBy: lambda ask: service.limit(ask.limits),
@@ -118,7 +118,7 @@ class Desk:
             EmitEvent: lambda ask: service.triggers.emit(ask.name, ask.data, ask.token, again=ask.again),
         }
 
-    async def ask(self, ask: Ask[A]) -> A:
+    async def ask(self, ask: Request[A]) -> A:
         """The answer.
 
         Raises:
@@ -127,7 +127,7 @@ class Desk:
         answer: A = await self._answers[type(ask)](ask)
         return answer
 
-    def quick(self, ask: Ask[Any]) -> "tuple[asyncio.Future[Any], Callable[[Any], Any]] | None":
+    def quick(self, ask: Request[Any]) -> "tuple[asyncio.Future[Any], Callable[[Any], Any]] | None":
         """For what is asked most the answer without a coroutine: a future, and what makes the answer of its result.
 
         An answer that is None, as no answer to be had this way: `ask` for it.
@@ -143,7 +143,7 @@ class Desk:
 
     def close(self) -> None:
         """Take back what was not finished: open batches, and those who follow."""
-        streams: list[Feed | Follow] = [*self._feeds.values(), *self._follows.values()]
+        streams: list[BatchFeed | CompletionStream] = [*self._feeds.values(), *self._follows.values()]
         for stream in streams:
             stream.stop()
         self._feeds.clear()
@@ -153,14 +153,14 @@ class Desk:
         return (await self._submitted(ask))[0]
 
     def _submitted(self, ask: SubmitOne) -> "asyncio.Future[list[int]]":
-        sent = Sent(ask.token, ask.again)
+        sent = ClientToken(ask.token, ask.again)
         return self._service.submitted(ask.handler, arguments_of(ask.arguments), ask.options, sent)
 
     async def _batch_open(self, ask: BatchOpen) -> int:
         service = self._service
         meta: Any = checked(ask.meta, "meta")
         handle = self._next(self._feeds)
-        self._feeds[handle] = Feed(
+        self._feeds[handle] = BatchFeed(
             lambda rows: service.submit_many(
                 ask.handler, rows, ask.options, keep=ask.keep, key=ask.key or None, meta=meta
             )
@@ -185,7 +185,7 @@ class Desk:
         return await self._service.act(ask.verb, ask.scope, ask.reason)
 
     async def _run_start(self, ask: RunStart) -> int:
-        service, given, sent = self._service.workflows, arguments_of(ask.input), Sent(ask.token, ask.again)
+        service, given, sent = self._service.workflows, arguments_of(ask.input), ClientToken(ask.token, ask.again)
         if not ask.definition:
             return await service.start_named(ask.name, given, ask.options, sent)
         plan = await asyncio.to_thread(service.check, ask.definition)
@@ -208,7 +208,7 @@ class Desk:
         if sum(length for _, length in ask.ranges) > _MOST_FOLLOWED:
             raise InvalidInput("ranges", f"at most {_MOST_FOLLOWED} tasks can be followed at once")
         handle = self._next(self._follows)
-        self._follows[handle] = Follow(self._service.ended_of(ask.ranges))
+        self._follows[handle] = CompletionStream(self._service.ended_of(ask.ranges))
         return handle
 
     async def _follow_next(self, ask: FollowNext) -> Ranges:

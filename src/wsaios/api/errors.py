@@ -10,7 +10,7 @@ from wsaios.kernel.errors import WsaiosError
 _LONGEST: Final = 10_000
 
 
-class Fault(msgspec.Struct, frozen=True, array_like=True):
+class EncodedError(msgspec.Struct, frozen=True, array_like=True):
     """An error as data: the name of its class, its arguments, its attributes."""
 
     kind: str
@@ -18,15 +18,15 @@ class Fault(msgspec.Struct, frozen=True, array_like=True):
     attributes: dict[str, Any]
 
 
-def fault_of(error: BaseException) -> Fault:
+def fault_of(error: BaseException) -> EncodedError:
     """The error as data; one that is not of this package becomes its text."""
     if not isinstance(error, WsaiosError):
-        return Fault("", [f"the scheduler failed: {type(error).__name__}: {str(error)[:_LONGEST]}"], {})
+        return EncodedError("", [f"the scheduler failed: {type(error).__name__}: {str(error)[:_LONGEST]}"], {})
     attributes = {name: _plain(value) for name, value in vars(error).items()}
-    return Fault(type(error).__name__, [_plain(value) for value in error.args], attributes)
+    return EncodedError(type(error).__name__, [_plain(value) for value in error.args], attributes)
 
 
-def error_of(fault: Fault) -> WsaiosError:
+def error_of(fault: EncodedError) -> WsaiosError:
     """The error again; a class that this version does not know becomes a WsaiosError with the same message and data."""
     kind = _known().get(fault.kind, WsaiosError)
     error = kind.__new__(kind)

@@ -5,7 +5,7 @@ from typing import Annotated, Any, ClassVar, Final, Generic, Protocol, TypeVar, 
 
 import msgspec
 
-from wsaios.api.errors import Fault
+from wsaios.api.errors import EncodedError
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import Limit, LimitView
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
@@ -25,7 +25,7 @@ Token = Annotated[str, msgspec.Meta(max_length=200)]
 Ranges = list[tuple[Number, Number]]
 
 
-class Ask(msgspec.Struct, Generic[A], frozen=True, array_like=True):
+class Request(msgspec.Struct, Generic[A], frozen=True, array_like=True):
     """A question whose answer is an `A`; ids are numbers.
 
     `writes`: without an owner it takes the ledger's lock. `waits`: the answer may take as long as work does.
@@ -35,7 +35,7 @@ class Ask(msgspec.Struct, Generic[A], frozen=True, array_like=True):
     waits: ClassVar[bool] = False
 
 
-class SubmitOne(Ask[int], frozen=True, tag="submit"):
+class SubmitOne(Request[int], frozen=True, tag="submit"):
     """Accept a task; `arguments` are a JSON object, the answer is its id.
 
     With `again`, a token that was accepted before stands for the task of that time.
@@ -49,7 +49,7 @@ class SubmitOne(Ask[int], frozen=True, tag="submit"):
     again: bool = False
 
 
-class BatchOpen(Ask[int], frozen=True, tag="batch_open"):
+class BatchOpen(Request[int], frozen=True, tag="batch_open"):
     """Begin a batch on this connection, whose end takes it back; the answer is a handle. `key` is for `BatchFind`."""
 
     writes: ClassVar[bool] = True
@@ -60,57 +60,57 @@ class BatchOpen(Ask[int], frozen=True, tag="batch_open"):
     key: Token
 
 
-class BatchRows(Ask[None], frozen=True, tag="batch_rows"):
+class BatchRows(Request[None], frozen=True, tag="batch_rows"):
     """Add rows, each a JSON object; answered when there is room for more."""
 
     handle: Number
     rows: list[bytes]
 
 
-class BatchSeal(Ask[Batch], frozen=True, tag="batch_seal"):
+class BatchSeal(Request[Batch], frozen=True, tag="batch_seal"):
     """The batch is whole."""
 
     handle: Number
 
 
-class BatchAbort(Ask[None], frozen=True, tag="batch_abort"):
+class BatchAbort(Request[None], frozen=True, tag="batch_abort"):
     """Take the batch back."""
 
     handle: Number
 
 
-class BatchFind(Ask[Batch | None], frozen=True, tag="batch_find"):
+class BatchFind(Request[Batch | None], frozen=True, tag="batch_find"):
     """The batch that was opened under this key, if it was not taken back."""
 
     key: Token
 
 
-class ResultOf(Ask[bytes], frozen=True, tag="result"):
+class ResultOf(Request[bytes], frozen=True, tag="result"):
     """The result of a task as JSON, once it has ended."""
 
     waits: ClassVar[bool] = True
     task: Number
 
 
-class StatusOf(Ask[Status], frozen=True, tag="status"):
+class StatusOf(Request[Status], frozen=True, tag="status"):
     """Where a task stands."""
 
     task: Number
 
 
-class HistoryOf(Ask[list[Transition]], frozen=True, tag="history"):
+class HistoryOf(Request[list[Transition]], frozen=True, tag="history"):
     """Every change of a task."""
 
     task: Number
 
 
-class WhyOf(Ask[Why], frozen=True, tag="why"):
+class WhyOf(Request[Why], frozen=True, tag="why"):
     """What a task waits for."""
 
     task: Number
 
 
-class ActOn(Ask[str | int], frozen=True, tag="act"):
+class ActOn(Request[str | int], frozen=True, tag="act"):
     """Cancel, pause, resume or replay; the answer is the state of a task in a word, else a count."""
 
     writes: ClassVar[bool] = True
@@ -119,7 +119,7 @@ class ActOn(Ask[str | int], frozen=True, tag="act"):
     reason: str
 
 
-class RunStart(Ask[int], frozen=True, tag="run_start"):
+class RunStart(Request[int], frozen=True, tag="run_start"):
     """Begin a run of a definition, given as its canonical JSON; `input` is a JSON object, the answer is its id.
 
     Without a definition it is the one that was published under `name`. `again` as in `SubmitOne`.
@@ -134,7 +134,7 @@ class RunStart(Ask[int], frozen=True, tag="run_start"):
     name: str = ""
 
 
-class PublishOn(Ask[int], frozen=True, tag="publish"):
+class PublishOn(Request[int], frozen=True, tag="publish"):
     """A definition is that of its name from now on; the answer is its number there."""
 
     writes: ClassVar[bool] = True
@@ -143,7 +143,7 @@ class PublishOn(Ask[int], frozen=True, tag="publish"):
     who: str
 
 
-class RouteOn(Ask[Published], frozen=True, tag="route"):
+class RouteOn(Request[Published], frozen=True, tag="route"):
     """So many of a hundred new runs of a name get these versions, by number."""
 
     writes: ClassVar[bool] = True
@@ -151,45 +151,45 @@ class RouteOn(Ask[Published], frozen=True, tag="route"):
     shares: dict[Number, Number]
 
 
-class PublishedOf(Ask[Published], frozen=True, tag="published"):
+class PublishedOf(Request[Published], frozen=True, tag="published"):
     """The versions of a name."""
 
     name: str
 
 
-class RunEnd(Ask[RunView], frozen=True, tag="run_end"):
+class RunEnd(Request[RunView], frozen=True, tag="run_end"):
     """Where a run stands once it has ended."""
 
     waits: ClassVar[bool] = True
     run: Number
 
 
-class RunResult(Ask[bytes], frozen=True, tag="run_result"):
+class RunResult(Request[bytes], frozen=True, tag="run_result"):
     """What a run gives back, as JSON, once it has ended."""
 
     waits: ClassVar[bool] = True
     run: Number
 
 
-class RunStatus(Ask[RunView], frozen=True, tag="run_status"):
+class RunStatus(Request[RunView], frozen=True, tag="run_status"):
     """Where a run stands."""
 
     run: Number
 
 
-class RunSteps(Ask[list[StepView]], frozen=True, tag="run_steps"):
+class RunSteps(Request[list[StepView]], frozen=True, tag="run_steps"):
     """Where all steps of a run stand."""
 
     run: Number
 
 
-class RunDefinition(Ask[bytes], frozen=True, tag="run_definition"):
+class RunDefinition(Request[bytes], frozen=True, tag="run_definition"):
     """The canonical JSON of a version that some run has."""
 
     version: str
 
 
-class ListRuns(Ask[list[RunView]], frozen=True, tag="runs"):
+class ListRuns(Request[list[RunView]], frozen=True, tag="runs"):
     """Runs in one of the states (none: any), latest first, those before an id (0: all)."""
 
     states: list[str]
@@ -197,7 +197,7 @@ class ListRuns(Ask[list[RunView]], frozen=True, tag="runs"):
     limit: int
 
 
-class SignalOn(Ask[int], frozen=True, tag="signal"):
+class SignalOn(Request[int], frozen=True, tag="signal"):
     """Tell an event to the steps that wait for it, or to one of a run (0: of all); the answer is how many took it.
 
     `again` as in `SubmitOne`.
@@ -212,7 +212,7 @@ class SignalOn(Ask[int], frozen=True, tag="signal"):
     again: bool = False
 
 
-class OrderBy(Ask[Ordering], frozen=True, tag="order_by"):
+class OrderBy(Request[Ordering], frozen=True, tag="order_by"):
     """Order by another policy, and let tenants share or not; None leaves each as it is. The answer is what holds."""
 
     writes: ClassVar[bool] = True
@@ -220,7 +220,7 @@ class OrderBy(Ask[Ordering], frozen=True, tag="order_by"):
     fair_share: bool | FairShare | None = None
 
 
-class LimitBy(Ask[list[LimitView]], frozen=True, tag="limit"):
+class LimitBy(Request[list[LimitView]], frozen=True, tag="limit"):
     """Have these limits from now on; the answer are all that hold."""
 
     writes: ClassVar[bool] = True
@@ -232,26 +232,26 @@ class LimitBy(Ask[list[LimitView]], frozen=True, tag="limit"):
         return any(limit.bounds for limit in self.limits)
 
 
-class BatchStatusOf(Ask[BatchView], frozen=True, tag="batch_status"):
+class BatchStatusOf(Request[BatchView], frozen=True, tag="batch_status"):
     """Where a batch stands."""
 
     batch: Number
 
 
-class BatchEnd(Ask[BatchView], frozen=True, tag="batch_end"):
+class BatchEnd(Request[BatchView], frozen=True, tag="batch_end"):
     """Where a batch stands once all its rows have ended."""
 
     waits: ClassVar[bool] = True
     batch: Number
 
 
-class FollowOpen(Ask[int], frozen=True, tag="follow_open"):
+class FollowOpen(Request[int], frozen=True, tag="follow_open"):
     """Follow the ends of the tasks of these (first, length) ranges on this connection; the answer is a handle."""
 
     ranges: Ranges
 
 
-class FollowNext(Ask[Ranges], frozen=True, tag="follow_next"):
+class FollowNext(Request[Ranges], frozen=True, tag="follow_next"):
     """Some (id, state) that ended since the last page, 1…`most`; none when there is nothing more to come."""
 
     waits: ClassVar[bool] = True
@@ -259,19 +259,19 @@ class FollowNext(Ask[Ranges], frozen=True, tag="follow_next"):
     most: int
 
 
-class FollowEnd(Ask[None], frozen=True, tag="follow_end"):
+class FollowEnd(Request[None], frozen=True, tag="follow_end"):
     """No longer follow."""
 
     handle: Number
 
 
-class ListBatches(Ask[list[BatchView]], frozen=True, tag="batches"):
+class ListBatches(Request[list[BatchView]], frozen=True, tag="batches"):
     """Batches, latest first."""
 
     limit: int
 
 
-class ListTasks(Ask[list[Status]], frozen=True, tag="tasks"):
+class ListTasks(Request[list[Status]], frozen=True, tag="tasks"):
     """Tasks above an id in one of the states (none: any), by id."""
 
     states: list[Number]
@@ -279,22 +279,22 @@ class ListTasks(Ask[list[Status]], frozen=True, tag="tasks"):
     limit: int
 
 
-class OverviewOf(Ask[Overview], frozen=True, tag="overview"):
+class OverviewOf(Request[Overview], frozen=True, tag="overview"):
     """Counts over everything."""
 
 
-class Flush(Ask[None], frozen=True, tag="flush"):
+class Flush(Request[None], frozen=True, tag="flush"):
     """Answered when everything said before is durable."""
 
 
-class DeclareTrigger(Ask[TriggerView], frozen=True, tag="trigger"):
+class DeclareTrigger(Request[TriggerView], frozen=True, tag="trigger"):
     """Declare a trigger, or change the one of that name."""
 
     writes: ClassVar[bool] = True
     spec: TriggerSpec
 
 
-class TriggerAct(Ask[TriggerView], frozen=True, tag="trigger_act"):
+class TriggerAct(Request[TriggerView], frozen=True, tag="trigger_act"):
     """Pause, resume, remove or fire a trigger."""
 
     writes: ClassVar[bool] = True
@@ -302,14 +302,14 @@ class TriggerAct(Ask[TriggerView], frozen=True, tag="trigger_act"):
     name: str
 
 
-class ListTriggers(Ask[list[TriggerView]], frozen=True, tag="triggers"):
+class ListTriggers(Request[list[TriggerView]], frozen=True, tag="triggers"):
     """All triggers, or the one of that name. Only a core knows how they stand: without an owner it takes the lock."""
 
     writes: ClassVar[bool] = True
     name: str = ""
 
 
-class EmitEvent(Ask[int], frozen=True, tag="emit"):
+class EmitEvent(Request[int], frozen=True, tag="emit"):
     """Emit an event; the answer is its number. `again` as in `SubmitOne`."""
 
     writes: ClassVar[bool] = True
@@ -326,7 +326,7 @@ def written(message: msgspec.Struct) -> bytes:
         InvalidInput: something in it cannot be, or is not what belongs there.
     """
     try:
-        ask = message.ask if isinstance(message, Call) else message
+        ask = message.ask if isinstance(message, RequestFrame) else message
         if type(ask) not in _OFTEN:
             _CHECK.decode(_encode(ask))
         return _encode(message)
@@ -339,21 +339,21 @@ def written(message: msgspec.Struct) -> bytes:
         raise InvalidInput("options", f"cannot be sent to the scheduler: {error}") from error
 
 
-def repeats(ask: Ask[Any]) -> bool:
+def repeats(ask: Request[Any]) -> bool:
     """Whether it may be asked again when the answer was lost: a second replay would run again what failed again."""
     if isinstance(ask, TriggerAct):
         return ask.verb in {"pause", "resume"}
     return not isinstance(ask, ActOn) or ask.verb != "replay"
 
 
-def sent_again(ask: Ask[A]) -> Ask[A]:
+def sent_again(ask: Request[A]) -> Request[A]:
     """The same question, after a try whose answer may have been lost."""
     if isinstance(ask, SubmitOne | EmitEvent | RunStart | SignalOn):
-        return cast("Ask[A]", msgspec.structs.replace(ask, again=True))
+        return cast("Request[A]", msgspec.structs.replace(ask, again=True))
     return ask
 
 
-Question = (
+AnyRequest = (
     SubmitOne
     | BatchOpen
     | BatchRows
@@ -394,10 +394,10 @@ Question = (
 )
 
 
-class Asker(Protocol):
+class Responder(Protocol):
     """Where questions are answered: a connection to the owner, or a desk of one's own."""
 
-    async def ask(self, ask: Ask[A]) -> A:
+    async def ask(self, ask: Request[A]) -> A:
         """The answer, or the error that it raises."""
 
 
@@ -420,14 +420,14 @@ class Welcome(msgspec.Struct, frozen=True, array_like=True, tag=6):
 class Refused(msgspec.Struct, frozen=True, array_like=True, tag=7):
     """The other answer to it; then the connection ends."""
 
-    fault: Fault
+    fault: EncodedError
 
 
-class Call(msgspec.Struct, frozen=True, array_like=True, tag=1):
+class RequestFrame(msgspec.Struct, frozen=True, array_like=True, tag=1):
     """A question; `id` is not in use on this connection."""
 
     id: int
-    ask: Question
+    ask: AnyRequest
 
 
 class Drop(msgspec.Struct, frozen=True, array_like=True, tag=2):
@@ -447,7 +447,7 @@ class Failed(msgspec.Struct, frozen=True, array_like=True, tag=4):
     """An error instead of an answer."""
 
     id: int
-    fault: Fault
+    fault: EncodedError
 
 
 class Closing(msgspec.Struct, frozen=True, array_like=True, tag=5):
@@ -456,11 +456,11 @@ class Closing(msgspec.Struct, frozen=True, array_like=True, tag=5):
     reason: str
 
 
-FromClient = Call | Drop
+FromClient = RequestFrame | Drop
 FromOwner = Done | Failed | Closing
 
 
-def answer_type(ask: type[Ask[Any]]) -> Any:
+def answer_type(ask: type[Request[Any]]) -> Any:
     """The type that answers a question of this class."""
     (base,) = (base for base in getattr(ask, "__orig_bases__", ()) if get_args(base))
     return get_args(base)[0]
@@ -468,5 +468,9 @@ def answer_type(ask: type[Ask[Any]]) -> Any:
 
 _OFTEN: Final = frozenset({SubmitOne, ResultOf, BatchRows, FollowNext})
 """What is in these was checked when it was made."""
-_CHECK: Final = msgspec.msgpack.Decoder(Question)
+_CHECK: Final = msgspec.msgpack.Decoder(AnyRequest)
 _PLACE: Final = re.compile(r"\$\[(\d+)\]")
+
+
+Ask = Request
+"""Alias of `Request`; the public signatures of release 0.1.0 show this name."""

@@ -17,7 +17,7 @@ _OBJECT: Final = msgspec.json.Decoder(dict[str, Any])
 Take = Callable[[AsyncIterator[Mapping[str, object]]], Coroutine[Any, Any, Batch]]
 
 
-class Feed:
+class BatchFeed:
     """A batch whose rows come chunk by chunk."""
 
     def __init__(self, take: Take) -> None:
@@ -63,7 +63,7 @@ class Feed:
                 taken.set_result(None)
 
 
-class Follow:
+class CompletionStream:
     """The ends of tasks, kept until they are asked for."""
 
     def __init__(self, ended: AsyncGenerator[tuple[int, int], None]) -> None:

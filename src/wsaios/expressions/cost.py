@@ -88,7 +88,7 @@ def admit(source: str, scan: Scan, read: Read, context: Mapping[str, JsonValue],
     if not scan.macros:
         return 0
     over = f"over {amount(read.longest, 'element')}"
-    price = Price(scan, read, context)
+    price = Cost(scan, read, context)
     if price.steps > max_steps:
         raise too_long(source, max(read.longest, read.inside))
     if price.largest > MAX_VALUE:
@@ -148,7 +148,7 @@ def grown(scan: Scan) -> int:
     return prod((1 + each.sums for each in scan.macros), start=1 + scan.sums)
 
 
-class Price:
+class Cost:
     """The most that the macros of an expression can cost: `steps`, and `largest`, the number of values in its value."""
 
     def __init__(self, scan: Scan, read: Read, context: Mapping[str, JsonValue]) -> None:

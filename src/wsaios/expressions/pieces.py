@@ -13,7 +13,7 @@ from wsaios.kernel.expression import Expression, Reference
 _PIECE: Final = 32
 
 
-class Pipe(NamedTuple):
+class Pipeline(NamedTuple):
     """A value of the context, and from where to where in the text the maps and filters behind it stand."""
 
     over: Reference
@@ -21,16 +21,16 @@ class Pipe(NamedTuple):
     end: int
 
 
-def pipes_in(source: str, seen: Scan) -> list[Pipe]:
+def pipes_in(source: str, seen: Scan) -> list[Pipeline]:
     """Those that are inside of no macro."""
-    pipes: list[Pipe] = []
+    pipes: list[Pipeline] = []
     for macro in seen.macros:
         if macro.outer >= 0 or macro.kind not in {"map", "filter"}:
             continue
         if pipes and not source[pipes[-1].end : macro.start].strip():
             pipes[-1] = pipes[-1]._replace(end=macro.end)
         elif macro.over is not None and not (pipes and macro.over == pipes[-1].over):
-            pipes.append(Pipe(macro.over, macro.start, macro.end))
+            pipes.append(Pipeline(macro.over, macro.start, macro.end))
     return pipes
 
 
@@ -40,7 +40,7 @@ class Piecewise:
     def __init__(
         self,
         whole: Expression,
-        pipes: list[Pipe],
+        pipes: list[Pipeline],
         compiled: Callable[[str], Expression],
         spent: Callable[[], int],
         max_steps: int,
@@ -64,7 +64,7 @@ class Piecewise:
                 raise
         return self._in_pieces(long, dict(context))
 
-    def _in_pieces(self, long: Mapping[Pipe, list[JsonValue]], values: dict[str, JsonValue]) -> JsonValue:
+    def _in_pieces(self, long: Mapping[Pipeline, list[JsonValue]], values: dict[str, JsonValue]) -> JsonValue:
         source, until = self.source, self._spent() + self._max_steps
         rest, at, failures = "", 0, []
         for (pipe, rows), name in zip(long.items(), unused(source), strict=False):
@@ -80,7 +80,7 @@ class Piecewise:
             raise ExpressionFailed(source, (*failures, error)[0].reason) from None
 
     def _through(
-        self, pipe: Pipe, name: str, rows: list[JsonValue], values: dict[str, JsonValue], until: int
+        self, pipe: Pipeline, name: str, rows: list[JsonValue], values: dict[str, JsonValue], until: int
     ) -> JsonValue:
         each, made = self._compiled(name + self.source[pipe.start : pipe.end]), list[JsonValue]()
         for first in range(0, len(rows), _PIECE):

@@ -14,7 +14,7 @@ LEFT: str = "waits to be taken in by a scheduler"
 """The reason of a task that is in the intake still."""
 
 
-class Kind(IntEnum):
+class IntakeKind(IntEnum):
     """What a row of the intake holds: tasks of their own, the head of a batch, or some of its rows."""
 
     TASKS = 1
@@ -22,7 +22,7 @@ class Kind(IntEnum):
     ROWS = 3
 
 
-class Left(msgspec.Struct, frozen=True, array_like=True):
+class IntakeTask(msgspec.Struct, frozen=True, array_like=True):
     """A call without its id; `given` names the options that the caller chose, the others are its handler's.
 
     With a `delay_s` among them the `due_us` of the task counts from the time at which it was left.
@@ -37,24 +37,24 @@ class Left(msgspec.Struct, frozen=True, array_like=True):
         return due_us if due_us is None or "delay_s" not in self.given else at_us + due_us
 
 
-class LeftBatch(msgspec.Struct, frozen=True, array_like=True):
+class IntakeBatch(msgspec.Struct, frozen=True, array_like=True):
     """The head of a batch: `like` is one of its rows without arguments."""
 
-    like: Left
+    like: IntakeTask
     keep: bool
     meta: dict[str, Any]
     rows: int = 0
     ranges: list[tuple[int, int]] = []
 
 
-class LeftRows(msgspec.Struct, frozen=True, array_like=True):
+class IntakeRows(msgspec.Struct, frozen=True, array_like=True):
     """Some rows of a batch: arguments as JSON, and what every one of them is like otherwise."""
 
-    like: Left
+    like: IntakeTask
     rows: list[bytes]
 
 
-class Leaving(msgspec.Struct, frozen=True):
+class IntakeRecord(msgspec.Struct, frozen=True):
     """A row of the intake: it stands for `length` ids from `first`; `batch` 0 is none. `at_us` is when it came.
 
     `called_off` has a (scope, reason) for each time that a lane or everything was cancelled since.

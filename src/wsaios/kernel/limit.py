@@ -102,7 +102,7 @@ class LimitView(msgspec.Struct, frozen=True):
     waiting: int = 0
 
 
-class Held(msgspec.Struct, frozen=True):
+class LimitBlock(msgspec.Struct, frozen=True):
     """Why a limit lets a task wait: in words, and the tasks (by number) that hold what it waits for."""
 
     on: str

@@ -109,7 +109,7 @@ class StepRow(msgspec.Struct, array_like=True, gc=False):
         return self.run, self.number, self.item
 
 
-class Early(msgspec.Struct, array_like=True, frozen=True):
+class BufferedEvent(msgspec.Struct, array_like=True, frozen=True):
     """An event that is kept for a run, `data` a text of JSON: for `step`, or for whichever waits for `event`."""
 
     event: str

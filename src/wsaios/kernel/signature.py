@@ -6,7 +6,7 @@ from typing import Protocol
 from wsaios.kernel.errors import InvalidInput
 
 
-class Called(Protocol):
+class HandlerSignature(Protocol):
     """A handler by the names of its arguments: those without a default, and all that it takes (None: any)."""
 
     @property
@@ -22,7 +22,7 @@ class Called(Protocol):
         """What may be given."""
 
 
-def check_names(given: Mapping[str, object], handler: Called) -> None:
+def check_names(given: Mapping[str, object], handler: HandlerSignature) -> None:
     """Compare arguments by name with what a handler takes.
 
     Raises:

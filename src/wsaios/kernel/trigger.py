@@ -94,7 +94,7 @@ class TriggerSpec(msgspec.Struct, frozen=True):
     overlap: Overlap = "allow"
 
 
-class Standing(msgspec.Struct):
+class TriggerState(msgspec.Struct):
     """What has become of a trigger; times in µs UTC.
 
     It exists since `since_us`; of its times those up to `through_us` are decided. `last` is the id of what it started
@@ -116,7 +116,7 @@ class Standing(msgspec.Struct):
     fault: str = ""
 
 
-class Moment(msgspec.Struct, frozen=True):
+class Occurrence(msgspec.Struct, frozen=True):
     """One firing: the time that it is for, a `key` that no other one has, and what set it off."""
 
     at_us: int
@@ -125,15 +125,15 @@ class Moment(msgspec.Struct, frozen=True):
     change: dict[str, Any] | None = None
 
 
-class Waiting(msgspec.Struct, frozen=True):
+class PendingFiring(msgspec.Struct, frozen=True):
     """A firing that waits until what the one before it started has ended, or until its workflow is in memory."""
 
     trigger: str
     place: int
-    moment: Moment
+    moment: Occurrence
 
 
-class Emitted(msgspec.Struct, frozen=True):
+class EmittedEvent(msgspec.Struct, frozen=True):
     """An event as it was emitted; `heard`: steps of runs have been told of it, and triggers not yet."""
 
     id: int
@@ -143,7 +143,7 @@ class Emitted(msgspec.Struct, frozen=True):
     heard: bool = False
 
 
-class Languages(NamedTuple):
+class TriggerParsers(NamedTuple):
     """What the texts in a trigger are read with: names of time zones, and expressions."""
 
     zones: Zones

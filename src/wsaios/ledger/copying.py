@@ -10,7 +10,7 @@ from typing import Final, Protocol
 import msgspec
 
 from wsaios.kernel.errors import LedgerBroken, NotPossible, WsaiosError
-from wsaios.ledger.transfer import TABLES, Mark, Side, Table, unfinished
+from wsaios.ledger.transfer import TABLES, CopyEndpoint, CopyProgress, Table, unfinished
 from wsaios.ports.failpoints import Failpoint, nothing
 
 WHO: Final = "wsaios ledger copy"
@@ -18,7 +18,7 @@ _WORD: Final = "copy-"
 _BEAT_S: Final = 1.0
 
 
-class Listener(Protocol):
+class CopyListener(Protocol):
     """Hears how a copy goes on."""
 
     def phase(self, phase: str, total: int) -> None:
@@ -40,7 +40,7 @@ class Copied(msgspec.Struct, frozen=True):
         return sum(self.tables.values())
 
 
-def copy(source: Side, target: Side, listener: Listener, failpoint: Failpoint = nothing) -> Copied:
+def copy(source: CopyEndpoint, target: CopyEndpoint, listener: CopyListener, failpoint: Failpoint = nothing) -> Copied:
     """Copy everything, or go on where an earlier run of the same copy came to; both sides are owned until it ends.
 
     Raises:
@@ -87,7 +87,7 @@ def copy(source: Side, target: Side, listener: Listener, failpoint: Failpoint = 
         source.close()
 
 
-def _refuse_waiting(source: Side, target: Side | None = None) -> None:
+def _refuse_waiting(source: CopyEndpoint, target: CopyEndpoint | None = None) -> None:
     """Refuse to leave work behind that clients left in an intake; with a target, they did so during the copy."""
     waiting = source.heights().waiting
     if waiting:
@@ -97,7 +97,7 @@ def _refuse_waiting(source: Side, target: Side | None = None) -> None:
         raise NotPossible("copy", source.name, f"a ledger with {waiting:,} submissions that nobody took in", hint)
 
 
-def _remedy(target: Side) -> str:
+def _remedy(target: CopyEndpoint) -> str:
     """What removes half a copy; and what would be lost with it, for that stands nowhere else."""
     waiting = target.heights().waiting
     lost = (
@@ -106,7 +106,7 @@ def _remedy(target: Side) -> str:
     return f"{target.remedy}{lost}"
 
 
-def _begun(source: Side, target: Side, word: str, failpoint: Failpoint) -> Mark | None:
+def _begun(source: CopyEndpoint, target: CopyEndpoint, word: str, failpoint: Failpoint) -> CopyProgress | None:
     """Where the copy begins or goes on; None: it is whole already, and nobody had it since."""
     last = target.enter(make=True)
     failpoint("copy.entered")
@@ -120,7 +120,7 @@ def _begun(source: Side, target: Side, word: str, failpoint: Failpoint) -> Mark 
             what = ", ".join(f"{rows:,} in {name}" for name, rows in held.items())
             hint = "name a ledger that is not there yet, or an empty one"
             raise NotPossible("copy to", target.name, f"not empty ({what})", hint)
-        mark = Mark(source.name, word, TABLES[0].name, TABLES[0].start, 0)
+        mark = CopyProgress(source.name, word, TABLES[0].name, TABLES[0].start, 0)
         # Before this process owns it by that word: a ledger with the word and without a mark is a whole copy.
         target.begin(mark)
     failpoint("copy.marked")
@@ -128,7 +128,7 @@ def _begun(source: Side, target: Side, word: str, failpoint: Failpoint) -> Mark 
     return mark
 
 
-def _judge(source: Side, target: Side, mark: Mark, word: str) -> None:
+def _judge(source: CopyEndpoint, target: CopyEndpoint, mark: CopyProgress, word: str) -> None:
     """Refuse to go on with the copy of something else."""
     if mark.word == word:
         return
@@ -141,7 +141,9 @@ def _judge(source: Side, target: Side, mark: Mark, word: str) -> None:
     raise NotPossible("go on with the copy in", target.name, state, again)
 
 
-def _move(source: Side, target: Side, listener: Listener, mark: Mark, failpoint: Failpoint) -> None:
+def _move(
+    source: CopyEndpoint, target: CopyEndpoint, listener: CopyListener, mark: CopyProgress, failpoint: Failpoint
+) -> None:
     names = [table.name for table in TABLES]
     done = mark.rows
     listener.advance(done)
@@ -156,7 +158,7 @@ def _move(source: Side, target: Side, listener: Listener, mark: Mark, failpoint:
             listener.advance(done)
 
 
-def _compare(source: Side, target: Side, listener: Listener, counts: dict[str, int]) -> None:
+def _compare(source: CopyEndpoint, target: CopyEndpoint, listener: CopyListener, counts: dict[str, int]) -> None:
     """Make sure that both sides have the same rows, by their number and a digest of each table.
 
     Raises:
@@ -172,7 +174,7 @@ def _compare(source: Side, target: Side, listener: Listener, counts: dict[str, i
         listener.advance(done)
 
 
-def _digest(side: Side, table: Table) -> tuple[int, int]:
+def _digest(side: CopyEndpoint, table: Table) -> tuple[int, int]:
     """How many rows there are, and a sum over a digest of each: two sides may have them in different orders."""
     encoder, last, count, seen = msgspec.msgpack.Encoder(), table.start, 0, 0
     while rows := side.page(table, last):
@@ -183,7 +185,7 @@ def _digest(side: Side, table: Table) -> tuple[int, int]:
 
 
 @contextmanager
-def _kept(*sides: Side) -> Iterator[None]:
+def _kept(*sides: CopyEndpoint) -> Iterator[None]:
     """Inside, leases are prolonged, however long one step takes."""
     ended = threading.Event()
 

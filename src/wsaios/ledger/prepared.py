@@ -7,7 +7,7 @@ import msgspec
 
 from wsaios.kernel.errors import LedgerBroken
 from wsaios.ports.failpoints import FAMILIES
-from wsaios.ports.ledger import Commit, Question
+from wsaios.ports.ledger import Commit, Query
 
 STATEMENT_BYTES: Final = 64 << 20
 """Of arguments, results or checkpoints in one statement; neither database takes more than 1 GB."""
@@ -62,18 +62,18 @@ Makers = Mapping[str, Callable[[Commit], list[Write]]]
 """What each family of a commit writes; purging chooses its rows first and is not among it."""
 
 
-class Prepared(NamedTuple):
+class PreparedCommit(NamedTuple):
     """What a commit writes and asks; nothing in it can change any more."""
 
     owner: dict[str, int]
     families: list[tuple[str, list[Write]]]
     purged: list[tuple[int, int]]
     purge_rows: int
-    questions: list[Question]
+    questions: list[Query]
     fetch: list[int]
 
 
-def prepare(ledger: str, batch: Commit, makers: Makers) -> Prepared:
+def prepare(ledger: str, batch: Commit, makers: Makers) -> PreparedCommit:
     """Take out of a commit what is written, family by family in their order.
 
     Raises:
@@ -84,7 +84,9 @@ def prepare(ledger: str, batch: Commit, makers: Makers) -> Prepared:
         raise LedgerBroken(ledger, f"{len(strays)} results belong to no task that ended; nothing was written")
     owner = {"epoch": batch.epoch, "id_high": batch.id_high, "now_us": batch.now_us}
     families = [(family, list(_writes(batch, family, makers))) for family in FAMILIES if getattr(batch, family)]
-    return Prepared(owner, families, list(batch.purged), batch.purge_rows, list(batch.questions), list(batch.fetch))
+    return PreparedCommit(
+        owner, families, list(batch.purged), batch.purge_rows, list(batch.questions), list(batch.fetch)
+    )
 
 
 def _writes(batch: Commit, family: str, makers: Makers) -> Iterator[Write]:

@@ -65,7 +65,7 @@ TABLES: Final = (
 """All that a ledger has but its owner's row, in the order in which it is copied."""
 
 
-class Mark(NamedTuple):
+class CopyProgress(NamedTuple):
     """How far a copy has come, as it stands in the ledger that is written.
 
     `source` is what messages call the other one, `word` what the copying process called itself as its owner: who had it
@@ -80,7 +80,7 @@ class Mark(NamedTuple):
     rows: int
 
 
-class Heights(NamedTuple):
+class HighWaterMarks(NamedTuple):
     """What an owner's row must not fall below, and whether the last scheduler stopped in peace.
 
     `waiting` counts what clients left that no scheduler has taken in yet: it stands in no table that is copied.
@@ -93,10 +93,10 @@ class Heights(NamedTuple):
     waiting: int
 
 
-LOWEST: Final = Heights(0, 0, 0, clean=True, waiting=0)
+LOWEST: Final = HighWaterMarks(0, 0, 0, clean=True, waiting=0)
 
 
-class Side(Protocol):
+class CopyEndpoint(Protocol):
     """A ledger that is copied, or that a copy is written to."""
 
     name: str
@@ -110,7 +110,7 @@ class Side(Protocol):
             LedgerBroken, LedgerTooNew, LedgerUnavailable: it is none, or cannot be used.
         """
 
-    def own(self, word: str, heights: Heights = LOWEST) -> None:
+    def own(self, word: str, heights: HighWaterMarks = LOWEST) -> None:
         """Be the owner, by this word; its high-water marks of ids and time are raised to these."""
 
     def renew(self) -> None:
@@ -120,7 +120,7 @@ class Side(Protocol):
             Fenced: it does not.
         """
 
-    def heights(self) -> Heights:
+    def heights(self) -> HighWaterMarks:
         """What the owner's row says, and what waits beside."""
 
     def counts(self) -> dict[str, int]:
@@ -132,19 +132,19 @@ class Side(Protocol):
         Each side has an order of its own, which does not change.
         """
 
-    def mark(self) -> Mark | None:
+    def mark(self) -> CopyProgress | None:
         """The mark of an unfinished copy."""
 
-    def begin(self, mark: Mark) -> None:
+    def begin(self, mark: CopyProgress) -> None:
         """Mark the ledger: from now on no scheduler starts on it."""
 
-    def add(self, table: Table, rows: Sequence[Row], mark: Mark) -> None:
+    def add(self, table: Table, rows: Sequence[Row], mark: CopyProgress) -> None:
         """Write rows and the mark, durably or not at all."""
 
     def check(self) -> list[str]:
         """As the ledger's own `check`."""
 
-    def finish(self, heights: Heights) -> None:
+    def finish(self, heights: HighWaterMarks) -> None:
         """Remove the mark, and go on counting owners from there."""
 
     def close(self) -> None:

@@ -64,7 +64,7 @@ _MOST_DEPENDENCIES: Final = 10_000
 _SORTED: Final = msgspec.json.Encoder(order="sorted")
 
 
-class Calls:
+class TaskBuilder:
     """Builds tasks; `max_payload_bytes` bounds the arguments as JSON."""
 
     def __init__(self, max_payload_bytes: int, idempotency_window_s: float = IDEMPOTENCY_WINDOW_S) -> None:

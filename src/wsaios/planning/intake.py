@@ -6,17 +6,17 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.intake import Left
+from wsaios.kernel.intake import IntakeTask
 from wsaios.kernel.signature import check_names
 from wsaios.kernel.task import HandlerSpec, NewTask
-from wsaios.planning.calls import CALL_DEFAULTS, Calls, choose, name
+from wsaios.planning.calls import CALL_DEFAULTS, TaskBuilder, choose, name
 
 _CHOSEN: Final = (*CALL_DEFAULTS, "run_at")
 _ROW_FINAL: Final = ("idempotency_key", "depends_on")
 _NAMES: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
-def leave(calls: Calls, handler: str, arguments: bytes, options: Mapping[str, Any]) -> Left:
+def leave(calls: TaskBuilder, handler: str, arguments: bytes, options: Mapping[str, Any]) -> IntakeTask:
     """A call as it is left, checked as far as that can be without its handler; `arguments` are encoded.
 
     Raises:
@@ -25,15 +25,15 @@ def leave(calls: Calls, handler: str, arguments: bytes, options: Mapping[str, An
     new = NewTask(name("handler", handler), arguments)
     # Delays count by the clock of the server, which may not be the one here.
     calls.choose(new, options, 0)
-    return Left(new, tuple(option for option in _CHOSEN if options.get(option) is not None))
+    return IntakeTask(new, tuple(option for option in _CHOSEN if options.get(option) is not None))
 
 
-def leave_built(new: NewTask) -> Left:
+def leave_built(new: NewTask) -> IntakeTask:
     """A task that was built by who knows its handler, as it is left: nothing in it is to be chosen again."""
-    return Left(new, tuple(option for option in _CHOSEN if option != "delay_s"))
+    return IntakeTask(new, tuple(option for option in _CHOSEN if option != "delay_s"))
 
 
-def leave_rows(calls: Calls, handler: str, options: Mapping[str, Any]) -> Left:
+def leave_rows(calls: TaskBuilder, handler: str, options: Mapping[str, Any]) -> IntakeTask:
     """What every row of a batch is like, without its arguments.
 
     Raises:
@@ -45,7 +45,7 @@ def leave_rows(calls: Calls, handler: str, options: Mapping[str, Any]) -> Left:
     return leave(calls, handler, b"{}", options)
 
 
-def arrive(left: Left, spec: HandlerSpec | None, max_payload_bytes: int, at_us: int) -> NewTask:
+def arrive(left: IntakeTask, spec: HandlerSpec | None, max_payload_bytes: int, at_us: int) -> NewTask:
     """The task, with what its handler says wherever the caller chose nothing; `at_us` is when it was left.
 
     Raises:

@@ -12,14 +12,14 @@ REFUSALS: Final = (msgspec.DecodeError, ValueError, RecursionError)
 _REFUSAL: Final = re.compile(r"(?:JSON is malformed: )?(.*?)(?: \(byte (\d+)\))?(?: - at `.*)?", re.DOTALL)
 
 
-class Fault(NamedTuple):
+class JsonFault(NamedTuple):
     """Why, and after how many characters of the text; None where nobody knows."""
 
     reason: str
     position: int | None
 
 
-def fault_of(text: str, refusal: Exception | None = None) -> Fault | None:
+def fault_of(text: str, refusal: Exception | None = None) -> JsonFault | None:
     """The first fault of `text`, which a stricter and faster decoder refused with `refusal`; None if there is none.
 
     The standard library's decoder explains better; where it accepts more than JSON allows, the refusal speaks.
@@ -28,14 +28,14 @@ def fault_of(text: str, refusal: Exception | None = None) -> Fault | None:
         json.loads(text, parse_constant=_refuse_constant)
     except json.JSONDecodeError as error:
         reason = error.msg.removesuffix(" starting at").removesuffix(" at")
-        return Fault(reason[:1].lower() + reason[1:], error.pos)
+        return JsonFault(reason[:1].lower() + reason[1:], error.pos)
     except RecursionError:
-        return Fault("nested too deeply", None)
+        return JsonFault("nested too deeply", None)
     except ValueError as error:
-        return Fault(str(error), _position(text, refusal))
+        return JsonFault(str(error), _position(text, refusal))
     if refusal is None:
         return None
-    return Fault(_reason(refusal), _position(text, refusal))
+    return JsonFault(_reason(refusal), _position(text, refusal))
 
 
 def name_of(value: object) -> str:

@@ -4,7 +4,7 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
-from wsaios.kernel.trigger import Languages
+from wsaios.kernel.trigger import TriggerParsers
 from wsaios.ports.change import Change
 
 
@@ -90,7 +90,7 @@ class Optimizer(Protocol):
         """Take in what is stored."""
 
 
-class Faculties(Protocol):
+class ComponentSet(Protocol):
     """The five together."""
 
     @property
@@ -189,12 +189,12 @@ class Changes:
         self._sent.clear()
 
 
-class Hub(NamedTuple):
+class CoreComponents(NamedTuple):
     """The five components and what they changed, and what triggers are read with (None: none fires)."""
 
-    faculties: Faculties
+    faculties: ComponentSet
     changes: Changes
-    languages: Languages | None = None
+    languages: TriggerParsers | None = None
 
 
 def by_component(facts: Iterable[tuple[str, str, object]]) -> defaultdict[str, dict[str, object]]:
@@ -205,7 +205,7 @@ def by_component(facts: Iterable[tuple[str, str, object]]) -> defaultdict[str, d
     return found
 
 
-def load(faculties: Faculties, facts: Mapping[str, Mapping[str, object]]) -> None:
+def load(faculties: ComponentSet, facts: Mapping[str, Mapping[str, object]]) -> None:
     """Give every component what the ledger has of it."""
     faculties.goals.load(facts.get("goals", {}).items())
     faculties.state.load(facts.get("state", {}).items())

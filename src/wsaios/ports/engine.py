@@ -124,7 +124,7 @@ class Replaced(msgspec.Struct):
     fence: int
 
 
-class Aside(msgspec.Struct):
+class SlotReleased(msgspec.Struct):
     """The call that holds this attempt awaits other tasks: its slot is free until the same is said with `back`."""
 
     task: int
@@ -157,7 +157,7 @@ class WorkerLost(msgspec.Struct):
     begun: bool = True
 
 
-class Noted(msgspec.Struct):
+class ProgressReport(msgspec.Struct):
     """What a running handler said: progress (0…1, None: unsaid) with a note, or a checkpoint to keep.
 
     `used` is what its call has used so far of rates, by unit; of several rows the first says it for all.
@@ -171,7 +171,7 @@ class Noted(msgspec.Struct):
     used: dict[str, float] | None = None
 
 
-class AtHand(msgspec.Struct):
+class Prefetch(msgspec.Struct):
     """Calls of this handler are that short that so many `rows` of it may wait in a lane beyond its slots.
 
     They are over in no time, while without them a worker would wait for a commit after each.
@@ -182,7 +182,7 @@ class AtHand(msgspec.Struct):
     rows: int
 
 
-class Unbegun(msgspec.Struct):
+class Returned(msgspec.Struct):
     """The engine gives an attempt back that it took and has not begun; its slot is free."""
 
     task: int
@@ -197,7 +197,19 @@ class Delayed(msgspec.Struct):
     over: bool = False
 
 
-Report = Started | Delayed | Ended | Freed | Replaced | Aside | Yielded | WorkerLost | Noted | AtHand | Unbegun
+Report = (
+    Started
+    | Delayed
+    | Ended
+    | Freed
+    | Replaced
+    | SlotReleased
+    | Yielded
+    | WorkerLost
+    | ProgressReport
+    | Prefetch
+    | Returned
+)
 
 
 class OutcomeSink(Protocol):
@@ -245,7 +257,7 @@ class Engine(Protocol):
         """Let calls that yielded go on; unknown ones are ignored."""
 
     def recall(self, *, whole: bool = False) -> None:
-        """Give back, as `Unbegun`, what waits beyond the slots of its lanes and has not begun; best effort.
+        """Give back, as `Returned`, what waits beyond the slots of its lanes and has not begun; best effort.
 
         `whole`: all that has not begun, in a slot or not, and the sink has it when this returns.
         """
@@ -261,3 +273,7 @@ class Engine(Protocol):
 
     async def stop(self) -> None:
         """End everything now; nothing is reported afterwards."""
+
+
+Noted = ProgressReport
+"""Alias of `ProgressReport`; the public signatures of release 0.1.0 show this name."""

@@ -30,7 +30,7 @@ class Submit(msgspec.Struct):
     again: bool = False
 
 
-class TakeIn(msgspec.Struct):
+class AdmitTasks(msgspec.Struct):
     """Accept what a client left in row `place` of the intake, under the ids that it was promised.
 
     Its commit takes the row out. What cannot be accepted fails with the reason in `refused`, by id, and what was
@@ -46,8 +46,8 @@ class TakeIn(msgspec.Struct):
     called_off: Sequence[Sequence[str]] = ()
 
 
-class TakeBatch(msgspec.Struct):
-    """Accept the head of a batch whose rows come with `TakeIn`; otherwise as that."""
+class AdmitBatch(msgspec.Struct):
+    """Accept the head of a batch whose rows come with `AdmitTasks`; otherwise as that."""
 
     token: Token
     place: int
@@ -167,13 +167,13 @@ class Act(msgspec.Struct):
     reason: str = ""
 
 
-class HandlerKnown(msgspec.Struct):
+class HandlerRegistered(msgspec.Struct):
     """A handler was registered."""
 
     spec: HandlerSpec
 
 
-class LaneKnown(msgspec.Struct):
+class LaneRegistered(msgspec.Struct):
     """A lane was added or got another number of slots."""
 
     spec: LaneSpec
@@ -208,13 +208,13 @@ class Hold(msgspec.Struct):
     held: bool
 
 
-class Only(msgspec.Struct):
+class RestrictToBatch(msgspec.Struct):
     """Start nothing but tasks of this batch; 0 lifts it."""
 
     batch: int
 
 
-class Recall(msgspec.Struct):
+class RequeueRunning(msgspec.Struct):
     """The owner ends in good order: what still runs goes back into the queue under a new fence."""
 
 
@@ -233,7 +233,7 @@ class ActOnTrigger(msgspec.Struct):
     name: str
 
 
-class AskTriggers(msgspec.Struct):
+class QueryTriggers(msgspec.Struct):
     """The reply are all triggers, or those of that name, as TriggerViews."""
 
     token: Token
@@ -254,10 +254,10 @@ class Emit(msgspec.Struct):
 
 
 Event = (
-    Recall
+    RequeueRunning
     | Submit
-    | TakeIn
-    | TakeBatch
+    | AdmitTasks
+    | AdmitBatch
     | OpenBatch
     | StageRows
     | SealBatch
@@ -268,16 +268,16 @@ Event = (
     | Signal
     | Reported
     | Act
-    | HandlerKnown
-    | LaneKnown
+    | HandlerRegistered
+    | LaneRegistered
     | Reorder
     | SetLimits
     | Barrier
     | Hold
-    | Only
+    | RestrictToBatch
     | PutTrigger
     | ActOnTrigger
-    | AskTriggers
+    | QueryTriggers
     | Emit
 )
 

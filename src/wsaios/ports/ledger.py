@@ -139,7 +139,7 @@ class PausedKeys(msgspec.Struct, frozen=True, tag=True):
     """The keys of what was paused as a whole, in order; they are told as `facts`."""
 
 
-Question = (
+Query = (
     BatchById
     | ReadyAfter
     | DueAfter
@@ -193,7 +193,7 @@ class Payload(msgspec.Struct, array_like=True, gc=False):
     data: bytes
 
 
-class Passed(msgspec.Struct, array_like=True, gc=False):
+class StageAdvance(msgspec.Struct, array_like=True, gc=False):
     """A live task goes on with another handler: from shard `was` to `shard`, with new arguments and no checkpoint."""
 
     id: int
@@ -228,7 +228,7 @@ class Commit(msgspec.Struct):
     replayed: list[Task] = []
     accepted: list[Task] = []
     payloads: list[Payload] = []
-    passed: list[Passed] = []
+    passed: list[StageAdvance] = []
     updated: list[Task] = []
     spilled: list[tuple[int, int, str]] = []
     saved: list[Payload] = []
@@ -247,7 +247,7 @@ class Commit(msgspec.Struct):
     taken: list[int] = []
     purged: list[tuple[int, int]] = []
     purge_rows: int = 10_000
-    questions: list[Question] = []
+    questions: list[Query] = []
     fetch: list[int] = []
 
     def writes(self) -> bool:
@@ -300,7 +300,7 @@ class Committed(msgspec.Struct):
     purged_rows: int = 0
 
 
-class Opening(msgspec.Struct):
+class RecoveryState(msgspec.Struct):
     """What a new owner finds: its epoch and slot, and what it must hold in memory from the start.
 
     `running` are tasks that were in flight when the last owner died; `ready_shards` have rows to start; `batches`
@@ -404,7 +404,7 @@ class Reads(Protocol):
     def ended_ids(self, first: int, last: int, limit: int) -> list[tuple[int, int]]:
         """(id, state) of outcomes with first ≤ id ≤ last, by id."""
 
-    def asked(self, question: Question) -> Answer:
+    def asked(self, question: Query) -> Answer:
         """The answer to a question of the core, as of the last commit."""
 
     def totals(self) -> Totals:
@@ -421,7 +421,7 @@ class Ledger(Protocol):
     name: str
     lease_s: float
 
-    def open(self, now_us: int, who: str) -> Opening:
+    def open(self, now_us: int, who: str) -> RecoveryState:
         """Become the owner: lock, migrate, raise the epoch.
 
         Raises:
@@ -444,7 +444,7 @@ class Ledger(Protocol):
             LedgerUnavailable: the end of the commit may be unknown; the core must be rebuilt from `reopen`.
         """
 
-    def reopen(self, now_us: int) -> Opening:
+    def reopen(self, now_us: int) -> RecoveryState:
         """Read everything again after a failed commit, under the same lock and a new epoch.
 
         Raises:

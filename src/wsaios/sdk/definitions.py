@@ -10,14 +10,14 @@ from wsaios.inference.models import check_model, resolve
 from wsaios.kernel.errors import CallerError, InvalidInput, UnknownHandler, WsaiosError
 from wsaios.kernel.task import MODEL
 from wsaios.planning.workflow.definition import handler_of
-from wsaios.planning.workflow.plan import Plan
+from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.runtime.loop import Log
 from wsaios.scheduler.service.triggers import TriggerService
-from wsaios.scheduler.service.workflows import Workflows
+from wsaios.scheduler.service.workflows import WorkflowService
 from wsaios.sdk.handler_import import import_function
 from wsaios.sdk.workflows import Workflow, plan_in, read_plan
 
-Definition = str | Path | Workflow | Plan | Mapping[str, Any]
+Definition = str | Path | Workflow | WorkflowPlan | Mapping[str, Any]
 """A file, a builder, what one of them became, the definition as a value of JSON, or a name that was published."""
 AGAIN_S = 1.0
 SUFFIXES = (".yaml", ".yml", ".json")
@@ -45,7 +45,7 @@ def name_in(definition: Definition) -> str:
     return str(definition) if is_name else ""
 
 
-async def plan_from(definition: Definition) -> Plan:
+async def plan_from(definition: Definition) -> WorkflowPlan:
     """The checked plan of a definition; what is large is read in a thread.
 
     Raises:
@@ -53,7 +53,7 @@ async def plan_from(definition: Definition) -> Plan:
         InputError: a file that cannot be read.
         InvalidInput: it is none of these.
     """
-    if isinstance(definition, Plan):
+    if isinstance(definition, WorkflowPlan):
         return definition
     if isinstance(definition, Workflow):
         return definition.check()
@@ -67,7 +67,7 @@ async def plan_from(definition: Definition) -> Plan:
     return await asyncio.to_thread(read_plan, definition)
 
 
-def make_ready(scheduler: HasHandlers, known: Collection[str], plan: Plan) -> None:
+def make_ready(scheduler: HasHandlers, known: Collection[str], plan: WorkflowPlan) -> None:
     """Make known whatever a plan calls, as `make_known`."""
     make_known(scheduler, known, (each for step in plan.steps for each in (handler_of(step), *step.then)))
 
@@ -107,7 +107,7 @@ def look_up(name: str) -> Handler | None:
     return Handlers().add(name, import_function(name, Path.cwd(), "handler")) if ":" in name else None
 
 
-def check_lanes(plan: Plan, lanes: Collection[str]) -> None:
+def check_lanes(plan: WorkflowPlan, lanes: Collection[str]) -> None:
     """Refuse a run of which a step names a lane that there is not.
 
     Raises:
@@ -119,7 +119,7 @@ def check_lanes(plan: Plan, lanes: Collection[str]) -> None:
             raise InvalidInput(f"steps.{step.id}.lane", told)
 
 
-class Recalls:
+class HandlerResolver:
     """Makes known what runs of versions call, once for each.
 
     Where that fails it is tried again when another run of that version has begun; not more often than once in a while,
@@ -175,7 +175,7 @@ async def recall_triggers(triggers: TriggerService, log: Log) -> None:
 
 
 async def recall_handlers(
-    scheduler: HasHandlers, known: Collection[str], workflows: Workflows, log: Log, versions: Iterable[str]
+    scheduler: HasHandlers, known: Collection[str], workflows: WorkflowService, log: Log, versions: Iterable[str]
 ) -> set[str]:
     """Make known what runs of these versions call; returns those of which not everything is here.
 

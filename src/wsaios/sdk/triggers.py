@@ -25,7 +25,7 @@ MOST_TIMES: Final = 1000
 class AskTriggers(Protocol):
     """Who answers."""
 
-    def __call__(self, question: ask.Ask[ask.A], /) -> Awaitable[ask.A]:
+    def __call__(self, question: ask.Request[ask.A], /) -> Awaitable[ask.A]:
         """The answer."""
 
 

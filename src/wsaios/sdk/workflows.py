@@ -14,7 +14,7 @@ from wsaios.kernel.flaw import Flaw
 from wsaios.planning.workflow.callees import Find, check_callees
 from wsaios.planning.workflow.check import check_text, check_value, format_of
 from wsaios.planning.workflow.finding import Finding, Findings
-from wsaios.planning.workflow.plan import Plan
+from wsaios.planning.workflow.plan import WorkflowPlan
 
 _STEP: Final = 2
 
@@ -100,7 +100,7 @@ class Workflow:
         """The definition as the text of a JSON file."""
         return msgspec.json.format(msgspec.json.encode(self.to_dict()), indent=2).decode() + "\n"
 
-    def check(self, handlers: Collection[str] | None = None) -> Plan:
+    def check(self, handlers: Collection[str] | None = None) -> WorkflowPlan:
         """The plan, checked and ordered; `handlers` are those that there are, None: whatever is named will be there.
 
         Raises:
@@ -138,7 +138,7 @@ class Workflow:
         return made
 
 
-def read_plan(path: str | Path, handlers: Collection[str] | None = None, find: Find | None = None) -> Plan:
+def read_plan(path: str | Path, handlers: Collection[str] | None = None, find: Find | None = None) -> WorkflowPlan:
     """The plan of a definition in a file ending in .yaml, .yml or .json; `handlers` and `find` as in `check_text`.
 
     Raises:
@@ -162,7 +162,7 @@ def _caller() -> tuple[str, int]:
     return frame.f_code.co_filename, frame.f_lineno
 
 
-def plan_in(definition: Mapping[str, Any]) -> Plan:
+def plan_in(definition: Mapping[str, Any]) -> WorkflowPlan:
     """The checked plan of a definition as a value of JSON.
 
     Raises:
@@ -178,7 +178,7 @@ def plan_in(definition: Mapping[str, Any]) -> Plan:
     return plan
 
 
-def check_arguments(plan: Plan, find: Find) -> None:
+def check_arguments(plan: WorkflowPlan, find: Find) -> None:
     """Refuse a plan of which a handler does not take what its step gives.
 
     Raises:

@@ -13,24 +13,24 @@ import msgspec
 
 from wsaios.kernel.task import Failure, LaneKind, LaneSpec
 from wsaios.ports.engine import (
-    AtHand,
     Attempt,
     AttemptRef,
     Ended,
     Freed,
+    Prefetch,
     Receipt,
     Report,
     Resumed,
+    Returned,
     Started,
-    Unbegun,
     Verdict,
     Work,
     WorkerLost,
     Yielded,
 )
-from wsaios.simulation.faults import Dice, Fault, FaultPlan
-from wsaios.simulation.pipe import Pipe
-from wsaios.simulation.script import Answer, Script, fenced_result, together
+from wsaios.simulation.faults import Fault, FaultInjector, FaultPlan
+from wsaios.simulation.pipe import FaultyChannel
+from wsaios.simulation.script import Script, ScriptedOutcome, fenced_result, together
 
 _GROUP: Final = 3
 _PAUSE_US: Final = (1_000, 1_000_000)
@@ -46,7 +46,7 @@ class Phase(IntEnum):
     OVER = 3
 
 
-class Call(msgspec.Struct, eq=False):
+class SimCall(msgspec.Struct, eq=False):
     """A work that a simulated worker has, with what will come of each attempt.
 
     In every `turn` between two rests it goes on `since_us` for what is left of its span and its time limit.
@@ -56,7 +56,7 @@ class Call(msgspec.Struct, eq=False):
     attempts: list[Attempt]
     kind: LaneKind
     phase: Phase = Phase.WAITING
-    answers: Sequence[Answer] = ()
+    answers: Sequence[ScriptedOutcome] = ()
     named: set[AttemptRef] = msgspec.field(default_factory=set)
     hung: bool = False
     stubborn: bool = False
@@ -102,18 +102,18 @@ class SimEngine:
         lanes: Mapping[str, LaneSpec] | None = None,
         handlers: Container[str] | None = None,
     ) -> None:
-        self._dice = Dice(rng, plan or FaultPlan())
-        self._pipe = Pipe(self._dice)
+        self._dice = FaultInjector(rng, plan or FaultPlan())
+        self._pipe = FaultyChannel(self._dice)
         self._script = script
         self._lanes = lanes
         self._handlers = handlers
         self._number = count()
-        self._agenda: list[tuple[int, int, Callable[[Call, int], None], Call]] = []
-        self._calls: dict[AttemptRef, Call] = {}
-        self._running: dict[Call, None] = {}
+        self._agenda: list[tuple[int, int, Callable[[SimCall, int], None], SimCall]] = []
+        self._calls: dict[AttemptRef, SimCall] = {}
+        self._running: dict[SimCall, None] = {}
         self._seen: set[AttemptRef] = set()
         self._lost: list[Work] = []
-        self._queues: dict[str, deque[Call]] = {}
+        self._queues: dict[str, deque[SimCall]] = {}
         self._at_work: Counter[str] = Counter()
         self._lent: dict[str, set[str]] = {}
         self._released = False
@@ -203,7 +203,7 @@ class SimEngine:
 
     def stop(self) -> None:
         """Forget everything; nothing is reported of what was taken before."""
-        self._pipe = Pipe(self._dice)
+        self._pipe = FaultyChannel(self._dice)
         self._agenda.clear()
         self._lost.clear()
         for part in (self._calls, self._running, self._seen, self._queues, self._at_work, self._lent, self.occupied):
@@ -245,7 +245,7 @@ class SimEngine:
 
     def _admit(self, work: Work, attempts: list[Attempt], now_us: int) -> None:
         spec = (self._lanes or {}).get(work.lane)
-        call = Call(work, attempts, spec.kind if spec is not None else "async")
+        call = SimCall(work, attempts, spec.kind if spec is not None else "async")
         for ref in call.refs:
             self._seen.add(ref)
             self._calls[ref] = call
@@ -262,10 +262,10 @@ class SimEngine:
     def _slots(self, lane: str) -> int:
         return self._lanes[lane].slots if self._lanes else 1
 
-    def _plan(self, at_us: int, step: Callable[[Call, int], None], call: Call) -> None:
+    def _plan(self, at_us: int, step: Callable[[SimCall, int], None], call: SimCall) -> None:
         heappush(self._agenda, (at_us, next(self._number), step, call))
 
-    def _begin(self, call: Call, now_us: int) -> None:
+    def _begin(self, call: SimCall, now_us: int) -> None:
         if call.phase == Phase.OVER:
             return
         call.phase = Phase.RUNNING
@@ -289,7 +289,7 @@ class SimEngine:
         if call.kind == "process" and self._dice.roll(Fault.GIVE_BACK):
             self._give_back(call.work.lane, now_us)
 
-    def _go(self, call: Call, now_us: int) -> None:
+    def _go(self, call: SimCall, now_us: int) -> None:
         """Begin a turn: it ends with the call, its time limit or its quantum."""
         call.turn += 1
         call.since_us = now_us
@@ -302,12 +302,12 @@ class SimEngine:
         elif span_us is not None:
             self._plan(now_us + span_us, partial(self._in_turn, call.turn, self._end), call)
 
-    def _in_turn(self, turn: int, step: Callable[[Call, int], None], call: Call, now_us: int) -> None:
+    def _in_turn(self, turn: int, step: Callable[[SimCall, int], None], call: SimCall, now_us: int) -> None:
         """Take a step unless the turn for which it was planned is over."""
         if call.turn == turn and not call.rests:
             step(call, now_us)
 
-    def _rest(self, turn: int, call: Call, now_us: int) -> None:
+    def _rest(self, turn: int, call: SimCall, now_us: int) -> None:
         if call.turn != turn or call.rests or call.phase != Phase.RUNNING:
             return
         used_us = now_us - call.since_us
@@ -326,27 +326,29 @@ class SimEngine:
 
     def _give_back(self, lane: str, now_us: int) -> None:
         for handler in sorted(self._lent.pop(lane, ())):
-            self._pipe.send(AtHand(lane, handler, 0), now_us)
+            self._pipe.send(Prefetch(lane, handler, 0), now_us)
         self._shed(lane, now_us)
 
     def _shed(self, lane: str, now_us: int) -> None:
         queue = self._queues[lane]
         while queue and self.occupied[lane] > self._slots(lane):
             for ref in queue[-1].refs:
-                self._pipe.send(Unbegun(*ref), now_us)
+                self._pipe.send(Returned(*ref), now_us)
             self._leave(queue[-1], now_us)
 
-    def _answer(self, work: Work, attempt: Attempt) -> Answer:
+    def _answer(self, work: Work, attempt: Attempt) -> ScriptedOutcome:
         usual = self._script(work, attempt)
         if self._dice.roll(Fault.FAIL):
-            return Answer(usual.takes_us, Verdict.FAILED, failure=Failure("SimulatedError", "as the dice said"))
+            return ScriptedOutcome(
+                usual.takes_us, Verdict.FAILED, failure=Failure("SimulatedError", "as the dice said")
+            )
         if self._dice.roll(Fault.RETRY_AFTER):
-            return Answer(usual.takes_us, Verdict.RETRY_AFTER, retry_after_s=self._dice.rng.random() * 2)
+            return ScriptedOutcome(usual.takes_us, Verdict.RETRY_AFTER, retry_after_s=self._dice.rng.random() * 2)
         if self._dice.roll(Fault.GIVE_UP):
-            return Answer(usual.takes_us, Verdict.GIVEN_UP, failure=Failure("GiveUp", "as the dice said"))
+            return ScriptedOutcome(usual.takes_us, Verdict.GIVEN_UP, failure=Failure("GiveUp", "as the dice said"))
         return usual
 
-    def _end(self, call: Call, now_us: int) -> None:
+    def _end(self, call: SimCall, now_us: int) -> None:
         if call.phase != Phase.RUNNING:
             return
         if len(self._running) > 1 and self._dice.roll(Fault.DIE_GROUP):
@@ -361,15 +363,15 @@ class SimEngine:
             lane, handler = call.work.lane, call.work.handler
             if call.kind == "process" and self._dice.roll(Fault.LEND):
                 self._lent.setdefault(lane, set()).add(handler)
-                self._pipe.send(AtHand(lane, handler, self._dice.rng.randint(0, _LENT)), now_us)
+                self._pipe.send(Prefetch(lane, handler, self._dice.rng.randint(0, _LENT)), now_us)
             self._leave(call, now_us)
 
-    def _die(self, calls: Sequence[Call], now_us: int) -> None:
+    def _die(self, calls: Sequence[SimCall], now_us: int) -> None:
         self._pipe.send(WorkerLost([ref for call in calls for ref in call.refs]), now_us)
         for call in calls:
             self._leave(call, now_us)
 
-    def _time_out(self, call: Call, now_us: int) -> None:
+    def _time_out(self, call: SimCall, now_us: int) -> None:
         if call.phase != Phase.RUNNING:
             return
         stuck = call.thread or call.stubborn
@@ -383,17 +385,17 @@ class SimEngine:
         if call.hung or call.takes_us is not None:
             self._plan(now_us + self._dice.span_us(*_PAUSE_US), self._free, call)
 
-    def _end_all(self, call: Call, now_us: int, verdict: Verdict, failure: Failure, *, freed: bool = True) -> None:
+    def _end_all(self, call: SimCall, now_us: int, verdict: Verdict, failure: Failure, *, freed: bool = True) -> None:
         for attempt in call.attempts:
             self._pipe.send(Ended(attempt.task, attempt.fence, verdict, failure=failure, freed=freed), now_us)
 
-    def _free(self, call: Call, now_us: int) -> None:
+    def _free(self, call: SimCall, now_us: int) -> None:
         if call.phase == Phase.TOLD:
             for ref in call.refs:
                 self._pipe.send(Freed(ref.task, ref.fence), now_us)
             self._leave(call, now_us)
 
-    def _leave(self, call: Call, now_us: int) -> None:
+    def _leave(self, call: SimCall, now_us: int) -> None:
         lane = call.work.lane
         if call.phase == Phase.WAITING and call in self._queues[lane]:
             self._queues[lane].remove(call)

@@ -87,7 +87,7 @@ WILD = FaultPlan(
 """A bad day: every fault happens within a few hundred attempts."""
 
 
-class Dice:
+class FaultInjector:
     """Decides by seed and plan whether a fault happens, and counts those that do."""
 
     def __init__(self, rng: Random, plan: FaultPlan) -> None:

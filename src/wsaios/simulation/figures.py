@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.simulation.replay import Run, Setting
+from wsaios.simulation.replay import ReplayResult, ReplaySettings
 from wsaios.simulation.trace import S, Trace
 
 ALL: Final = "all"
@@ -51,7 +51,7 @@ class Result(msgspec.Struct, frozen=True):
     bound_s: float
 
 
-class Waits(msgspec.Struct):
+class JobTimes(msgspec.Struct):
     """Wait, completion and service of each job, µs, by its place in the trace."""
 
     wait: list[int]
@@ -59,12 +59,12 @@ class Waits(msgspec.Struct):
     ready: list[int]
 
 
-def waits(trace: Trace, run: Run) -> Waits:
+def waits(trace: Trace, run: ReplayResult) -> JobTimes:
     """Completion counts from when a job could have begun: its arrival, or the end of the last one it waits for.
 
     The wait is the part of it in which it had no slot, though it could have begun.
     """
-    found = Waits([], [], [])
+    found = JobTimes([], [], [])
     for job, end_us, over_us in zip(trace.jobs, run.end_us, run.over_us, strict=True):
         ready = job.arrival_us
         for parent in job.parents:
@@ -75,7 +75,9 @@ def waits(trace: Trace, run: Run) -> Waits:
     return found
 
 
-def result(policy: str, trace: Trace, run: Run, setting: Setting, slo_ms: float | None = None) -> Result:
+def result(
+    policy: str, trace: Trace, run: ReplayResult, setting: ReplaySettings, slo_ms: float | None = None
+) -> Result:
     """The figures of one replay."""
     slots, sizes = setting.all_slots, setting.batch_sizes
     seen = waits(trace, run)
@@ -104,7 +106,9 @@ def result(policy: str, trace: Trace, run: Run, setting: Setting, slo_ms: float 
     )
 
 
-def _figures(grade: str, places: Sequence[int], trace: Trace, run: Run, seen: Waits, slo_ms: float | None) -> Figures:
+def _figures(
+    grade: str, places: Sequence[int], trace: Trace, run: ReplayResult, seen: JobTimes, slo_ms: float | None
+) -> Figures:
     jobs = trace.jobs
     due = [(jobs[place].deadline_us, run.end_us[place]) for place in places]
     dated = [(at, end) for at, end in due if at is not None]
@@ -136,7 +140,7 @@ def _slowdown(completion_us: int, least_us: int) -> float:
     return max(1.0, completion_us / max(least_us, 1000))
 
 
-def _fairness(trace: Trace, seen: Waits) -> float:
+def _fairness(trace: Trace, seen: JobTimes) -> float:
     """Source: Jain, Chiu and Hawe, DEC-TR-301 (1984): (Σx)² / (n Σx²)."""
     tenants: dict[str, list[float]] = {}
     for job, completion in zip(trace.jobs, seen.completion, strict=True):

@@ -24,8 +24,8 @@ from wsaios.ports.ledger import (
     DueAfter,
     ExpiringAfter,
     IdempotencyOf,
-    Opening,
     ReadyAfter,
+    RecoveryState,
 )
 from wsaios.simulation.trace import S
 
@@ -62,9 +62,9 @@ class LeanLedger:
             DependentsOfMany: lambda asked: self._dependents(asked.parents, asked.limit),
         }
 
-    def open(self, now_us: int, facts: list[tuple[str, str, Any]]) -> Opening:
+    def open(self, now_us: int, facts: list[tuple[str, str, Any]]) -> RecoveryState:
         """A ledger that holds nothing but these facts."""
-        return Opening(1, 1, 0, now_us, [], [], [], [], [], facts)
+        return RecoveryState(1, 1, 0, now_us, [], [], [], [], [], facts)
 
     def commit(self, commit: Commit) -> Committed:
         """Take over what changed, and answer."""
@@ -135,7 +135,7 @@ class LeanLedger:
         return Answer(tasks=list(children.values()), links=links)
 
 
-class Call(msgspec.Struct, eq=False):
+class LeanCall(msgspec.Struct, eq=False):
     """A call: what is left of it, since when it has run, and in which turn between two rests it is.
 
     `again_us`, for each of its attempts: it fails, and asks to be called again after so long. `quantum_us` is the time
@@ -170,8 +170,8 @@ class LeanEngine:
     def __init__(self, lowest: int = 0) -> None:
         """`lowest` is the last level that calls sink to."""
         self._lowest = lowest
-        self._agenda: list[tuple[int, int, Call, int, _Next]] = []
-        self._calls: dict[AttemptRef, Call] = {}
+        self._agenda: list[tuple[int, int, LeanCall, int, _Next]] = []
+        self._calls: dict[AttemptRef, LeanCall] = {}
         self._number = 0
         self.yields = 0
         self.turns = array("q")
@@ -208,7 +208,7 @@ class LeanEngine:
     def take(self, work: Work, service_us: int, now_us: int, again_us: Sequence[int | None]) -> None:
         """Begin a call; `again_us` has as many as the work has attempts."""
         ref = AttemptRef(work.attempts[0].task, work.attempts[0].fence)
-        call = self._calls[ref] = Call(ref, work.attempts, again_us, service_us, now_us)
+        call = self._calls[ref] = LeanCall(ref, work.attempts, again_us, service_us, now_us)
         self._go(call, work.quantum_us)
 
     def resume(self, resumed: Sequence[Resumed], now_us: int) -> None:
@@ -247,7 +247,7 @@ class LeanEngine:
                 told.extend(map(_end, call.attempts, call.again_us))
         return told
 
-    def _go(self, call: Call, quantum_us: int | None) -> None:
+    def _go(self, call: LeanCall, quantum_us: int | None) -> None:
         call.turn += 1
         call.quantum_us = quantum_us
         if quantum_us is not None and quantum_us < call.left_us:
@@ -255,7 +255,7 @@ class LeanEngine:
         else:
             self._plan(call.since_us + call.left_us, call, _Next.END)
 
-    def _plan(self, at_us: int, call: Call, what: _Next) -> None:
+    def _plan(self, at_us: int, call: LeanCall, what: _Next) -> None:
         self._number += 1
         heappush(self._agenda, (at_us, self._number, call, call.turn, what))
 

@@ -13,7 +13,7 @@ from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable
 from wsaios.kernel.run import RunState
 from wsaios.kernel.states import State
 from wsaios.ports.failpoints import FAMILIES
-from wsaios.ports.ledger import Commit, Committed, Opening, Reads, ReadyAfter
+from wsaios.ports.ledger import Commit, Committed, Reads, ReadyAfter, RecoveryState
 from wsaios.simulation.ledger_answers import SimReads, answer
 from wsaios.simulation.ledger_store import CommitApplier, Tables, clone, forget_shards, frozen, prune
 
@@ -53,11 +53,11 @@ class SimLedger:
         self._who = ""
         self.tables.owner = ""
 
-    def open(self, now_us: int, who: str) -> Opening:
+    def open(self, now_us: int, who: str) -> RecoveryState:
         """As `Ledger.open`."""
         return self._open(now_us, who, client=False)
 
-    def open_as_client(self, now_us: int, who: str) -> Opening:
+    def open_as_client(self, now_us: int, who: str) -> RecoveryState:
         """As `open` for one commit while no owner lives; ids are made in slot 0."""
         return self._open(now_us, who, client=True)
 
@@ -87,7 +87,7 @@ class SimLedger:
         done.saved = {number: tables.checkpoints[number] for number in batch.fetch if number in tables.checkpoints}
         return done
 
-    def reopen(self, now_us: int) -> Opening:
+    def reopen(self, now_us: int) -> RecoveryState:
         """As `Ledger.reopen`."""
         if not self._who:
             raise LedgerUnavailable(self.name, "it is not open; call open() first")
@@ -121,14 +121,14 @@ class SimLedger:
             reader.close()
         self._readers.clear()
 
-    def _open(self, now_us: int, who: str, *, client: bool) -> Opening:
+    def _open(self, now_us: int, who: str, *, client: bool) -> RecoveryState:
         if self.tables.owner:
             raise LedgerOwned(self.name, repr(self.tables.owner))
         self.tables.owner = self._who = who
         self._client = client
         return self._take(now_us)
 
-    def _take(self, now_us: int) -> Opening:
+    def _take(self, now_us: int) -> RecoveryState:
         tables = self.tables
         tables.epoch = self._epoch = tables.epoch + 1
         tables.clock_us = max(tables.clock_us, now_us)
@@ -138,7 +138,7 @@ class SimLedger:
         live = tables.live.values()
         needed = {task.shard for task in live if task.state in {State.READY, State.RUNNING}}
         needed |= {shard.id for shard in tables.shards.values() if shard.batch in unfinished}
-        return Opening(
+        return RecoveryState(
             epoch=tables.epoch,
             slot=0 if self._client else 1 + tables.epoch % _SLOTS,
             id_high=tables.id_high,

@@ -25,7 +25,7 @@ from wsaios.ports.ledger import (
     IdempotencyOf,
     LiveAfter,
     PausedKeys,
-    Question,
+    Query,
     ReadyAfter,
     ResultsOf,
     RunsBefore,
@@ -39,7 +39,7 @@ from wsaios.simulation.ledger_store import Tables, clone, counted
 R = TypeVar("R", Task, Outcome, Batch, Run)
 
 
-def answer(tables: Tables, question: Question) -> Answer:
+def answer(tables: Tables, question: Query) -> Answer:
     """The answer as of now."""
     return _ASKED[type(question)](tables, question)
 
@@ -215,7 +215,7 @@ class SimReads:
         """As `Reads.ended_ids`."""
         return [(row.id, row.state) for row, _ in self.outcomes(first, last, limit)]
 
-    def asked(self, question: Question) -> Answer:
+    def asked(self, question: Query) -> Answer:
         """As `Reads.asked`."""
         return answer(self._read(), question)
 

@@ -10,7 +10,7 @@ from wsaios.kernel.errors import LedgerBroken
 from wsaios.kernel.run import Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, BatchState, Outcome, Shard, Task
-from wsaios.ports.ledger import Commit, IdempotencyRow, Passed, Payload
+from wsaios.ports.ledger import Commit, IdempotencyRow, Payload, StageAdvance
 
 FACT_LOG_KEPT: Final = 64
 _SLOT: Final = 1023 << 12
@@ -152,7 +152,7 @@ class CommitApplier:
         if stored is None or stored.fence != row.stored_fence or stored.shard != row.shard:
             raise self._fail(f"a stored fence of a {what} did not match")
 
-    def _pass(self, rows: list[Passed]) -> None:
+    def _pass(self, rows: list[StageAdvance]) -> None:
         tables = self._tables
         for row in rows:
             stored = tables.live.get(row.id)

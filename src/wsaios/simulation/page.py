@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from wsaios.simulation.figures import Result, waits
-from wsaios.simulation.replay import Run
+from wsaios.simulation.replay import ReplayResult
 from wsaios.simulation.trace import S, Trace
 
 _COLOURS: Final = ("#2563eb", "#d97706", "#059669", "#dc2626", "#7c3aed", "#0891b2", "#be185d", "#4d7c0f")
@@ -38,7 +38,7 @@ class Curve(msgspec.Struct):
     points: list[Point]
 
 
-def page(trace: Trace, slots: int, results: Sequence[Result], runs: Sequence[Run]) -> str:
+def page(trace: Trace, slots: int, results: Sequence[Result], runs: Sequence[ReplayResult]) -> str:
     """The whole document."""
     named = list(zip(results, runs, strict=True))
     policy = f"'sha256-{b64encode(sha256(_STYLE.encode()).digest()).decode()}'"
@@ -78,13 +78,13 @@ def _table(results: Sequence[Result]) -> str:
     return "".join([*lines, "</table>"])
 
 
-def _shares(name: str, trace: Trace, run: Run) -> Curve:
+def _shares(name: str, trace: Trace, run: ReplayResult) -> Curve:
     ordered = sorted(waits(trace, run).wait)
     steps = [round(part * (len(ordered) - 1) / _BINS) for part in range(_BINS + 1)]
     return Curve(name, [(ordered[place] / S, (place + 1) / len(ordered)) for place in steps])
 
 
-def _over_time(name: str, trace: Trace, run: Run) -> Curve:
+def _over_time(name: str, trace: Trace, run: ReplayResult) -> Curve:
     seen = waits(trace, run)
     first, span = min(seen.ready), max(seen.ready) - min(seen.ready)
     sums, counts = [0] * _BINS, [0] * _BINS
@@ -100,7 +100,7 @@ def _over_time(name: str, trace: Trace, run: Run) -> Curve:
     return Curve(name, points)
 
 
-def _taken(name: str, trace: Trace, run: Run, slots: int) -> Curve:
+def _taken(name: str, trace: Trace, run: ReplayResult, slots: int) -> Curve:
     first = min(job.arrival_us for job in trace.jobs)
     width = max(1, (max(run.end_us) - first) // _BINS + 1)
     busy = [0] * _BINS

@@ -4,8 +4,8 @@ from heapq import heapify, heappop, heappush
 from itertools import count
 from typing import Final
 
-from wsaios.ports.engine import Ended, Report, Unbegun, Verdict, WorkerLost
-from wsaios.simulation.faults import Dice, Fault
+from wsaios.ports.engine import Ended, Report, Returned, Verdict, WorkerLost
+from wsaios.simulation.faults import Fault, FaultInjector
 
 STALE_RESULT: Final = b'"stale"'
 """What an end under an earlier fence claims as its result; it must never be found in a ledger."""
@@ -13,10 +13,10 @@ STALE_RESULT: Final = b'"stale"'
 _LATE_US: Final = (1, 500_000)
 
 
-class Pipe:
+class FaultyChannel:
     """Carries reports, and loses, doubles, delays and reorders them as the dice say."""
 
-    def __init__(self, dice: Dice) -> None:
+    def __init__(self, dice: FaultInjector) -> None:
         self._dice = dice
         self._number = count()
         self._under_way: list[tuple[int, int, bool, Report]] = []
@@ -25,7 +25,7 @@ class Pipe:
 
     def send(self, report: Report, now_us: int) -> None:
         """Take a report at `now_us`."""
-        if isinstance(report, (Ended, Unbegun)):
+        if isinstance(report, (Ended, Returned)):
             if isinstance(report, Ended):
                 self._send_stale(report, now_us)
             self._over.setdefault(report.task, []).append(report.fence)

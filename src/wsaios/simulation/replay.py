@@ -18,13 +18,13 @@ from wsaios.ports.events import Effects, Event, Reported, Submit
 from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.core.dispatch.limits import LIMITS
 from wsaios.simulation.lean import NEVER_US, LeanEngine, LeanLedger
-from wsaios.simulation.trace import Job, Progress, Trace
+from wsaios.simulation.trace import Progress, Trace, TraceJob
 
 LANE: Final = "default"
 _TOLD: Final = 4096
 
 
-class Setting(msgspec.Struct, frozen=True):
+class ReplaySettings(msgspec.Struct, frozen=True):
     """What a trace is replayed on. `preempt`: calls give their slots to work of a higher class that waits.
 
     `slots` are those of the lane ``"default"``, where all runs that has no other; `lanes` are more lanes with theirs,
@@ -53,7 +53,7 @@ class Setting(msgspec.Struct, frozen=True):
         return self.slots + sum(self.lanes.values())
 
 
-class Run(msgspec.Struct):
+class ReplayResult(msgspec.Struct):
     """What came of it: when each job began and ended (µs UTC, by its place in the trace), and the order of dispatch.
 
     A job that was tried again stands in the order with every attempt, and began with the last one.
@@ -72,7 +72,7 @@ class Run(msgspec.Struct):
 class Replay:
     """One run of a trace under one ordering; a clock that jumps to what happens next, and commits that never fail."""
 
-    def __init__(self, trace: Trace, ordering: Ordering, setting: Setting) -> None:
+    def __init__(self, trace: Trace, ordering: Ordering, setting: ReplaySettings) -> None:
         self._jobs = trace.jobs
         self._ledger = LeanLedger(linked=trace.linked)
         policy = ordering.policy
@@ -95,11 +95,13 @@ class Replay:
         self._places: dict[int, int] = {}
         self._tried: Counter[int] = Counter()
         count = bytes(8 * len(trace.jobs))
-        self._run = Run(array("q", count), array("q", count), array("q"), self._engine.turns, array("q", count), 0)
+        self._run = ReplayResult(
+            array("q", count), array("q", count), array("q"), self._engine.turns, array("q", count), 0
+        )
         self._ended = 0
         self._stuck: object = "a limit lets them wait for ever"
 
-    def run(self, progress: Progress = lambda _: None) -> Run:
+    def run(self, progress: Progress = lambda _: None) -> ReplayResult:
         """Replay all of it; `progress` is told now and then how many jobs have ended.
 
         Raises:
@@ -147,7 +149,7 @@ class Replay:
             window.parked not in {"limit", "key"} and window.place() is not None for window in executor.windows.values()
         )
 
-    def _task(self, job: Job) -> NewTask:
+    def _task(self, job: TraceJob) -> NewTask:
         return NewTask(
             job.handler,
             b"",
@@ -164,7 +166,7 @@ class Replay:
             due_us=job.arrival_us if job.before_us else None,
         )
 
-    def _options(self, job: Job) -> Options | None:
+    def _options(self, job: TraceJob) -> Options | None:
         own = job.options or NO_OPTIONS
         if own.concurrency_limit is not None or self._keys.isdisjoint((job.key, EACH)):
             return job.options
@@ -212,7 +214,7 @@ class Replay:
         return job.service_us - sum(ran_us for ran_us, _ in job.tries), None
 
 
-def _spec(handler: str, setting: Setting) -> HandlerSpec:
+def _spec(handler: str, setting: ReplaySettings) -> HandlerSpec:
     lane, rows = setting.homes.get(handler, LANE), setting.batch_sizes.get(handler, 1)
     return HandlerSpec(handler, lane, rows, setting.max_wait_us, preemptible=setting.preempt)
 

@@ -5,10 +5,10 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from wsaios.kernel.task import Failure
-from wsaios.ports.engine import Attempt, Ended, Noted, Verdict, Work
+from wsaios.ports.engine import Attempt, Ended, ProgressReport, Verdict, Work
 
 
-class Answer(msgspec.Struct, frozen=True):
+class ScriptedOutcome(msgspec.Struct, frozen=True):
     """How one attempt goes: after `takes_us` (None: not before it is released) it ends.
 
     `stubborn`: it goes on although it is cancelled or out of time. `fraction` and `saved` are noted when it begins.
@@ -28,22 +28,22 @@ class Answer(msgspec.Struct, frozen=True):
         result = self.result if self.verdict == Verdict.SUCCEEDED else b""
         return Ended(attempt.task, attempt.fence, self.verdict, result, self.failure, self.retry_after_s)
 
-    def note(self, attempt: Attempt) -> Noted | None:
+    def note(self, attempt: Attempt) -> ProgressReport | None:
         """What the attempt says when it begins, if anything."""
         if self.fraction is None and self.saved is None:
             return None
-        return Noted(attempt.task, attempt.fence, self.fraction, "", self.saved)
+        return ProgressReport(attempt.task, attempt.fence, self.fraction, "", self.saved)
 
 
-Script = Callable[[Work, Attempt], Answer]
+Script = Callable[[Work, Attempt], ScriptedOutcome]
 
 
-def fenced_result(_work: Work, attempt: Attempt) -> Answer:
+def fenced_result(_work: Work, attempt: Attempt) -> ScriptedOutcome:
     """Succeed with ``[task, fence]``, so that a result tells which attempt it came from."""
-    return Answer(result=msgspec.json.encode((attempt.task, attempt.fence)))
+    return ScriptedOutcome(result=msgspec.json.encode((attempt.task, attempt.fence)))
 
 
-def together(work: Work, answers: Sequence[Answer]) -> Sequence[Answer]:
+def together(work: Work, answers: Sequence[ScriptedOutcome]) -> Sequence[ScriptedOutcome]:
     """The answers of the rows of one call: where rows may run once only, one that fails takes all along."""
     if work.at_most_once:
         for answer in answers:

@@ -16,7 +16,7 @@ LONGEST_S: Final = 1e9
 Progress = Callable[[int], None]
 
 
-class Job(NamedTuple):
+class TraceJob(NamedTuple):
     """One call. `grade` names its class in the figures; `parents` are places of other jobs. Times are µs (UTC).
 
     `lane` is the one that it asked for itself ("": that of its handler), `key` its concurrency key; `depth`,
@@ -63,7 +63,7 @@ class Trace(msgspec.Struct):
 
     name: str
     form: str
-    jobs: list[Job]
+    jobs: list[TraceJob]
     path_us: int = 0
     limits: list[Limit] = []
     ordering: Ordering | None = None
@@ -75,7 +75,7 @@ class Trace(msgspec.Struct):
         return any(job.parents for job in self.jobs)
 
 
-class Reading(msgspec.Struct, frozen=True):
+class TraceOptions(msgspec.Struct, frozen=True):
     """How a trace is read.
 
     Service time of a request to a model, µs: `base_us` + `context_us` for each token read + `generated_us` for each one
@@ -98,7 +98,7 @@ class Reading(msgspec.Struct, frozen=True):
         return bool(self.speed != 1.0 or self.priorities or self.deadlines_s)
 
 
-def adjusted(trace: Trace, reading: Reading) -> Trace:
+def adjusted(trace: Trace, reading: TraceOptions) -> Trace:
     """The trace with what was asked for: rate of arrival, priorities and deadlines of classes.
 
     Raises:

@@ -13,7 +13,7 @@ import msgspec
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.task import DEFAULT_TENANT, PRIORITY_MAX, PRIORITY_MIN
 from wsaios.simulation.clock import START_US
-from wsaios.simulation.trace import Job, Reading, Trace, span_us
+from wsaios.simulation.trace import Trace, TraceJob, TraceOptions, span_us
 
 _AZURE: Final = ("TIMESTAMP", "ContextTokens", "GeneratedTokens")
 _NEEDED: Final = ("arrival", "service")
@@ -23,7 +23,7 @@ _LATEST_S: Final = 1e10
 _MOST_TOKENS: Final = 1_000_000_000
 
 
-def read_trace(source: str, reading: Reading) -> Trace:
+def read_trace(source: str, reading: TraceOptions) -> Trace:
     """A trace from a file.
 
     Raises:
@@ -82,7 +82,7 @@ def _table(source: str, header: list[str], rows: Any) -> Trace:
         if "priority" in header:
             unnamed = f"priority {priority}"
         jobs.append(
-            Job(
+            TraceJob(
                 _moment_us(row["arrival"], source, f"{at} arrival"),
                 span_us(row["service"], source, f"{at} service"),
                 row.get("class", "").strip() or unnamed,
@@ -95,7 +95,7 @@ def _table(source: str, header: list[str], rows: Any) -> Trace:
     return Trace(source, "table", jobs)
 
 
-def _requests(source: str, header: list[str], rows: Any, reading: Reading) -> Trace:
+def _requests(source: str, header: list[str], rows: Any, reading: TraceOptions) -> Trace:
     found = []
     for line, row in _dicts(source, header, rows):
         at = f"line {line}, field"
@@ -109,7 +109,7 @@ def _requests(source: str, header: list[str], rows: Any, reading: Reading) -> Tr
     jobs = []
     for moment, service, measure in found:
         grade = "short" if measure <= middle else "long"
-        jobs.append(Job(moment, service, grade, handler=grade))
+        jobs.append(TraceJob(moment, service, grade, handler=grade))
     return Trace(source, "requests", jobs)
 
 
@@ -178,7 +178,7 @@ class _Instance(msgspec.Struct):
     version: str = msgspec.field(name="schemaVersion", default="")
 
 
-def _workflow(source: str, text: str, reading: Reading) -> Trace:
+def _workflow(source: str, text: str, reading: TraceOptions) -> Trace:
     try:
         found = msgspec.json.decode(text, type=_Instance)
     except msgspec.DecodeError as error:
@@ -229,7 +229,9 @@ def _chained(
     jobs = []
     for name in names:
         before = tuple(sorted({places[parent] for parent in steps[name].parents}))
-        jobs.append(Job(START_US, ran[name], kinds[name], handler=kinds[name], parents=before, path_us=ahead[name]))
+        jobs.append(
+            TraceJob(START_US, ran[name], kinds[name], handler=kinds[name], parents=before, path_us=ahead[name])
+        )
     return Trace(source, "workflow", jobs, max(longest.values(), default=0))
 
 

@@ -13,7 +13,7 @@ from wsaios.ports.ledger import FactOf, Reads, TaskView
 from wsaios.scheduler.core.dispatch.limits import LIMITS
 from wsaios.scheduler.core.dispatch.reorder import ORDER
 from wsaios.scheduler.core.state.task_table import PASSED_ON
-from wsaios.simulation.trace import Job, Trace
+from wsaios.simulation.trace import Trace, TraceJob
 
 _PAGE: Final = 1000
 _STATES: Final = (State.SUCCEEDED, State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST)
@@ -62,7 +62,7 @@ def ledger_trace(reads: Reads, name: str, lanes: Iterable[str] = ()) -> Trace:
     return Trace(name, "ledger", jobs, 0, limits, ordering, left_out)
 
 
-def _limits(reads: Reads, jobs: Iterable[Job], lanes: Iterable[str]) -> Iterator[Limit]:
+def _limits(reads: Reads, jobs: Iterable[TraceJob], lanes: Iterable[str]) -> Iterator[Limit]:
     """Those that some of the jobs may have been under."""
     names = {*(f"{scope}:{EACH}" for scope in SCOPES), *(f"lane:{lane}" for lane in lanes)}
     for job in jobs:
@@ -90,7 +90,7 @@ def _history(reads: Reads, view: TaskView) -> list[Entry]:
     return [*(entry for part in parts for entry in msgspec.json.decode(part, type=list[Entry])), *body.history]
 
 
-def _job(view: TaskView, history: list[Entry]) -> Job | None:
+def _job(view: TaskView, history: list[Entry]) -> TraceJob | None:
     outcome, shard = view.outcome, view.shard
     if outcome is None:
         return None
@@ -99,7 +99,7 @@ def _job(view: TaskView, history: list[Entry]) -> Job | None:
     if not tries:
         return None
     could_us = max(body.accepted_us, ready_us)
-    return Job(
+    return TraceJob(
         arrival_us=could_us,
         service_us=sum(ran_us for ran_us, _ in tries),
         grade=GRADES[shard.grade],

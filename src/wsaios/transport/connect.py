@@ -3,16 +3,16 @@
 from typing import Any, Protocol, cast
 
 from wsaios.api.requests import BatchOpen
-from wsaios.bootstrap import Parts
+from wsaios.bootstrap import Wiring
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import Batch
 from wsaios.ledger.location import locate
-from wsaios.transport.unix.batch_upload import Outgoing
-from wsaios.transport.unix.client import Line
-from wsaios.transport.unix.server import Door, NoDoor
+from wsaios.transport.unix.batch_upload import SocketBatchUpload
+from wsaios.transport.unix.client import SocketClient
+from wsaios.transport.unix.server import NullServer, SocketServer
 
 
-class Going(Protocol):
+class OpenUpload(Protocol):
     """A batch that is open for rows."""
 
     async def add(self, rows: list[bytes]) -> None:
@@ -25,7 +25,7 @@ class Going(Protocol):
         """Take it back; safe to call whatever happened."""
 
 
-class Opened(Protocol):
+class Server(Protocol):
     """What a scheduler does with its door."""
 
     async def open(self) -> None:
@@ -38,7 +38,7 @@ class Opened(Protocol):
         """End every connection; the scheduler has stopped."""
 
 
-def line_of(url: str, retry_s: float) -> Line:
+def line_of(url: str, retry_s: float) -> SocketClient:
     """The line to the ledger at an address; that of a ledger on a server has the same verbs.
 
     Raises:
@@ -46,18 +46,18 @@ def line_of(url: str, retry_s: float) -> Line:
         MissingExtra: the driver of its database is not installed.
     """
     if not locate(url).remote:
-        return Line(url, retry_s)
+        return SocketClient(url, retry_s)
     try:
         # The driver is an extra, and takes 0.1 s to import.
-        from wsaios.transport.postgres.client import Mail  # noqa: PLC0415  # see above
+        from wsaios.transport.postgres.client import PostgresClient  # noqa: PLC0415  # see above
     except ModuleNotFoundError as error:
         raise MissingExtra("asyncpg, the driver of PostgreSQL,", "postgres") from error
-    mail: Any = Mail(url, retry_s)
-    found: Line = mail
+    mail: Any = PostgresClient(url, retry_s)
+    found: SocketClient = mail
     return found
 
 
-async def going(line: Line, opening: BatchOpen) -> Going:
+async def going(line: SocketClient, opening: BatchOpen) -> OpenUpload:
     """A batch on that line.
 
     Raises:
@@ -65,20 +65,24 @@ async def going(line: Line, opening: BatchOpen) -> Going:
     """
     begin = getattr(line, "outgoing", None)
     if begin is not None:
-        return cast("Going", await begin(opening))
-    outgoing = Outgoing(line, opening)
+        return cast("OpenUpload", await begin(opening))
+    outgoing = SocketBatchUpload(line, opening)
     await outgoing.start()
     return outgoing
 
 
-def door_of(url: str, parts: Parts) -> Opened:
+def door_of(url: str, parts: Wiring) -> Server:
     """The door of a scheduler; one that works for its own process alone, or in memory, has none."""
     place = locate(url)
     if not parts.settings.serves:
-        return NoDoor()
+        return NullServer()
     if place.remote:
         # As in `line_of`; the ledger has imported it already.
-        from wsaios.transport.postgres.server import Mailroom  # noqa: PLC0415  # see above
+        from wsaios.transport.postgres.server import IntakeServer  # noqa: PLC0415  # see above
 
-        return Mailroom(url, parts)
-    return NoDoor() if place.path is None else Door(place.path, parts.service, parts.log)
+        return IntakeServer(url, parts)
+    return NullServer() if place.path is None else SocketServer(place.path, parts.service, parts.log)
+
+
+Going = OpenUpload
+"""Alias of `OpenUpload`; the public signatures of release 0.1.0 show this name."""

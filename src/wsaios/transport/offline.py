@@ -6,15 +6,15 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Any, Literal, NamedTuple
 
-from wsaios.api.dispatcher import Desk
-from wsaios.api.requests import A, ActOn, Ask, Asker, LimitBy, ListTriggers, OrderBy, SignalOn, TriggerAct
-from wsaios.bootstrap import Parts, Settings
+from wsaios.api.dispatcher import Dispatcher
+from wsaios.api.requests import A, ActOn, LimitBy, ListTriggers, OrderBy, Request, Responder, SignalOn, TriggerAct
+from wsaios.bootstrap import Settings, Wiring
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.kernel.errors import LedgerUnavailable, NoOwner, NotRunning, WsaiosError
 from wsaios.ledger.location import locate
 from wsaios.ledger.sqlite.forks import inherited
 
-Errand = Callable[[Asker], Awaitable[A]]
+Errand = Callable[[Responder], Awaitable[A]]
 
 
 About = Literal["", "tasks", "runs"]
@@ -29,7 +29,7 @@ class _Waiting(NamedTuple):
     about: About
 
 
-class Alone:
+class OfflineAccess:
     """Answers as an owner would, as far as nothing must run for that."""
 
     def __init__(
@@ -37,7 +37,7 @@ class Alone:
         url: str,
         name: str,
         identity: Callable[[], str],
-        first: Callable[[Parts], Awaitable[None]] | None = None,
+        first: Callable[[Wiring], Awaitable[None]] | None = None,
     ) -> None:
         """`name` is what messages call the ledger; `identity` tells it from others under its name, empty: none.
 
@@ -48,11 +48,11 @@ class Alone:
         self._path = locate(url).path
         self._identity = identity
         self._name = name
-        self._reading: tuple[str, Parts, Desk] | None = None
+        self._reading: tuple[str, Wiring, Dispatcher] | None = None
         self._errands: deque[_Waiting] = deque()
         self._worker: asyncio.Task[None] | None = None
 
-    async def ask(self, ask: Ask[A]) -> A:
+    async def ask(self, ask: Request[A]) -> A:
         """The answer.
 
         Raises:
@@ -70,7 +70,7 @@ class Alone:
         except NotRunning:
             raise NoOwner(self._name, "not everything that was asked for has ended") from None
 
-    def reader(self) -> Desk:
+    def reader(self) -> Dispatcher:
         """A desk that reads.
 
         Raises:
@@ -83,7 +83,7 @@ class Alone:
         if self._reading is None:
             parts = self._parts()
             parts.reader.start()
-            self._reading = (now, parts, Desk(parts.service))
+            self._reading = (now, parts, Dispatcher(parts.service))
         return self._reading[2]
 
     async def visit(self, errand: Errand[A], *, about: About = "") -> A:
@@ -109,14 +109,14 @@ class Alone:
         if self._path is not None and inherited(self._path):
             raise NoOwner(self._name, "this process was forked while the file was open and cannot use it")
 
-    def _check(self, ask: Ask[Any]) -> None:
+    def _check(self, ask: Request[Any]) -> None:
         if self._identity() == "" and not (isinstance(ask, LimitBy) and ask.bounds):
             raise LedgerUnavailable.missing(self._name)
         if isinstance(ask, ActOn) and ask.scope.kind == "lane":
             raise NoOwner(self._name, "only a scheduler knows what belongs to a lane")
 
-    def _parts(self, *, on_runs: bool = False) -> Parts:
-        return Parts(self._url, Settings(only_client=True, carries=on_runs), Handlers(), {})
+    def _parts(self, *, on_runs: bool = False) -> Wiring:
+        return Wiring(self._url, Settings(only_client=True, carries=on_runs), Handlers(), {})
 
     def _stop_reading(self) -> None:
         reading, self._reading = self._reading, None
@@ -143,7 +143,7 @@ class Alone:
             self._fail(error)
             return
         parts.reader.start()
-        desk = Desk(parts.service)
+        desk = Dispatcher(parts.service)
         errands = [each for each in self._errands if (each.about == "runs") == on_runs]
         self._errands = deque(each for each in self._errands if (each.about == "runs") != on_runs)
         answers: list[Any] = [NotRunning("what would have written to the ledger")] * len(errands)
@@ -165,7 +165,7 @@ class Alone:
             _settle(each.answer, error)
 
 
-def _about(ask: Ask[Any]) -> About:
+def _about(ask: Request[Any]) -> About:
     if isinstance(ask, SignalOn):
         return "runs"
     if not isinstance(ask, ActOn) or (ask.verb in {"pause", "resume"} and ask.scope.kind == "all"):

@@ -7,7 +7,7 @@ from typing import Any, Final, NoReturn
 
 from wsaios.api.requests import (
     ActOn,
-    Ask,
+    Request,
 )
 from wsaios.kernel.errors import (
     CallerError,
@@ -22,7 +22,7 @@ from wsaios.kernel.errors import (
 )
 
 
-class Lost(Exception):
+class ConnectionLost(Exception):
     """The connection ended before the answer came; nobody knows what became of the question."""
 
 
@@ -30,7 +30,7 @@ RETRY_S: Final = 10.0
 _OPENING_S: Final = 2.0
 _SERVED_S: Final = 1.0
 _PAUSES_S: Final = (0.02, 0.25)
-_PASSES: Final = (Lost, NotRunning, LedgerOwned, Unacknowledged)
+_PASSES: Final = (ConnectionLost, NotRunning, LedgerOwned, Unacknowledged)
 _WANTED: Final = {
     "cancel": {"cancelled"},
     "pause": {"paused"},
@@ -38,7 +38,7 @@ _WANTED: Final = {
 }
 
 
-class Trouble:
+class RetryState:
     """How long one question goes on when its owner is away."""
 
     def __init__(
@@ -78,12 +78,12 @@ class Trouble:
             WsaiosError: what to tell the caller, when there should be none.
         """
         now = time.monotonic()
-        if self._waits and isinstance(error, Lost) and now - self._met > min(_SERVED_S, self._retry_s):
+        if self._waits and isinstance(error, ConnectionLost) and now - self._met > min(_SERVED_S, self._retry_s):
             # An owner had come back, and has had the question since then.
             self.over()
         if self._since is None:
             self._since = now
-        if isinstance(error, Lost | Unacknowledged):
+        if isinstance(error, ConnectionLost | Unacknowledged):
             self._reason = self._reason or str(getattr(error, "reason", error))
         if isinstance(error, LedgerUnavailable) and error.still:
             # It is there: should it die, the next one has all the time to come.
@@ -114,7 +114,7 @@ class Trouble:
         certain = isinstance(error, CallerError) and not isinstance(error, QueueFull | UnknownLane)
         if self.lost and self._writes and not certain:
             raise Unacknowledged(self._reason) from error
-        if isinstance(error, Lost):
+        if isinstance(error, ConnectionLost):
             raise LedgerUnavailable(self._ledger, str(error)) from error
         if type(error) is NotRunning and not error.reason:
             # What the scheduler said of itself would read as if its caller had to start it.
@@ -122,7 +122,7 @@ class Trouble:
         raise error
 
 
-def reached(ask: Ask[Any], error: Exception) -> str | None:
+def reached(ask: Request[Any], error: Exception) -> str | None:
     """The state of a task, when a verb that is asked for again finds that the first time has worked."""
     if isinstance(ask, ActOn) and isinstance(error, NotPossible) and error.state in _WANTED.get(ask.verb, ()):
         return error.state

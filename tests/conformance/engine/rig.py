@@ -14,20 +14,20 @@ import msgspec
 
 from wsaios.kernel.task import LaneSpec
 from wsaios.ports.engine import (
-    Aside,
-    AtHand,
     Attempt,
     AttemptRef,
     Delayed,
     Ended,
     Engine,
     Freed,
-    Noted,
+    Prefetch,
+    ProgressReport,
     Receipt,
     Replaced,
     Report,
+    Returned,
+    SlotReleased,
     Started,
-    Unbegun,
     Work,
     WorkerLost,
     Yielded,
@@ -115,9 +115,9 @@ class Rig(ABC):
 
     def about(
         self, ref: AttemptRef
-    ) -> list[Started | Delayed | Noted | Aside | Ended | Freed | Replaced | Unbegun | Yielded]:
+    ) -> list[Started | Delayed | ProgressReport | SlotReleased | Ended | Freed | Replaced | Returned | Yielded]:
         """What was reported of this attempt alone, in order."""
-        single = [report for report in self.reports if not isinstance(report, (WorkerLost, AtHand))]
+        single = [report for report in self.reports if not isinstance(report, (WorkerLost, Prefetch))]
         return [report for report in single if (report.task, report.fence) == ref]
 
     def sink(self, reports: Sequence[Report]) -> Awaitable[None]:
@@ -162,17 +162,17 @@ class Rig(ABC):
                 for ref in report.held:
                     finals.setdefault(ref, []).append(report)
                 continue
-            if isinstance(report, AtHand):
+            if isinstance(report, Prefetch):
                 continue
             key = (report.task, report.fence)
-            if isinstance(report, (Ended, Unbegun)):
+            if isinstance(report, (Ended, Returned)):
                 finals.setdefault(key, []).append(report)
             elif isinstance(report, Freed):
                 freed[key] += 1
             elif isinstance(report, Replaced):
                 assert key in finals, "a call is replaced when its end was told"
             elif self.exact:
-                assert isinstance(report, (Started, Noted, Yielded))
+                assert isinstance(report, (Started, ProgressReport, Yielded))
                 assert key not in finals, "nothing is said of an attempt that ended"
         for key, ends in finals.items():
             assert all(end == ends[0] for end in ends), "an attempt ends in one way only"

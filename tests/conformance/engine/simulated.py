@@ -14,7 +14,7 @@ from wsaios.simulation.clock import SimClock
 from wsaios.simulation.engine import SimEngine
 from wsaios.simulation.faults import FaultPlan
 from wsaios.simulation.port import SimPort
-from wsaios.simulation.script import Answer
+from wsaios.simulation.script import ScriptedOutcome
 
 PIPE_FAULTS = FaultPlan(lose_submit=0.3, lose_report=0.3, duplicate=0.4, delay=0.4, reorder=0.8)
 BAD_ROW = Failure("ValueError", "a bad row", "traceback")
@@ -36,7 +36,7 @@ class SimulatedRig(Rig):
     def calm(self) -> None:
         self._port.calm()
 
-    def _script(self, work: Work, attempt: Attempt) -> Answer:
+    def _script(self, work: Work, attempt: Attempt) -> ScriptedOutcome:
         value = msgspec.json.decode(attempt.payload)["value"]
         self.signal(value)
         name = work.handler.partition("@")[0]
@@ -44,7 +44,7 @@ class SimulatedRig(Rig):
         if answer.verdict != Verdict.SUCCEEDED:
             return answer
         if name in ("rows_raise", "rows_mixed") and value == "bad":
-            return Answer(1, Verdict.FAILED, failure=BAD_ROW)
+            return ScriptedOutcome(1, Verdict.FAILED, failure=BAD_ROW)
         if name == "large" and value + 2 > MAX_RESULT_BYTES:
             return _failed("ResultTooLarge", f"result has {value + 2} bytes, the limit is {MAX_RESULT_BYTES}")
         if name in ("rows_short", "rows_no_list"):
@@ -55,19 +55,23 @@ class SimulatedRig(Rig):
         return msgspec.structs.replace(answer, result=msgspec.json.encode(result))
 
 
-def _failed(kind: str, message: str) -> Answer:
-    return Answer(1, Verdict.FAILED, failure=Failure(kind, message, "traceback" if kind == "ValueError" else ""))
+def _failed(kind: str, message: str) -> ScriptedOutcome:
+    return ScriptedOutcome(
+        1, Verdict.FAILED, failure=Failure(kind, message, "traceback" if kind == "ValueError" else "")
+    )
 
 
 _HELD: dict[str, Any] = {"takes_us": None}
-_RETRY = Answer(1, Verdict.RETRY_AFTER, retry_after_s=2.5, failure=Failure("RetryAfter", "busy"))
-_REFUSED = Answer(1, Verdict.REFUSED, retry_after_s=2.5, failure=Failure("HTTPStatusError", "429 Too Many Requests"))
-_GIVE_UP = Answer(1, Verdict.GIVEN_UP, failure=Failure("GiveUp", "no use"))
+_RETRY = ScriptedOutcome(1, Verdict.RETRY_AFTER, retry_after_s=2.5, failure=Failure("RetryAfter", "busy"))
+_REFUSED = ScriptedOutcome(
+    1, Verdict.REFUSED, retry_after_s=2.5, failure=Failure("HTTPStatusError", "429 Too Many Requests")
+)
+_GIVE_UP = ScriptedOutcome(1, Verdict.GIVEN_UP, failure=Failure("GiveUp", "no use"))
 _ANSWERS = {
-    "echo": Answer(fraction=0.5),
-    "hold": Answer(**_HELD),
-    "stubborn": Answer(**_HELD, stubborn=True),
-    "steps": Answer(**_HELD),
+    "echo": ScriptedOutcome(fraction=0.5),
+    "hold": ScriptedOutcome(**_HELD),
+    "stubborn": ScriptedOutcome(**_HELD, stubborn=True),
+    "steps": ScriptedOutcome(**_HELD),
     "raise": _failed("ValueError", "boom"),
     "exit": _failed("SystemExit", "3"),
     "retry": _RETRY,
@@ -77,13 +81,13 @@ _ANSWERS = {
     "refused": _REFUSED,
     "nan": _failed("ResultNotJson", "result['scores'][2] is nan"),
     "object": _failed("ResultNotJson", "result['thing'][0] is of type object"),
-    "large": Answer(),
-    "rows": Answer(),
-    "rows_hold": Answer(**_HELD),
-    "rows_raise": Answer(),
-    "rows_short": Answer(),
-    "rows_no_list": Answer(),
-    "rows_retry": Answer(1, Verdict.RETRY_AFTER, retry_after_s=1.0, failure=Failure("RetryAfter", "busy")),
+    "large": ScriptedOutcome(),
+    "rows": ScriptedOutcome(),
+    "rows_hold": ScriptedOutcome(**_HELD),
+    "rows_raise": ScriptedOutcome(),
+    "rows_short": ScriptedOutcome(),
+    "rows_no_list": ScriptedOutcome(),
+    "rows_retry": ScriptedOutcome(1, Verdict.RETRY_AFTER, retry_after_s=1.0, failure=Failure("RetryAfter", "busy")),
     "rows_refused": _REFUSED,
-    "rows_mixed": Answer(),
+    "rows_mixed": ScriptedOutcome(),
 }

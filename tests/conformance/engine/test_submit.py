@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.conformance.engine.rig import NOW_US, Rig, refs
-from wsaios.ports.engine import AtHand, Receipt, Verdict, Work
+from wsaios.ports.engine import Prefetch, Receipt, Verdict, Work
 
 ACCEPTED, REJECTED = Receipt.ACCEPTED, Receipt.REJECTED
 
@@ -67,7 +67,7 @@ async def test_what_cannot_run_is_rejected_and_the_rest_of_the_submission_runs(e
     (end,) = await exact.ends(refs(good))
     assert end.verdict == Verdict.SUCCEEDED
     assert await exact.engine.drain(60)
-    said = [report for report in exact.reports if not isinstance(report, AtHand)]
+    said = [report for report in exact.reports if not isinstance(report, Prefetch)]
     assert said == exact.about(refs(good)[0])
 
 

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from tests.conformance.engine.rig import LANES, PATIENCE_S, Rig
-from wsaios.ports.engine import AttemptRef, Ended, Resumed, Unbegun, Verdict, Yielded
+from wsaios.ports.engine import AttemptRef, Ended, Resumed, Returned, Verdict, Yielded
 
 SLOTS = LANES["default"].slots
 
@@ -95,7 +95,7 @@ async def test_what_waits_beyond_the_slots_comes_back_when_it_is_asked_for(exact
     await exact.began(*names)
     behind = await exact.submit(*[exact.work("echo", lane, "behind") for _ in range(3)])
     exact.engine.recall()
-    await exact.until(lambda: all(exact.of(Unbegun, ref) for ref in behind))
+    await exact.until(lambda: all(exact.of(Returned, ref) for ref in behind))
     exact.release()
     assert {end.verdict for end in await exact.ends(full)} == {Verdict.SUCCEEDED}
     assert exact.executed["behind"] == 0

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Body, Failure, Outcome, Shard, Task
-from wsaios.ports.ledger import Answer, Commit, Committed, Ledger, Opening, Payload, Question
+from wsaios.ports.ledger import Answer, Commit, Committed, Ledger, Payload, Query, RecoveryState
 
 NOW_US = 1_767_225_600_000_000
 
@@ -15,7 +15,7 @@ NOW_US = 1_767_225_600_000_000
 class ClientLedger(Ledger, Protocol):
     """A ledger that also opens for one commit of a client."""
 
-    def open_as_client(self, now_us: int, who: str) -> Opening: ...
+    def open_as_client(self, now_us: int, who: str) -> RecoveryState: ...
 
 
 Another = Callable[[], ClientLedger]
@@ -24,7 +24,7 @@ Another = Callable[[], ClientLedger]
 class Desk:
     """The owner of an open ledger."""
 
-    def __init__(self, ledger: ClientLedger, opening: Opening | None = None) -> None:
+    def __init__(self, ledger: ClientLedger, opening: RecoveryState | None = None) -> None:
         self.ledger = ledger
         self.now_us = NOW_US
         self.opening = ledger.open(NOW_US, "the suite") if opening is None else opening
@@ -38,7 +38,7 @@ class Desk:
         rows = [row.id for name in ("accepted", "batches", "runs") for row in families.get(name, [])]
         return self.ledger.commit(Commit(self.epoch, self.now_us, id_high=max(rows, default=0), **families))
 
-    def ask(self, question: Question) -> Answer:
+    def ask(self, question: Query) -> Answer:
         return self.ledger.commit(Commit(self.epoch, self.now_us, questions=[question])).answers[0]
 
     def add(self, *tasks: Task, **families: Any) -> list[Task]:
@@ -51,7 +51,7 @@ class Desk:
     def end(self, *outcomes: Outcome, **families: Any) -> Committed:
         return self.write(ended=list(outcomes), **families)
 
-    def reopen(self) -> Opening:
+    def reopen(self) -> RecoveryState:
         self.opening = self.ledger.reopen(self.now_us)
         return self.opening
 

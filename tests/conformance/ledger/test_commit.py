@@ -8,7 +8,16 @@ from tests.conformance.ledger.desk import Desk, arguments, batch, body, ids, kep
 from wsaios.kernel.errors import Fenced, LedgerBroken
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Options
-from wsaios.ports.ledger import ById, Commit, DependentsOf, IdempotencyOf, IdempotencyRow, LiveAfter, Passed, Payload
+from wsaios.ports.ledger import (
+    ById,
+    Commit,
+    DependentsOf,
+    IdempotencyOf,
+    IdempotencyRow,
+    LiveAfter,
+    Payload,
+    StageAdvance,
+)
 
 ALL = LiveAfter(0, (1 << 63) - 1, 1000)
 STRANGE = '\0client \N{SNOWMAN} \U0001f600 "quote" back\\slash\n\x7f\u2028'
@@ -77,7 +86,7 @@ def test_a_task_that_is_passed_on_has_another_shard_and_other_arguments(desk: De
     (one, two) = desk.add(task(7, State.RUNNING), task(8))
     desk.write(saved=[Payload(7, 0, b'"half way"')])
     one.shard, one.state, one.key = 2, State.READY, 5
-    desk.write(passed=[Passed(7, one.stored_fence, 1, 2, 0, b"[1]")], updated=[one])
+    desk.write(passed=[StageAdvance(7, one.stored_fence, 1, 2, 0, b"[1]")], updated=[one])
     told = desk.ledger.commit(Commit(desk.epoch, desk.now_us, questions=[ALL], fetch=[7]))
     assert told.answers[0].tasks == [stored(one), stored(two)]
     assert (told.payloads, told.saved) == ({7: Payload(7, 0, b"[1]")}, {})
@@ -87,9 +96,10 @@ def test_a_task_that_is_passed_on_has_another_shard_and_other_arguments(desk: De
 
 
 @pytest.mark.parametrize(
-    "wrong", [Passed(7, 9, 1, 2, 0, b"[1]"), Passed(7, 1, 2, 1, 0, b"[1]"), Passed(7, 1, 1, 3, 0, b"[1]")]
+    "wrong",
+    [StageAdvance(7, 9, 1, 2, 0, b"[1]"), StageAdvance(7, 1, 2, 1, 0, b"[1]"), StageAdvance(7, 1, 1, 3, 0, b"[1]")],
 )
-def test_what_is_passed_on_from_elsewhere_or_to_nowhere_writes_nothing(desk: Desk, wrong: Passed) -> None:
+def test_what_is_passed_on_from_elsewhere_or_to_nowhere_writes_nothing(desk: Desk, wrong: StageAdvance) -> None:
     desk.write(shards=[shard(2)])
     (one,) = desk.add(task(7))
     with pytest.raises(LedgerBroken):

@@ -34,9 +34,9 @@ from wsaios.ports.ledger import (
     IdempotencyOf,
     IdempotencyRow,
     LiveAfter,
-    Passed,
     Payload,
     ReadyAfter,
+    StageAdvance,
 )
 from wsaios.simulation.ledger import SimLedger
 
@@ -114,7 +114,8 @@ class LedgerMachine(RuleBasedStateMachine):
         chosen = pick.draw(st.lists(st.sampled_from(sorted(self.live)), unique=True))
         self.desk.write(
             passed=[
-                Passed(number, self.live[number].fence, self.live[number].shard, place, 2, data) for number in chosen
+                StageAdvance(number, self.live[number].fence, self.live[number].shard, place, 2, data)
+                for number in chosen
             ]
         )
         for number in chosen:

@@ -16,7 +16,7 @@ from wsaios.ports.ledger import (
     IdempotencyOf,
     IdempotencyRow,
     LiveAfter,
-    Question,
+    Query,
     ReadyAfter,
 )
 
@@ -41,8 +41,8 @@ def test_what_is_told_brings_its_shards(desk: Desk) -> None:
     lost = task(2, State.RUNNING, shard=3)
     desk.add(task(1, State.PENDING, shard=2, due_us=5), lost, task(3, shard=4))
     desk.end(outcome(lost, State.LOST))
-    named: Question = ReadyAfter(4, LOWEST, 0, 9)
-    others: list[Question] = [DueAfter(LOWEST, 0, 9), EndedAfter(0, 9, (State.LOST,), 9), ById((1,))]
+    named: Query = ReadyAfter(4, LOWEST, 0, 9)
+    others: list[Query] = [DueAfter(LOWEST, 0, 9), EndedAfter(0, 9, (State.LOST,), 9), ById((1,))]
 
     told = desk.ledger.commit(Commit(desk.epoch, desk.now_us, questions=[named, *others]))
 

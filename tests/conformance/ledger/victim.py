@@ -9,18 +9,18 @@ import sys
 import msgspec
 
 from tests.conformance.ledger.desk import NOW_US, Desk, arguments, batch, outcome, shard, task
-from wsaios.kernel.intake import Kind, Left
+from wsaios.kernel.intake import IntakeKind, IntakeTask
 from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import NewTask
 from wsaios.ledger.failpoint_exit import from_environment
-from wsaios.ledger.postgres.connection import Link
+from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.driver.address import is_postgres
 from wsaios.ledger.postgres.driver.bridge import Bridge
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ports.failpoints import Failpoint, nothing
-from wsaios.ports.ledger import IdempotencyRow, Passed, Payload
+from wsaios.ports.ledger import IdempotencyRow, Payload, StageAdvance
 
 
 def before(desk: Desk) -> None:
@@ -36,10 +36,10 @@ def before(desk: Desk) -> None:
 
 async def _leave(url: str) -> None:
     """Row 1 of the intake."""
-    link = Link(url)
-    body = msgspec.msgpack.encode([Left(NewTask("h", b"{}"))])
+    link = SharedConnection(url)
+    body = msgspec.msgpack.encode([IntakeTask(NewTask("h", b"{}"))])
     columns = {"firsts": [7], "lasts": [7], "lengths": [1], "batches": [0], "readies": [True], "bodies": [body]}
-    await link.change("intake_add", kinds=[int(Kind.TASKS)], **columns)
+    await link.change("intake_add", kinds=[int(IntakeKind.TASKS)], **columns)
     await link.ask(lambda session: session.script(f"UPDATE intake SET at_us = {NOW_US}"))
     await link.close()
 
@@ -53,7 +53,7 @@ def fatal(desk: Desk) -> None:
         replayed=[task(1, fence=2)],
         accepted=[task(10, shard=2)],
         payloads=[arguments(10)],
-        passed=[Passed(4, 1, 1, 2, 0, b"[1]")],
+        passed=[StageAdvance(4, 1, 1, 2, 0, b"[1]")],
         updated=[changed],
         spilled=[(2, 0, "[]")],
         saved=[Payload(2, 0, b"half")],

@@ -9,7 +9,7 @@ import pytest
 from tests.integration.embedded.conftest import Gate
 from wsaios import Context, Scheduler, errors
 from wsaios.kernel.task import Delivery
-from wsaios.ports.ledger import Commit, Committed, Opening
+from wsaios.ports.ledger import Commit, Committed, RecoveryState
 
 
 class Faults:
@@ -320,7 +320,7 @@ async def test_a_full_disk_is_waited_for_however_long_it_takes(
 
             return refused if commits else prepare(batch)
 
-        def open_again(now_us: int) -> Opening:
+        def open_again(now_us: int) -> RecoveryState:
             if openings:
                 raise openings.pop()
             return reopen(now_us)

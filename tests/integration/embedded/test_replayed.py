@@ -17,16 +17,16 @@ from typer.testing import CliRunner
 from tests.integration.callbacks.receiver import SECRET, Receiver
 from wsaios import LaneSpec, Limit, RetryAfter, Scheduler, Settings
 from wsaios.cli.root import app
-from wsaios.cli.simulate.options import Request
+from wsaios.cli.simulate.options import SimulateOptions
 from wsaios.cli.simulate.settings import setting_of
-from wsaios.components.executor.limits.limiter import Gate
+from wsaios.components.executor.limits.limiter import Limiter
 from wsaios.kernel.policy import PROFILES, Ordering, Priority
 from wsaios.kernel.states import State
 from wsaios.kernel.task import HISTORY_KEPT
 from wsaios.planning.calls import MOST_STAGES
 from wsaios.sdk.admin.maintenance import reading_of
-from wsaios.simulation.replay import Replay, Setting
-from wsaios.simulation.trace import Reading, Trace, adjusted
+from wsaios.simulation.replay import Replay, ReplaySettings
+from wsaios.simulation.trace import Trace, TraceOptions, adjusted
 from wsaios.simulation.trace_ledger import KEYS_IN_CODE, PARENTS, ledger_trace
 
 SLOTS = 3
@@ -89,7 +89,7 @@ def dispatched(url: str) -> list[int]:
 
 def recorded(url: str) -> Trace:
     with reading_of(url) as reads:
-        return adjusted(ledger_trace(reads, url), Reading())
+        return adjusted(ledger_trace(reads, url), TraceOptions())
 
 
 def flipped(_: Priority) -> Callable[[int, int], int]:
@@ -103,7 +103,7 @@ async def test_a_recorded_run_replays_to_the_identical_order(tmp_path: Path, pol
     order = dispatched(url)
     trace = recorded(url)
     assert {job.grade for job in trace.jobs} == {"bulk", "default", "interactive"}
-    assert list(Replay(trace, Ordering(PROFILES[policy]), Setting(SLOTS)).run().order) == order
+    assert list(Replay(trace, Ordering(PROFILES[policy]), ReplaySettings(SLOTS)).run().order) == order
     arguments = ["simulate", "--from-ledger", url, "--policy", policy, "--slots", str(SLOTS), "--json"]
     told = CliRunner().invoke(app, arguments)
     assert json.loads(told.stdout)["policies"][0]["classes"][0]["count"] == len(order)
@@ -125,7 +125,7 @@ async def test_micro_batches_replay_to_the_identical_calls(tmp_path: Path) -> No
     rng = Random(6)
     await run(scheduler, [("work", 2 + rng.random() * 8, {"priority": rng.randrange(-40, 40)}) for _ in range(120)])
     order, trace = dispatched(url), recorded(url)
-    replayed = Replay(trace, Ordering(PROFILES["priority"]), Setting(2, batch_sizes={"work": 4})).run()
+    replayed = Replay(trace, Ordering(PROFILES["priority"]), ReplaySettings(2, batch_sizes={"work": 4})).run()
     assert list(replayed.order) == order
     assert len(replayed.turns) == 2 * calls < 2 * len(order)
 
@@ -145,7 +145,7 @@ async def test_what_waited_for_its_time_or_for_other_tasks_had_its_place_meanwhi
             await task.result(timeout_s=30)
     order, trace = dispatched(url), recorded(url)
     assert order != sorted(order)
-    assert list(Replay(trace, Ordering(PROFILES["fcfs"]), Setting(1)).run().order) == order
+    assert list(Replay(trace, Ordering(PROFILES["fcfs"]), ReplaySettings(1)).run().order) == order
 
 
 async def test_depth_counts_in_a_replay_as_it_did(tmp_path: Path) -> None:
@@ -164,7 +164,7 @@ async def test_depth_counts_in_a_replay_as_it_did(tmp_path: Path) -> None:
     first_us = trace.jobs[0].arrival_us
     trace.jobs = [job._replace(arrival_us=first_us, before_us=0) for job in trace.jobs]
     assert dispatched(url).index(4) < dispatched(url).index(3)
-    assert Replay(trace, Ordering(PROFILES["balanced"]), Setting(1)).run().order[0] == 4
+    assert Replay(trace, Ordering(PROFILES["balanced"]), ReplaySettings(1)).run().order[0] == 4
 
 
 async def test_a_flipped_comparison_changes_the_live_order_and_that_of_the_replay(
@@ -174,12 +174,12 @@ async def test_a_flipped_comparison_changes_the_live_order_and_that_of_the_repla
     await record(url, "priority")
     trace = recorded(url)
     monkeypatch.setattr(Priority, "plain", flipped)
-    assert list(Replay(trace, Ordering(Priority()), Setting(SLOTS)).run().order) != dispatched(url)
+    assert list(Replay(trace, Ordering(Priority()), ReplaySettings(SLOTS)).run().order) != dispatched(url)
     await record(other, "priority")
     order = dispatched(other)
-    assert list(Replay(recorded(other), Ordering(Priority()), Setting(SLOTS)).run().order) == order
+    assert list(Replay(recorded(other), Ordering(Priority()), ReplaySettings(SLOTS)).run().order) == order
     monkeypatch.undo()
-    assert list(Replay(recorded(other), Ordering(Priority()), Setting(SLOTS)).run().order) != order
+    assert list(Replay(recorded(other), Ordering(Priority()), ReplaySettings(SLOTS)).run().order) != order
 
 
 async def test_attempts_that_failed_and_the_pauses_after_them_are_replayed(tmp_path: Path) -> None:
@@ -198,7 +198,7 @@ async def test_attempts_that_failed_and_the_pauses_after_them_are_replayed(tmp_p
     order = dispatched(url)
     trace = recorded(url)
     assert len(order) > len(trace.jobs) + 10
-    assert list(Replay(trace, Ordering(), Setting(SLOTS)).run().order) == order
+    assert list(Replay(trace, Ordering(), ReplaySettings(SLOTS)).run().order) == order
 
 
 async def test_a_task_that_went_through_several_handlers_takes_as_long_as_all_of_them(tmp_path: Path) -> None:
@@ -235,7 +235,7 @@ async def test_what_was_cancelled_while_it_ran_held_its_slot_in_the_replay_too(t
         await after.result(timeout_s=30)
     trace = recorded(url)
     assert [job.handler for job in trace.jobs] == ["long", "quick", "quick"]
-    assert list(Replay(trace, Ordering(), Setting(1)).run().order) == [0, 1, 2]
+    assert list(Replay(trace, Ordering(), ReplaySettings(1)).run().order) == [0, 1, 2]
     assert PARENTS in trace.left_out
 
 
@@ -283,7 +283,7 @@ async def test_what_a_handler_says_of_a_key_is_told_to_a_replay(tmp_path: Path) 
 
     def together(*options: str) -> dict[str, int]:
         """The most that ran at a time under each key."""
-        request = Request(from_ledger=url, slots="16", limit=list(options))
+        request = SimulateOptions(from_ledger=url, slots="16", limit=list(options))
         trace = recorded(url)
         run = Replay(trace, Ordering(), setting_of(request, trace)).run()
         assert KEYS_IN_CODE in trace.left_out
@@ -342,9 +342,9 @@ def began(url: str) -> list[int]:
 def replayed(url: str, *, limited: bool = True) -> list[int]:
     """The same of a replay on the same lanes, with the limits of the ledger or without."""
     with reading_of(url) as reads:
-        trace = adjusted(ledger_trace(reads, url, LANES), Reading())
+        trace = adjusted(ledger_trace(reads, url, LANES), TraceOptions())
     limits = tuple(trace.limits) if limited else ()
-    setting = Setting(LANES["default"], lanes={"gpu": LANES["gpu"]}, homes={"embed": "gpu"}, limits=limits)
+    setting = ReplaySettings(LANES["default"], lanes={"gpu": LANES["gpu"]}, homes={"embed": "gpu"}, limits=limits)
     return list(Replay(trace, trace.ordering or Ordering(), setting).run().start_us)
 
 
@@ -364,8 +364,8 @@ async def test_limits_that_let_one_more_run_change_the_live_run_and_the_replay(
 ) -> None:
     url, other = (f"sqlite:///{tmp_path / name}" for name in ("right.db", "flipped.db"))
     await record_under_limits(url)
-    most = Gate.most
-    monkeypatch.setattr(Gate, "most", property(lambda gate: 1 + most.__get__(gate)))
+    most = Limiter.most
+    monkeypatch.setattr(Limiter, "most", property(lambda gate: 1 + most.__get__(gate)))
     assert replayed(url) != began(url)
     await record_under_limits(other)
     assert replayed(other) == began(other)

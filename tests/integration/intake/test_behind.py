@@ -9,7 +9,7 @@ import pytest
 from tests.acceptance.postgres.owners import ask
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler
-from wsaios.api.dispatcher import Desk
+from wsaios.api.dispatcher import Dispatcher
 from wsaios.api.requests import ActOn
 from wsaios.kernel.errors import (
     IdempotencyConflict,
@@ -21,15 +21,15 @@ from wsaios.kernel.errors import (
     Unacknowledged,
     WrongVersion,
 )
-from wsaios.kernel.intake import Leaving
-from wsaios.ledger.postgres.connection import Link
-from wsaios.ports.events import TakeIn
+from wsaios.kernel.intake import IntakeRecord
+from wsaios.ledger.postgres.connection import SharedConnection
+from wsaios.ports.events import AdmitTasks
 from wsaios.scheduler.core.core import Core
-from wsaios.scheduler.core.tasks.admission import Intake
+from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.sdk.remote import encoding
 from wsaios.transport.postgres import client as mail
 from wsaios.transport.postgres import intake_reader
-from wsaios.transport.postgres.intake_reader import Taking
+from wsaios.transport.postgres.intake_reader import IntakeReader
 
 
 @pytest.fixture
@@ -56,9 +56,9 @@ class Rest:
 
 @pytest.fixture
 def rest(monkeypatch: pytest.MonkeyPatch) -> Rest:
-    made, waiting, pages = Rest(), Taking._waiting, list[int]()  # noqa: SLF001  # where it reads page by page
+    made, waiting, pages = Rest(), IntakeReader._waiting, list[int]()  # noqa: SLF001  # where it reads page by page
 
-    async def one(self: Taking, after: int = 0, *, single: bool = False) -> list[Leaving]:
+    async def one(self: IntakeReader, after: int = 0, *, single: bool = False) -> list[IntakeRecord]:
         if pages and not made.goes_on.is_set():
             return []
         page = await waiting(self, after, single=single)
@@ -68,7 +68,7 @@ def rest(monkeypatch: pytest.MonkeyPatch) -> Rest:
             made.over.set()
         return page
 
-    monkeypatch.setattr(Taking, "_waiting", one)
+    monkeypatch.setattr(IntakeReader, "_waiting", one)
     return made
 
 
@@ -172,16 +172,16 @@ async def test_a_lane_that_is_cancelled_while_the_core_is_rebuilt_is_cancelled_f
     url: str, scheduler: Scheduler, client: AsyncClient, rest: Rest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await client.submit_many("echo", [{}] * 7_000, delay_s=3600)
-    call_off = Taking.call_off
+    call_off = IntakeReader.call_off
 
-    async def without_a_core(self: Taking, *arguments: Any) -> int:
+    async def without_a_core(self: IntakeReader, *arguments: Any) -> int:
         with monkeypatch.context() as broken:
             broken.setattr(Core, "take", lambda *_: 1 / 0)
             with pytest.raises(Unacknowledged):
                 await scheduler.submit("echo")
         return await call_off(self, *arguments)
 
-    monkeypatch.setattr(Taking, "call_off", without_a_core)
+    monkeypatch.setattr(IntakeReader, "call_off", without_a_core)
     async with scheduler:
         told = await scheduler.cancel("lane:default")
     async with Scheduler(url):
@@ -197,15 +197,15 @@ async def test_later_batches_do_not_stand_behind_a_large_one_and_single_tasks_do
     later = await client.submit_many("echo", [{}] * 3_000, delay_s=3600)
     small = await client.submit_many("echo", [{}] * 3, delay_s=3600)
     await client.submit("echo", delay_s=3600)
-    take_in, order, over = Intake.take_in, list[int](), asyncio.Event()
+    take_in, order, over = Admission.take_in, list[int](), asyncio.Event()
 
-    def noted(self: Intake, event: TakeIn) -> None:
+    def noted(self: Admission, event: AdmitTasks) -> None:
         take_in(self, event)
         order.extend([event.batch] * len(event.tasks))
         if len(order) == 33_004:
             over.set()
 
-    monkeypatch.setattr(Intake, "take_in", noted)
+    monkeypatch.setattr(Admission, "take_in", noted)
     async with scheduler:
         await asyncio.wait_for(over.wait(), 60)
     last = {batch: place for place, batch in enumerate(order)}
@@ -219,13 +219,13 @@ async def test_a_batch_that_is_worked_on_does_not_take_turns_with_those_that_wai
     monkeypatch.setattr(intake_reader, "_TASKS", 100)
     waiting = [await client.submit_many("nobody knows it", [{}] * 400) for _ in range(10)]
     worked_on = await client.submit_many("echo", [{}] * 400)
-    take_in, order = Intake.take_in, list[int]()
+    take_in, order = Admission.take_in, list[int]()
 
-    def noted(self: Intake, event: TakeIn) -> None:
+    def noted(self: Admission, event: AdmitTasks) -> None:
         take_in(self, event)
         order.extend([event.batch] * len(event.tasks))
 
-    monkeypatch.setattr(Intake, "take_in", noted)
+    monkeypatch.setattr(Admission, "take_in", noted)
     async with scheduler:
         await worked_on.wait(timeout_s=60)
     last = {batch: place for place, batch in enumerate(order)}
@@ -267,21 +267,21 @@ async def test_what_ended_before_it_was_taken_in_is_not_replayed_before_its_pare
 async def test_a_verb_may_take_longer_than_a_client_waits_for_a_scheduler_to_come_back(
     url: str, scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    real, rows, looks, long = Desk.ask, Link.rows, list[str](), asyncio.Event()
+    real, rows, looks, long = Dispatcher.ask, SharedConnection.rows, list[str](), asyncio.Event()
 
-    async def slow(self: Desk, question: Any) -> Any:
+    async def slow(self: Dispatcher, question: Any) -> Any:
         if isinstance(question, ActOn):
             await long.wait()
         return await real(self, question)
 
-    async def looked(self: Link, name: str, **given: Any) -> list[Any]:
+    async def looked(self: SharedConnection, name: str, **given: Any) -> list[Any]:
         looks.extend(["again"] if name == "in_hand" else [])
         if len(looks) > 5:
             long.set()
         return await rows(self, name, **given)
 
-    monkeypatch.setattr(Desk, "ask", slow)
-    monkeypatch.setattr(Link, "rows", looked)
+    monkeypatch.setattr(Dispatcher, "ask", slow)
+    monkeypatch.setattr(SharedConnection, "rows", looked)
     async with scheduler, AsyncClient(url, retry_s=0.1) as client:
         batch = await client.submit_many("echo", [{}] * 5, delay_s=3600)
         assert await asyncio.wait_for(client.cancel(batch.id), 60) == 5
@@ -290,15 +290,15 @@ async def test_a_verb_may_take_longer_than_a_client_waits_for_a_scheduler_to_com
 async def test_an_answer_is_left_when_the_server_is_back(
     url: str, scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    change, cut = Link.change, list[str]()
+    change, cut = SharedConnection.change, list[str]()
 
-    async def away(self: Link, name: str, **given: Any) -> int:
+    async def away(self: SharedConnection, name: str, **given: Any) -> int:
         if name == "answered" and len(cut) < 3:
             cut.append(name)
             raise LedgerUnavailable("its ledger", "the connection to the server is lost")
         return await change(self, name, **given)
 
-    monkeypatch.setattr(Link, "change", away)
+    monkeypatch.setattr(SharedConnection, "change", away)
     async with scheduler, AsyncClient(url, retry_s=600) as client:
         assert await asyncio.wait_for(client.pause("all"), 60) == 1
     assert len(cut) == 3

@@ -13,18 +13,18 @@ from tests.acceptance.postgres.owners import ask
 from tests.integration.transport.owners import Owner
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler
-from wsaios.api.dispatcher import Desk
+from wsaios.api.dispatcher import Dispatcher
 from wsaios.api.requests import ActOn, EmitEvent
 from wsaios.kernel.errors import Fenced, InvalidInput, LedgerUnavailable, Unacknowledged
-from wsaios.ledger.postgres.connection import Link
+from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ports.events import Scope
-from wsaios.transport.postgres.completions import Ends
-from wsaios.transport.postgres.server import Mailroom
+from wsaios.transport.postgres.completions import CompletionListener
+from wsaios.transport.postgres.server import IntakeServer
 
 
 @pytest.fixture
-async def link(url: str) -> AsyncIterator[Link]:
-    made = Link(url)
+async def link(url: str) -> AsyncIterator[SharedConnection]:
+    made = SharedConnection(url)
     yield made
     await made.close()
 
@@ -93,11 +93,11 @@ async def test_a_question_has_a_number_of_its_own_after_a_crash_of_the_server(
 async def test_an_event_whose_answer_was_lost_with_the_session_happens_once(
     url: str, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    answer, owner = Mailroom._answer, Ends.owner  # noqa: SLF001  # where the answer is on its way
+    answer, owner = IntakeServer._answer, CompletionListener.owner  # noqa: SLF001  # where the answer is on its way
     lost: list[str] = []
     heard = asyncio.Event()
 
-    async def silent(self: Mailroom, number: int, body: bytes) -> None:
+    async def silent(self: IntakeServer, number: int, body: bytes) -> None:
         question = self._decoder.decode(body)
         if isinstance(question, EmitEvent) and not lost:
             await self._desk.ask(question)
@@ -105,7 +105,7 @@ async def test_an_event_whose_answer_was_lost_with_the_session_happens_once(
         else:
             await answer(self, number, body)
 
-    async def away(self: Ends, *, now: bool = False) -> Any:
+    async def away(self: CompletionListener, *, now: bool = False) -> Any:
         if lost == ["answer"]:
             lost.append("session")
             raise LedgerUnavailable("its ledger", "the connection to the server is lost")
@@ -114,8 +114,8 @@ async def test_an_event_whose_answer_was_lost_with_the_session_happens_once(
     async def hear() -> None:
         heard.set()
 
-    monkeypatch.setattr(Mailroom, "_answer", silent)
-    monkeypatch.setattr(Ends, "owner", away)
+    monkeypatch.setattr(IntakeServer, "_answer", silent)
+    monkeypatch.setattr(CompletionListener, "owner", away)
     async with Scheduler(url) as scheduler:
         scheduler.add_handler("hear", hear)
         await client.triggers.on_event("e", "hear", name="t")
@@ -126,7 +126,7 @@ async def test_an_event_whose_answer_was_lost_with_the_session_happens_once(
 
 
 async def test_a_session_of_somebody_else_with_the_number_of_a_lost_one_lives(
-    postgres: PostgresServer, client: AsyncClient, link: Link
+    postgres: PostgresServer, client: AsyncClient, link: SharedConnection
 ) -> None:
     await client.submit("echo", {})
     other = await asyncpg.connect(postgres.url())
@@ -141,22 +141,22 @@ async def test_a_session_of_somebody_else_with_the_number_of_a_lost_one_lives(
 async def test_a_client_asks_again_whoever_replaced_the_scheduler_that_it_asked(
     url: str, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    real, asked = Desk.ask, list[object]()
+    real, asked = Dispatcher.ask, list[object]()
 
-    async def replaced(self: Desk, question: Any) -> Any:
+    async def replaced(self: Dispatcher, question: Any) -> Any:
         asked.append(question)
         if len(asked) == 1:
             raise Fenced("its ledger", 1)
         return await real(self, question)
 
     async with Scheduler(url):
-        monkeypatch.setattr(Desk, "ask", replaced)
+        monkeypatch.setattr(Dispatcher, "ask", replaced)
         assert await client.limit() == []
     assert len(asked) == 2
 
 
 async def test_what_an_owner_before_was_asked_meets_no_work_that_came_after(
-    postgres: PostgresServer, url: str, absent: Owner, client: AsyncClient, link: Link
+    postgres: PostgresServer, url: str, absent: Owner, client: AsyncClient, link: SharedConnection
 ) -> None:
     await client.submit("echo", {})
     # Its client died while it waited.

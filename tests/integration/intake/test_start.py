@@ -10,12 +10,12 @@ from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler, Settings
 from wsaios.kernel.errors import LedgerUnavailable, NotPossible, Unacknowledged
 from wsaios.ports.events import Submit
-from wsaios.scheduler.core.tasks.admission import Intake
+from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.embedded.standby import Standby
 from wsaios.sdk.handles import Task
 from wsaios.transport.postgres import intake_reader, server
-from wsaios.transport.postgres.intake_reader import Taking
+from wsaios.transport.postgres.intake_reader import IntakeReader
 
 
 class Door:
@@ -27,16 +27,16 @@ class Door:
 
 @pytest.fixture
 def door(monkeypatch: pytest.MonkeyPatch) -> Door:
-    made, some = Door(), Taking.some
+    made, some = Door(), IntakeReader.some
 
-    async def late(self: Taking) -> bool:
+    async def late(self: IntakeReader) -> bool:
         await made.opens.wait()
         more = await some(self)
         if not more:
             made.emptied.set()
         return more
 
-    monkeypatch.setattr(Taking, "some", late)
+    monkeypatch.setattr(IntakeReader, "some", late)
     monkeypatch.setattr(server, "_FIRST_LOOK_S", 3600.0)
     monkeypatch.setattr(server, "_AWAITED_S", 0.0)
     return made
@@ -77,12 +77,12 @@ async def test_what_was_left_while_nobody_lived_is_not_overtaken_by_worse_work(
 async def test_a_core_that_is_rebuilt_meanwhile_waits_for_the_intake_as_well(
     url: str, client: AsyncClient, door: Door, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def fails(_: Intake, event: Submit) -> None:
+    def fails(_: Admission, event: Submit) -> None:
         raise RuntimeError(event)
 
     old, order = await backlog(url), list[str]()
     await client.submit("note", {"name": "urgent"}, priority=10)
-    monkeypatch.setattr(Intake, "submit", fails)
+    monkeypatch.setattr(Admission, "submit", fails)
     async with noting(url, order) as scheduler:
         with pytest.raises(Unacknowledged):
             await scheduler.submit("note")
@@ -135,7 +135,7 @@ async def test_a_standby_that_was_drained_leaves_the_ledger_to_others(
 async def test_a_standby_that_is_stopped_while_it_takes_over_starts_nothing(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def late(self: Taking) -> bool:
+    async def late(self: IntakeReader) -> bool:
         taking_over.set()
         await stopping.wait()
         return await some(self)
@@ -145,12 +145,12 @@ async def test_a_standby_that_is_stopped_while_it_takes_over_starts_nothing(
         await closes(self)
 
     taking_over, stopping, order = asyncio.Event(), asyncio.Event(), list[str]()
-    some, closes = Taking.some, Standby.close
+    some, closes = IntakeReader.some, Standby.close
     monkeypatch.setattr(server, "_AWAITED_S", 60.0)
     monkeypatch.setattr(server, "_FIRST_LOOK_S", 3600.0)
     async with Scheduler(url, settings=Settings(serves=False)) as first, noting(url, order):
         await first.submit("note")
-        monkeypatch.setattr(Taking, "some", late)
+        monkeypatch.setattr(IntakeReader, "some", late)
         await first.stop()
         monkeypatch.setattr(Standby, "close", close)
         await asyncio.wait_for(taking_over.wait(), 60)
@@ -211,24 +211,24 @@ async def test_nobody_must_wait_for_a_start_that_is_stuck_and_the_stop_follows_i
         await scheduler.__aexit__(None, None, None)
 
 
-async def never(_: Taking) -> bool:
+async def never(_: IntakeReader) -> bool:
     return await asyncio.Event().wait()
 
 
-async def away(_: Taking) -> bool:
+async def away(_: IntakeReader) -> bool:
     raise LedgerUnavailable("it", "the server cannot be reached")
 
 
-async def endless(_: Taking) -> bool:
+async def endless(_: IntakeReader) -> bool:
     return True
 
 
 @pytest.mark.parametrize("some, within_s", [(never, 0.01), (away, 3600.0), (endless, 3600.0)])
 async def test_an_intake_that_is_silent_or_away_or_endless_does_not_keep_work_from_starting(
-    url: str, monkeypatch: pytest.MonkeyPatch, some: Callable[[Taking], Awaitable[bool]], within_s: float
+    url: str, monkeypatch: pytest.MonkeyPatch, some: Callable[[IntakeReader], Awaitable[bool]], within_s: float
 ) -> None:
     old, order = await backlog(url), list[str]()
-    monkeypatch.setattr(Taking, "some", some)
+    monkeypatch.setattr(IntakeReader, "some", some)
     monkeypatch.setattr(server, "_FIRST_LOOK_S", within_s)
     async with noting(url, order) as scheduler:
         await scheduler.result(old.id, timeout_s=60)

@@ -11,12 +11,12 @@ from tests.integration.transport.owners import Owner
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler
 from wsaios.kernel.errors import NoOwner
-from wsaios.scheduler.runtime.waiters import Watch
+from wsaios.scheduler.runtime.waiters import Waiters
 from wsaios.sdk.embedded.standby import Standby
 from wsaios.sdk.remote.owner_lookup import live_owner
 from wsaios.transport.postgres import completions
-from wsaios.transport.postgres.completions import Ends
-from wsaios.transport.retry import Trouble
+from wsaios.transport.postgres.completions import CompletionListener
+from wsaios.transport.retry import RetryState
 
 
 async def killed(owner: Owner, url: str) -> None:
@@ -30,15 +30,15 @@ async def killed(owner: Owner, url: str) -> None:
 async def test_an_owner_that_died_is_waited_for(
     owner: Owner, url: str, monkeypatch: pytest.MonkeyPatch, visited: bool
 ) -> None:
-    abandoned, looked = Ends.abandoned, asyncio.Event()
+    abandoned, looked = CompletionListener.abandoned, asyncio.Event()
 
     @asynccontextmanager
-    async def telling(self: Ends) -> AsyncIterator["asyncio.Future[None]"]:
+    async def telling(self: CompletionListener) -> AsyncIterator["asyncio.Future[None]"]:
         async with abandoned(self) as nobody:
             looked.set()
             yield nobody
 
-    monkeypatch.setattr(Ends, "abandoned", telling)
+    monkeypatch.setattr(CompletionListener, "abandoned", telling)
     await killed(owner, url)
     async with AsyncClient(url, retry_s=3600) as client:
         if visited:
@@ -98,15 +98,15 @@ async def standby(owner: Owner, url: str, monkeypatch: pytest.MonkeyPatch) -> As
 async def test_a_result_is_waited_for_until_a_standby_has_taken_over(
     standby: Slow, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    abandoned = Ends.abandoned
+    abandoned = CompletionListener.abandoned
 
     @asynccontextmanager
-    async def telling(self: Ends) -> AsyncIterator["asyncio.Future[None]"]:
+    async def telling(self: CompletionListener) -> AsyncIterator["asyncio.Future[None]"]:
         async with abandoned(self) as nobody:
             standby.goes_on.set()
             yield nobody
 
-    monkeypatch.setattr(Ends, "abandoned", telling)
+    monkeypatch.setattr(CompletionListener, "abandoned", telling)
     async with AsyncClient(url, retry_s=3600) as client:
         task = await client.submit("echo", {"value": 1})
         assert await asyncio.wait_for(task.result(), 60) == 1
@@ -115,13 +115,13 @@ async def test_a_result_is_waited_for_until_a_standby_has_taken_over(
 async def test_a_lane_is_paused_when_a_standby_has_taken_over(
     standby: Slow, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    meet = Trouble.meet
+    meet = RetryState.meet
 
-    async def telling(self: Trouble, error: Exception, *, again: bool = True) -> None:
+    async def telling(self: RetryState, error: Exception, *, again: bool = True) -> None:
         standby.goes_on.set()
         await meet(self, error, again=again)
 
-    monkeypatch.setattr(Trouble, "meet", telling)
+    monkeypatch.setattr(RetryState, "meet", telling)
     async with AsyncClient(url, retry_s=3600) as client:
         assert await asyncio.wait_for(client.pause("lane:default"), 60) == 1
 
@@ -156,7 +156,7 @@ async def test_an_outage_that_was_seen_long_ago_shortens_no_wait(
     now_s = 0.0
     monkeypatch.setattr(completions, "time", SimpleNamespace(monotonic=lambda: now_s))
     await killed(owner, url)
-    heard = Ends(url, Watch(), retry_s=10)
+    heard = CompletionListener(url, Waiters(), retry_s=10)
     try:
         assert await heard.owner() is None
         now_s = 1000.0

@@ -48,13 +48,13 @@ async def test_a_batch_is_taken_in_and_its_end_is_heard(client: AsyncClient, row
 async def test_the_end_of_a_run_is_heard_with_which_no_task_ends(
     scheduler: Scheduler, client: AsyncClient, monkeypatch: pytest.MonkeyPatch, how: str, state: str
 ) -> None:
-    def telling(self: completions.Ends) -> object:
+    def telling(self: completions.CompletionListener) -> object:
         """It is asked for once the client has found that the run goes on."""
         waits.set()
         return abandoned(self)
 
-    waits, abandoned = asyncio.Event(), completions.Ends.abandoned
-    monkeypatch.setattr(completions.Ends, "abandoned", telling)
+    waits, abandoned = asyncio.Event(), completions.CompletionListener.abandoned
+    monkeypatch.setattr(completions.CompletionListener, "abandoned", telling)
     run = await scheduler.run_workflow(WAITS)
     ending = asyncio.create_task(client.run_end(run.id))
     await asyncio.wait_for(waits.wait(), LIMIT_S)

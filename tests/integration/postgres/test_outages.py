@@ -22,7 +22,7 @@ from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.postgres.reads import PostgresReads
-from wsaios.ports.ledger import Answer, Question
+from wsaios.ports.ledger import Answer, Query
 
 LIMIT_S = 60.0
 GAP_S = 2.1
@@ -172,7 +172,7 @@ async def test_waits_that_begin_in_an_outage_sit_it_out(durable_postgres: Postgr
 async def test_the_result_of_a_run_is_read_again_when_its_session_was_ended(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def second_fails(self: PostgresReads, question: Question) -> Answer:
+    def second_fails(self: PostgresReads, question: Query) -> Answer:
         if next(looks) == 1:
             raise LedgerUnavailable("the ledger", "the connection to the server is lost")
         return asked(self, question)

@@ -10,7 +10,7 @@ from tests.servers.postgres import USER, PostgresServer
 from wsaios import AsyncClient, Scheduler
 from wsaios.ledger.postgres import schema
 from wsaios.ledger.postgres.driver import watchdog
-from wsaios.ledger.postgres.driver.watchdog import Attention
+from wsaios.ledger.postgres.driver.watchdog import Watchdog
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.statements import migrations
 
@@ -43,17 +43,17 @@ async def test_a_slow_commit_of_a_login_that_is_given_a_role_is_waited_for(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url = await _as(postgres, "slow", "role = 'slow_team'")
-    forgotten, asked = Attention._forgotten, list[object]()  # noqa: SLF001  # what the server says of the session
+    forgotten, asked = Watchdog._forgotten, list[object]()  # noqa: SLF001  # what the server says of the session
     twice = asyncio.Event()
 
-    async def told(self: Attention) -> bool | None:
+    async def told(self: Watchdog) -> bool | None:
         asked.append(await forgotten(self))
         if len(asked) == 2:
             twice.set()
         return bool(asked[-1])
 
     monkeypatch.setattr(watchdog, "SILENT_S", 0.2)
-    monkeypatch.setattr(Attention, "_forgotten", told)
+    monkeypatch.setattr(Watchdog, "_forgotten", told)
     async with _made(url) as scheduler:
         holds = await asyncpg.connect(postgres.url())
         async with holds.transaction():

@@ -12,7 +12,7 @@ from tests.servers.postgres import PostgresServer
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.ledger import PostgresLedger
-from wsaios.ledger.postgres.lookups import Answers
+from wsaios.ledger.postgres.lookups import PostgresLookups
 from wsaios.ports.ledger import Payload
 
 
@@ -79,11 +79,11 @@ def test_an_owner_keeps_its_lease_while_it_reads_arguments(
     url, leases = postgres.fresh(), set[object]()
     with psycopg.connect(postgres.url(), autocommit=True) as other, closing(PostgresLedger(url, lease_s=0.2)) as ledger:
 
-        async def slow(_: Answers, name: str, ids: Sequence[int]) -> dict[int, Payload]:
+        async def slow(_: PostgresLookups, name: str, ids: Sequence[int]) -> dict[int, Payload]:
             await asyncio.sleep(ledger.lease_s)
             leases.add(other.execute(f"SELECT lease_until_us FROM {address_of(url).schema}.owner").fetchone())
             return {each: Payload(each, 0, name.encode()) for each in ids}
 
-        monkeypatch.setattr(Answers, "payloads", slow)
+        monkeypatch.setattr(PostgresLookups, "payloads", slow)
         assert len(Desk(ledger).write(fetch=list(range(1000))).payloads) == 1000
     assert len(leases) == 4

@@ -12,7 +12,7 @@ from tests.conformance.ledger.desk import NOW_US, Desk, shard, task
 from tests.servers.postgres import GUARDED, PostgresServer
 from wsaios import AsyncClient, Scheduler
 from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable
-from wsaios.ledger.postgres.copy import PostgresSide
+from wsaios.ledger.postgres.copy import PostgresCopyEndpoint
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.driver.errors import translated
 from wsaios.ledger.postgres.driver.session import Session, named
@@ -109,7 +109,7 @@ async def test_a_database_that_cannot_keep_every_text_is_refused(postgres: Postg
     await connection.close()
     url = postgres.url(name)
     said = f"is encoded in {encoding}, and a ledger needs UTF8; make one with: createdb --encoding=UTF8"
-    side = PostgresSide(url, "me")
+    side = PostgresCopyEndpoint(url, "me")
     with pytest.raises(LedgerUnavailable, match=said):
         await Scheduler(url).start()
     with pytest.raises(LedgerUnavailable, match=said):

@@ -18,8 +18,8 @@ import pytest
 from tests.integration.processes import handlers
 from tests.integration.processes.test_workers import appeared, gone, lost
 from tests.unit.engines.local.running import Running, running
-from wsaios.engines.local.process.log_relay import Outlet
-from wsaios.engines.local.process.wire import Logged
+from wsaios.engines.local.process.log_relay import LogRelay
+from wsaios.engines.local.process.wire import LogMessage
 from wsaios.kernel.task import LaneSpec
 
 
@@ -102,9 +102,9 @@ def test_who_stops_does_not_wait_for_slow_logging_beyond_its_time() -> None:
         return False
 
     with hearing(keep):
-        outlet = Outlet("test", lambda: None)
+        outlet = LogRelay("test", lambda: None)
         for text in [*["one of many"] * 5_000, "last"]:
-            outlet.log(Logged("handlers", logging.WARNING, text, "here.py", 1, None, {}))
+            outlet.log(LogMessage("handlers", logging.WARNING, text, "here.py", 1, None, {}))
         outlet.close(time.monotonic() + 0.1)
         assert not told.is_set()
         slow.set()

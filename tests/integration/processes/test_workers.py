@@ -18,7 +18,7 @@ from tests.integration.processes import handlers
 from tests.unit.engines.local.running import Running, running
 from wsaios.engines.local.process.lane import ProcessLane
 from wsaios.kernel.task import Failure, LaneSpec, Processes
-from wsaios.ports.engine import AtHand, AttemptRef, Ended, Unbegun, Verdict, WorkerLost
+from wsaios.ports.engine import AttemptRef, Ended, Prefetch, Returned, Verdict, WorkerLost
 
 PATIENCE_S = 60.0
 LOOK_S = 0.005
@@ -180,7 +180,7 @@ async def test_a_call_behind_one_that_keeps_the_interpreter_goes_to_another_work
 
 async def known_as_short(served: Running) -> None:
     """On a machine that is busy a call may take longer than what may wait."""
-    while not any(isinstance(report, AtHand) and report.rows for report in served.reports):
+    while not any(isinstance(report, Prefetch) and report.rows for report in served.reports):
         await served.value("sleep", seconds=0)
 
 
@@ -192,40 +192,40 @@ async def test_what_is_in_the_pipe_of_a_worker_is_given_back_when_that_is_asked_
         await asyncio.sleep(0)
         served.engine.recall()
         assert await served.engine.probe([held, *behind]) == {held: "running", **dict.fromkeys(behind, "unknown")}
-        assert all(served.of(Unbegun, ref) for ref in behind)
+        assert all(served.of(Returned, ref) for ref in behind)
 
 
 async def test_what_was_on_its_way_when_calls_turned_out_longer_is_given_back_at_once() -> None:
     async with workers(slots=1, count=1) as served:
         await known_as_short(served)
         (held, *behind) = await served.submit(*[served.work("keep", {"seconds": 3600}) for _ in range(9)])
-        await served.until(lambda: all(served.of(Unbegun, ref) for ref in behind))
+        await served.until(lambda: all(served.of(Returned, ref) for ref in behind))
         # Not only because no call ends: calls of a few milliseconds would all run before that is noticed.
-        assert [report for report in served.reports if isinstance(report, AtHand)][-1].rows
-        assert served.of(Unbegun, held) == []
+        assert [report for report in served.reports if isinstance(report, Prefetch)][-1].rows
+        assert served.of(Returned, held) == []
 
 
 async def test_calls_in_the_pipe_of_a_worker_that_all_take_a_little_longer_are_given_back() -> None:
     async with workers(slots=1, count=1) as served:
         await known_as_short(served)
         refs = await served.submit(*[served.work("sleep", {"seconds": 0.004}) for _ in range(100)])
-        await served.until(lambda: all(served.of(Ended, ref) or served.of(Unbegun, ref) for ref in refs))
+        await served.until(lambda: all(served.of(Ended, ref) or served.of(Returned, ref) for ref in refs))
         assert sum(bool(served.of(Ended, ref)) for ref in refs) < 50
 
 
 async def test_what_waits_beyond_the_slots_is_given_back_when_no_worker_gets_further(tmp_path: Path) -> None:
     async with workers(slots=1) as served:
         # On a machine that is busy a call may take longer than what may wait.
-        while not any(isinstance(report, AtHand) and report.rows for report in served.reports):
+        while not any(isinstance(report, Prefetch) and report.rows for report in served.reports):
             await served.value("double", i=0)
         works = [served.work("hold", {"mark": str(tmp_path / "held")})]
         works += [served.work("double", {"i": i}) for i in range(10)]
         refs = await served.submit(*works)
-        await served.until(lambda: all(served.of(Unbegun, ref) for ref in refs[1:]))
-        assert served.of(Unbegun, refs[0]) == []
-        told = [report for report in served.reports if isinstance(report, AtHand)]
-        assert told[-1] == AtHand("pool", "double", 0)
-        assert served.reports.index(told[-1]) < served.reports.index(served.of(Unbegun, refs[1])[0])
+        await served.until(lambda: all(served.of(Returned, ref) for ref in refs[1:]))
+        assert served.of(Returned, refs[0]) == []
+        told = [report for report in served.reports if isinstance(report, Prefetch)]
+        assert told[-1] == Prefetch("pool", "double", 0)
+        assert served.reports.index(told[-1]) < served.reports.index(served.of(Returned, refs[1])[0])
         assert served.engine.capacity() == {"pool": 0}
         served.engine.cancel(refs[:1])
         await served.until(lambda: bool(served.of(Ended, refs[0])))

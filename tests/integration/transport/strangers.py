@@ -11,7 +11,7 @@ import msgspec
 from wsaios import __version__
 from wsaios.api.requests import PROTOCOL, Hello
 from wsaios.transport.unix.address import identity
-from wsaios.transport.unix.frames import Frames, framed
+from wsaios.transport.unix.frames import FrameReader, framed
 
 
 def hello(ledger: Path, *, protocol: int = PROTOCOL, version: str = __version__, session: str = "stranger") -> Hello:
@@ -23,7 +23,7 @@ class Stranger:
         self._socket = socket.socket(socket.AF_UNIX)
         self._socket.settimeout(30)
         self._socket.connect(str(ledger.with_name(f"{ledger.name}.sock")))
-        self._frames = Frames()
+        self._frames = FrameReader()
 
     def __enter__(self) -> Self:
         return self

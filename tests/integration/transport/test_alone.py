@@ -14,7 +14,7 @@ from wsaios import AsyncClient, Client, Limit, Rate, Scheduler, Settings
 from wsaios.cli.root import app
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NoOwner, TaskFailed, UnknownTask
 from wsaios.kernel.policy import Fcfs, Priority
-from wsaios.transport.unix.connection import Wire
+from wsaios.transport.unix.connection import Connection
 
 
 def deaths(ledger: Path) -> list[int]:
@@ -232,12 +232,12 @@ async def test_a_client_that_is_closed_while_it_looks_for_an_owner_writes_nothin
 ) -> None:
     looks, closed = asyncio.Event(), asyncio.Event()
 
-    async def nobody(*_: object) -> Wire:
+    async def nobody(*_: object) -> Connection:
         looks.set()
         await closed.wait()
         raise FileNotFoundError
 
-    monkeypatch.setattr(Wire, "open", nobody)
+    monkeypatch.setattr(Connection, "open", nobody)
     submitting = asyncio.ensure_future(client.submit("echo"))
     await looks.wait()
     await client.aclose()

@@ -13,16 +13,16 @@ from hypothesis import strategies as st
 from tests.integration.transport.owners import Owner
 from tests.integration.transport.strangers import Stranger, hello
 from wsaios import AsyncClient, Client, Scheduler
-from wsaios.api.dispatcher import Desk
-from wsaios.api.requests import PROTOCOL, A, Ask, Hello, Question, Welcome
+from wsaios.api.dispatcher import Dispatcher
+from wsaios.api.requests import PROTOCOL, A, AnyRequest, Hello, Request, Welcome
 from wsaios.kernel.errors import LedgerUnavailable, WrongVersion
 from wsaios.scheduler.service.service import Service
 from wsaios.transport.unix.frames import MAX_FRAME_BYTES, framed
-from wsaios.transport.unix.server import Door
-from wsaios.transport.unix.session import Rules
+from wsaios.transport.unix.server import SocketServer
+from wsaios.transport.unix.session import SessionLimits
 
 WELCOME, REFUSED, CLOSING, DONE, FAILED = 6, 7, 5, 3, 4
-TAGS = [kind.__struct_config__.tag for kind in get_args(Question)]
+TAGS = [kind.__struct_config__.tag for kind in get_args(AnyRequest)]
 
 
 @pytest.fixture(scope="module")
@@ -208,13 +208,13 @@ async def test_a_ledger_that_was_replaced_under_its_owner_is_noticed(
 class Served:
     """A scheduler in this process whose door has rules of a test's own."""
 
-    def __init__(self, ledger: Path, rules: Rules) -> None:
+    def __init__(self, ledger: Path, rules: SessionLimits) -> None:
         self.scheduler = Scheduler(f"sqlite:///{ledger}")
         self.scheduler.add_handler("echo", _echo)
         # The door is a part that the scheduler makes for itself; only its bounds are others here.
         parts = self.scheduler._parts  # noqa: SLF001
         self.service = parts.service
-        self.door = self.scheduler._ownership._door = Door(ledger, parts.service, parts.log, rules)  # noqa: SLF001
+        self.door = self.scheduler._ownership._door = SocketServer(ledger, parts.service, parts.log, rules)  # noqa: SLF001
 
     async def __aenter__(self) -> None:
         await self.scheduler.start()
@@ -228,7 +228,7 @@ async def _echo(value: object = None) -> object:
 
 
 async def test_too_many_clients_are_told_so_and_those_inside_go_on(ledger: Path, url: str) -> None:
-    async with Served(ledger, Rules(connections=2)), AsyncClient(url) as one, AsyncClient(url) as two:
+    async with Served(ledger, SessionLimits(connections=2)), AsyncClient(url) as one, AsyncClient(url) as two:
         await one.submit("echo")
         await two.submit("echo")
         async with AsyncClient(url) as three:
@@ -238,14 +238,14 @@ async def test_too_many_clients_are_told_so_and_those_inside_go_on(ledger: Path,
 
 
 async def test_a_client_that_says_nothing_is_let_go(ledger: Path) -> None:
-    async with Served(ledger, Rules(hello_s=0.05)):
+    async with Served(ledger, SessionLimits(hello_s=0.05)):
         with Stranger(ledger) as stranger:
             kind, reason = await asyncio.to_thread(stranger.hear)
     assert (kind, reason) == (CLOSING, "no hello came")
 
 
 async def test_a_client_that_does_not_read_is_let_go_and_harms_nobody(ledger: Path, url: str) -> None:
-    async with Served(ledger, Rules(stalled_s=0.2)), AsyncClient(url) as client:
+    async with Served(ledger, SessionLimits(stalled_s=0.2)), AsyncClient(url) as client:
         task = await client.submit("echo", {"value": "x" * 500_000})
         await task.result(timeout_s=20)
         with Stranger(ledger) as stranger:
@@ -273,12 +273,12 @@ class Gate:
         await self.opened.wait()
 
 
-class GatedDesk(Desk):
+class GatedDesk(Dispatcher):
     def __init__(self, service: Service, gate: Gate) -> None:
         super().__init__(service)
         self._gate = gate
 
-    async def ask(self, ask: Ask[A]) -> A:
+    async def ask(self, ask: Request[A]) -> A:
         await self._gate.wait()
         return await super().ask(ask)
 
@@ -287,7 +287,7 @@ async def test_an_answer_may_be_late_while_the_scheduler_greets_others(
     ledger: Path, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("wsaios.transport.unix.connection._LATE_S", 0.01)
-    served, gate, greeted = Served(ledger, Rules()), Gate(1), asyncio.Semaphore(0)
+    served, gate, greeted = Served(ledger, SessionLimits()), Gate(1), asyncio.Semaphore(0)
     admit = served.door._host.admit  # noqa: SLF001  # as below
 
     def admitted(hello: Hello) -> Welcome:
@@ -306,7 +306,7 @@ async def test_an_answer_may_be_late_while_the_scheduler_greets_others(
 
 
 async def test_no_more_calls_are_taken_at_once_than_the_rules_say(ledger: Path) -> None:
-    served, gate = Served(ledger, Rules(requests=3)), Gate(3)
+    served, gate = Served(ledger, SessionLimits(requests=3)), Gate(3)
     # A scheduler that is slow to answer cannot be had on demand.
     served.door._host.desk = lambda: GatedDesk(served.service, gate)  # noqa: SLF001
     async with served:
@@ -323,7 +323,7 @@ async def test_no_more_calls_are_taken_at_once_than_the_rules_say(ledger: Path) 
 
 
 async def test_a_wait_that_was_dropped_makes_room_at_once(ledger: Path, url: str) -> None:
-    async with Served(ledger, Rules(waits=1)), AsyncClient(url) as client:
+    async with Served(ledger, SessionLimits(waits=1)), AsyncClient(url) as client:
         never = (await client.submit("nobody")).number
         said = [[1, 1, ["result", never]], [1, 2, ["result", never]], [2, 1], [1, 3, ["result", never]]]
         with Stranger(ledger) as stranger:
@@ -339,14 +339,14 @@ async def test_a_wait_that_was_dropped_makes_room_at_once(ledger: Path, url: str
 
 
 async def test_more_calls_than_are_taken_at_once_are_all_answered(ledger: Path, url: str) -> None:
-    async with Served(ledger, Rules(requests=3)), AsyncClient(url) as client:
+    async with Served(ledger, SessionLimits(requests=3)), AsyncClient(url) as client:
         tasks = await asyncio.gather(*(client.submit("echo", {"value": i}) for i in range(200)))
         assert len(set(tasks)) == 200
         assert await tasks[-1].result(timeout_s=20) == 199
 
 
 async def test_waits_do_not_stand_in_the_way_of_calls(ledger: Path, url: str) -> None:
-    async with Served(ledger, Rules(requests=3, waits=50)), AsyncClient(url) as client:
+    async with Served(ledger, SessionLimits(requests=3, waits=50)), AsyncClient(url) as client:
         never = await client.submit("nobody")
         waits = [asyncio.create_task(client.result(never.id)) for _ in range(50)]
         assert (await client.why(never.id)).waits_for == "handler"

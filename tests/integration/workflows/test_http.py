@@ -15,7 +15,7 @@ import pytest
 
 from tests.integration.workflows.conftest import Site, states
 from wsaios import Workflow
-from wsaios.bootstrap import Api
+from wsaios.bootstrap import HttpHandler
 from wsaios.kernel.errors import RunFailed
 
 SOON = 20.0
@@ -155,7 +155,7 @@ def test_the_command_line_calls_a_local_service_where_its_environment_allows_it(
 
 
 async def test_a_call_has_as_long_as_its_step(site: Site, service: Service, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Api.__call__, "__defaults__", ("GET", None, None, 1e-6))
+    monkeypatch.setattr(HttpHandler.__call__, "__defaults__", ("GET", None, None, 1e-6))
     scheduler = await site.open(http_allow_private=True)
     flow = Workflow("slow", output="${steps.call.result.json}")
     flow.step("call", http={"url": f"{service.url}/?value=2", "allow_private": True}, timeout_s=60, max_attempts=1)

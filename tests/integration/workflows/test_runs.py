@@ -18,7 +18,7 @@ from wsaios.kernel.errors import (
     UnknownRun,
     UnknownWorkflow,
 )
-from wsaios.scheduler.core.workflows.live_run import Memory
+from wsaios.scheduler.core.workflows.live_run import ResultCache
 
 SOON = 20.0
 
@@ -465,7 +465,7 @@ async def test_results_are_read_again_however_little_memory_there_is(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     scheduler = await site.open()
-    monkeypatch.setattr(runs_of(scheduler)._steps, "memory", Memory(1_000))  # noqa: SLF001  # no setting says it
+    monkeypatch.setattr(runs_of(scheduler)._steps, "memory", ResultCache(1_000))  # noqa: SLF001  # no setting says it
     flow = Workflow("little", output="${steps.all.result}")
     for name in "abcdef":
         flow.step(name, handler="echo", args={"value": f"{name * 900}"})

@@ -9,7 +9,7 @@ from tests.integration.workflows.conftest import Site, until
 from wsaios import AsyncClient, Workflow
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, UnknownWorkflow
 from wsaios.ports.ledger import DefinitionOf
-from wsaios.scheduler.service.versions import Versions
+from wsaios.scheduler.service.versions import VersionService
 
 SOON = 20.0
 
@@ -86,13 +86,13 @@ async def test_the_same_call_before_and_after_a_new_version_is_one_run(
     scheduler = await site.open()
     await scheduler.publish(flow("one"))
     run = await scheduler.run_workflow("named", idempotency_key="k")
-    real, late = Versions.chosen, [flow("two").check()]
+    real, late = VersionService.chosen, [flow("two").check()]
 
-    async def chosen(self: Versions, *given: Any) -> Any:
+    async def chosen(self: VersionService, *given: Any) -> Any:
         # It looked before the first call was durable.
         return late.pop() if late else await real(self, *given)
 
-    monkeypatch.setattr(Versions, "chosen", chosen)
+    monkeypatch.setattr(VersionService, "chosen", chosen)
     assert (await scheduler.run_workflow("named", idempotency_key="k")).id == run.id
 
 

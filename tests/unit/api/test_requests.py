@@ -8,14 +8,14 @@ from wsaios.api.compatibility import understood
 from wsaios.api.requests import (
     PROTOCOL,
     ActOn,
-    Ask,
+    AnyRequest,
     BatchFind,
-    Call,
     Drop,
     FollowNext,
     FromClient,
     HistoryOf,
-    Question,
+    Request,
+    RequestFrame,
     ResultOf,
     StatusOf,
     SubmitOne,
@@ -29,11 +29,11 @@ from wsaios.kernel.version import __version__
 from wsaios.kernel.views import Transition
 from wsaios.ports.events import Scope
 
-KINDS: tuple[type[Ask[Any]], ...] = get_args(Question)
+KINDS: tuple[type[Request[Any]], ...] = get_args(AnyRequest)
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
-def test_every_question_names_the_type_of_its_answer(kind: type[Ask[Any]]) -> None:
+def test_every_question_names_the_type_of_its_answer(kind: type[Request[Any]]) -> None:
     assert msgspec.msgpack.Decoder(answer_type(kind)).type == answer_type(kind)
 
 
@@ -45,9 +45,9 @@ def test_calls_survive_the_way() -> None:
     decoder = msgspec.msgpack.Decoder(FromClient)
     moment = datetime(2026, 1, 2, 3, 4, 5, 678901, UTC)
     for message in (
-        Call(1, SubmitOne("h", b"{}", {"run_at": moment, "priority": 3}, "token")),
-        Call(2, ActOn("cancel", Scope("lane", name="gpu"), "why")),
-        Call(3, FollowNext(1, 100)),
+        RequestFrame(1, SubmitOne("h", b"{}", {"run_at": moment, "priority": 3}, "token")),
+        RequestFrame(2, ActOn("cancel", Scope("lane", name="gpu"), "why")),
+        RequestFrame(3, FollowNext(1, 100)),
         Drop(2),
     ):
         assert decoder.decode(msgspec.msgpack.encode(message)) == message
@@ -86,4 +86,4 @@ def test_one_series_of_versions_understands_itself() -> None:
 def test_what_a_scheduler_could_not_read_is_refused_by_name_before_it_is_sent(wrapped: bool) -> None:
     ask: Any = ActOn("cancel", Scope("all"), 404)  # type: ignore[arg-type]  # what is refused
     with pytest.raises(InvalidInput, match="reason: Expected `str`, got `int`"):
-        written(Call(1, ask) if wrapped else ask)
+        written(RequestFrame(1, ask) if wrapped else ask)

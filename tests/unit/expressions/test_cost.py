@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from wsaios.bootstrap import CEL_PIECE_STEPS, CEL_STEPS
 from wsaios.expressions import Cel
-from wsaios.expressions.cost import MAX_LENGTH, MAX_MACROS, Price, weigh
+from wsaios.expressions.cost import MAX_LENGTH, MAX_MACROS, Cost, weigh
 from wsaios.expressions.scan import scan
 from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression
@@ -128,7 +128,7 @@ def size_of(value: JsonValue) -> int:
 @given(lists())
 def test_no_value_is_larger_than_the_bound_that_was_computed_for_it(source: str) -> None:
     seen = scan(source)
-    price = Price(seen, weigh(seen.references, SMALL), SMALL)
+    price = Cost(seen, weigh(seen.references, SMALL), SMALL)
     assume(price.largest < 200_000)
     try:
         value = Cel().compile(source).evaluate(SMALL)

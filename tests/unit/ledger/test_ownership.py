@@ -18,7 +18,7 @@ from wsaios.ledger.location import locate
 from wsaios.ledger.ownership import Holder, Kind, OwnerLock, myself, process_started
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ledger.sqlite.backup import backup
-from wsaios.ledger.sqlite.copy import SqliteSide
+from wsaios.ledger.sqlite.copy import SqliteCopyEndpoint
 from wsaios.sdk.admin.maintenance import prune
 
 ROOT = Path(__file__).parents[3]
@@ -256,7 +256,7 @@ def refusals(ledger: Path) -> list[str]:
         lambda: SqliteLedger(ledger).check(),
         lambda: SqliteLedger(ledger).reads(),
         lambda: prune(str(ledger), 1.0),
-        lambda: SqliteSide(locate(ledger), "me").enter(make=False),
+        lambda: SqliteCopyEndpoint(locate(ledger), "me").enter(make=False),
     )
     said = set()
     for verb in verbs:

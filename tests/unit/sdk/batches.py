@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from wsaios.sdk.batch.plan import Plan, Request, prepare
+from wsaios.sdk.batch.plan import BatchPlan, BatchRequest, prepare
 from wsaios.sdk.batch.run import BatchRun
 from wsaios.sdk.batch.summary import Summary
 
@@ -67,14 +67,16 @@ class Bench:
     def texts(self, *texts: str) -> None:
         self.source.write_text("name,text\n" + "".join(f"n-{text},{text}\n" for text in texts))
 
-    def request(self, handler: str = "shout", **changed: Any) -> Request:
+    def request(self, handler: str = "shout", **changed: Any) -> BatchRequest:
         base: dict[str, Any] = {"mapping": ("text=text",), "id_column": "name", "max_attempts": 1}
-        return Request(source=str(self.source), out=str(self.out), handler=f"rows_of_test:{handler}", **base | changed)
+        return BatchRequest(
+            source=str(self.source), out=str(self.out), handler=f"rows_of_test:{handler}", **base | changed
+        )
 
-    def plan(self, handler: str = "shout", **changed: Any) -> Plan:
+    def plan(self, handler: str = "shout", **changed: Any) -> BatchPlan:
         return prepare(self.request(handler, **changed), self.folder, lambda size: None, lambda done: None)
 
-    async def run(self, plan: Plan, listener: Listener | None = None) -> Summary:
+    async def run(self, plan: BatchPlan, listener: Listener | None = None) -> Summary:
         return await BatchRun(plan, listener or Listener(), ledger=self.ledger, grace_s=1.0).go()
 
     @property

@@ -6,10 +6,10 @@ from typing import Any, cast
 import pytest
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.planning.workflow.plan import Plan
-from wsaios.scheduler.service.workflows import Workflows
+from wsaios.planning.workflow.plan import WorkflowPlan
+from wsaios.scheduler.service.workflows import WorkflowService
 from wsaios.sdk import definitions
-from wsaios.sdk.definitions import Recalls, recall_handlers
+from wsaios.sdk.definitions import HandlerResolver, recall_handlers
 from wsaios.sdk.workflows import Workflow
 
 
@@ -20,7 +20,7 @@ class Shelf:
         self.handlers: list[str] = []
         self.told: list[tuple[str, str, str]] = []
 
-    async def plan(self, version: str) -> Plan:
+    async def plan(self, version: str) -> WorkflowPlan:
         """The plan of a version."""
         if version == "absent":
             raise InvalidInput("version", "there is none")
@@ -46,7 +46,7 @@ class Shelf:
 async def test_a_version_that_fails_is_named_and_keeps_no_other_from_being_known() -> None:
     shelf = Shelf()
     versions = ["absent", "dump", "loads", "nothing"]
-    failed = await recall_handlers(shelf, (), cast("Workflows", shelf), shelf, versions)
+    failed = await recall_handlers(shelf, (), cast("WorkflowService", shelf), shelf, versions)
     assert (failed, shelf.handlers) == ({"absent", "dump", "nothing"}, ["json:loads"])
     kinds = [(kind, version) for kind, version, _ in shelf.told]
     assert kinds == [("warning", "absent"), ("error", "dump"), ("warning", "nothing")]
@@ -62,7 +62,7 @@ async def test_what_failed_is_tried_again_with_the_next_run_and_not_with_each(mo
         tried.append(versions)
         return versions - good
 
-    recalls = Recalls(recall)
+    recalls = HandlerResolver(recall)
     await recalls.now(["fine", "late"])
     for _ in range(9):
         recalls.begun(["fine", "late"])
@@ -87,7 +87,7 @@ async def test_what_no_run_asks_for_again_is_left_alone_and_so_is_all_behind_the
         tried.append(versions)
         return versions
 
-    recalls = Recalls(recall)
+    recalls = HandlerResolver(recall)
     await recalls.now(["late"])
     await asyncio.sleep(0.05)
     assert len(tried) == 1

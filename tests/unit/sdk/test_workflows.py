@@ -16,7 +16,7 @@ from wsaios.expressions import Cel
 from wsaios.kernel.errors import InputError, InvalidDefinition, InvalidInput
 from wsaios.planning.workflow.check import Format, check_text
 from wsaios.planning.workflow.definition import Definition, Http, Step, WaitFor, canonical
-from wsaios.planning.workflow.plan import Plan
+from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.planning.workflow.schema import SCHEMA
 from wsaios.sdk.workflows import plan_in, read_plan
 
@@ -59,7 +59,7 @@ def test_python_yaml_and_json_have_the_same_version(made: Workflow) -> None:
     assert versions == {plan.version}
 
 
-def checked(text: str, form: Format) -> Plan:
+def checked(text: str, form: Format) -> WorkflowPlan:
     return check_text(text.encode(), source="f", form=form, language=Cel())
 
 

@@ -12,16 +12,16 @@ import pytest
 
 from wsaios.kernel.task import Failure, LaneSpec
 from wsaios.ports.engine import (
-    AtHand,
     Attempt,
     AttemptRef,
     Ended,
     Freed,
-    Noted,
+    Prefetch,
+    ProgressReport,
     Receipt,
     Report,
+    Returned,
     Started,
-    Unbegun,
     Verdict,
     Work,
     WorkerLost,
@@ -29,7 +29,7 @@ from wsaios.ports.engine import (
 from wsaios.simulation.engine import SimEngine
 from wsaios.simulation.faults import WILD, Fault, FaultPlan
 from wsaios.simulation.pipe import STALE_RESULT
-from wsaios.simulation.script import Answer
+from wsaios.simulation.script import ScriptedOutcome
 
 LANES = {
     "default": LaneSpec("default", 8),
@@ -70,7 +70,7 @@ class Driver:
     def finals(self) -> Counter[AttemptRef]:
         found: Counter[AttemptRef] = Counter()
         for report in self.reports:
-            if isinstance(report, (Ended, Unbegun)):
+            if isinstance(report, (Ended, Returned)):
                 found[AttemptRef(report.task, report.fence)] += 1
             elif isinstance(report, WorkerLost):
                 found.update(report.held)
@@ -217,7 +217,7 @@ def test_what_waits_beyond_the_slots_of_processes_is_given_back_unbegun() -> Non
     run = driver(FaultPlan(give_back=1.0))
     refs = run.take(*[run.work("process") for _ in range(5)])
     run.run()
-    back = {AttemptRef(report.task, report.fence) for report in run.reports if isinstance(report, Unbegun)}
+    back = {AttemptRef(report.task, report.fence) for report in run.reports if isinstance(report, Returned)}
     assert back == set(refs[2:])
     assert {AttemptRef(report.task, report.fence) for report in run.reports if isinstance(report, Started)} == set(
         refs[:2]
@@ -225,18 +225,18 @@ def test_what_waits_beyond_the_slots_of_processes_is_given_back_unbegun() -> Non
 
     run = driver(FaultPlan(lend=1.0))
     run.take(run.work("process"), run.work("thread"))
-    told = [report for report in run.run() if isinstance(report, AtHand)]
+    told = [report for report in run.run() if isinstance(report, Prefetch)]
     assert [(report.lane, report.handler) for report in told] == [("process", "any")]
 
 
-def scripted(answers: Iterator[Answer]) -> SimEngine:
+def scripted(answers: Iterator[ScriptedOutcome]) -> SimEngine:
     return SimEngine(Random(0), script=lambda _work, _attempt: next(answers), lanes=LANES)
 
 
 def test_one_failing_row_takes_all_along_where_rows_may_run_once_only() -> None:
-    failed = Answer(1, Verdict.FAILED, failure=Failure("ValueError", "boom"))
+    failed = ScriptedOutcome(1, Verdict.FAILED, failure=Failure("ValueError", "boom"))
     for at_most_once, verdicts in ((True, [Verdict.FAILED] * 3), (False, [Verdict.SUCCEEDED, Verdict.FAILED, 0])):
-        run = Driver(scripted(iter([Answer(), failed, Answer()])))
+        run = Driver(scripted(iter([ScriptedOutcome(), failed, ScriptedOutcome()])))
         work = run.work(rows=3)
         work.at_most_once = at_most_once
         run.take(work)
@@ -244,7 +244,7 @@ def test_one_failing_row_takes_all_along_where_rows_may_run_once_only() -> None:
 
 
 def test_what_is_held_ends_when_it_is_released() -> None:
-    run = Driver(scripted(iter([Answer(None)] * 3)))
+    run = Driver(scripted(iter([ScriptedOutcome(None)] * 3)))
     run.take(run.work("thread"), run.work())
     run.run()
     assert run.finals() == {}
@@ -258,7 +258,7 @@ def test_what_is_held_ends_when_it_is_released() -> None:
 
 
 def test_a_thread_out_of_time_frees_its_slot_later() -> None:
-    run = Driver(scripted(iter([Answer(5_000_000)])))
+    run = Driver(scripted(iter([ScriptedOutcome(5_000_000)])))
     (ref,) = run.take(run.work("thread", timeout_s=1.0))
     kinds = [type(report) for report in run.run()]
     assert kinds == [Started, Ended, Freed]
@@ -268,9 +268,9 @@ def test_a_thread_out_of_time_frees_its_slot_later() -> None:
 
 
 def test_notes_come_before_the_end() -> None:
-    run = Driver(scripted(iter([Answer(fraction=0.5, saved=b"1")])))
+    run = Driver(scripted(iter([ScriptedOutcome(fraction=0.5, saved=b"1")])))
     run.take(run.work())
-    assert [type(report) for report in run.run()] == [Started, Noted, Ended]
+    assert [type(report) for report in run.run()] == [Started, ProgressReport, Ended]
 
 
 def test_after_stop_nothing_is_reported_and_all_is_free() -> None:

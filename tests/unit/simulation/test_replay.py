@@ -16,8 +16,8 @@ from wsaios.simulation import lean
 from wsaios.simulation.clock import START_US
 from wsaios.simulation.figures import result, spread, waits
 from wsaios.simulation.page import page
-from wsaios.simulation.replay import Replay, Run, Setting
-from wsaios.simulation.trace import Job, Reading, Trace, adjusted
+from wsaios.simulation.replay import Replay, ReplayResult, ReplaySettings
+from wsaios.simulation.trace import Trace, TraceJob, TraceOptions, adjusted
 from wsaios.simulation.trace_files import read_trace
 
 DATA = Path(__file__).parents[4] / "shared" / "data"
@@ -33,19 +33,19 @@ def random_trace(seed: int, count: int = 200) -> Trace:
         service = rng.randrange(1, 4_000 if grade == "short" else 60_000)
         due = at_us + rng.randrange(100_000)
         tenant = rng.choice(("acme", "globex"))
-        jobs.append(Job(at_us, service, grade, rng.choice((-60, 0, 0, 7, 60)), tenant, due, grade))
+        jobs.append(TraceJob(at_us, service, grade, rng.choice((-60, 0, 0, 7, 60)), tenant, due, grade))
     return Trace("random", "table", jobs)
 
 
 def random_graph(seed: int, count: int = 60) -> Trace:
     rng = Random(seed)
-    jobs: list[Job] = []
+    jobs: list[TraceJob] = []
     depths: list[int] = []
     for place in sorted(range(count), key=lambda place: place // 12):
         above = [other for other in range(len(jobs)) if depths[other] == place // 12 - 1]
         parents = tuple(sorted(rng.sample(above, min(len(above), rng.randrange(1, 4))))) if above else ()
         depths.append(place // 12)
-        jobs.append(Job(START_US, rng.randrange(1, 50_000), handler=f"level {place // 12}", parents=parents))
+        jobs.append(TraceJob(START_US, rng.randrange(1, 50_000), handler=f"level {place // 12}", parents=parents))
     return Trace("graph", "workflow", jobs)
 
 
@@ -67,8 +67,10 @@ def by_hand(trace: Trace, policy: AnyPolicy, slots: int) -> list[int]:
     return order
 
 
-def replay(trace: Trace, policy: AnyPolicy, slots: int = 3, *, fair: bool = False, preempt: bool = False) -> Run:
-    return Replay(trace, Ordering(policy, FairShare() if fair else None), Setting(slots, preempt=preempt)).run()
+def replay(
+    trace: Trace, policy: AnyPolicy, slots: int = 3, *, fair: bool = False, preempt: bool = False
+) -> ReplayResult:
+    return Replay(trace, Ordering(policy, FairShare() if fair else None), ReplaySettings(slots, preempt=preempt)).run()
 
 
 @pytest.mark.parametrize("policy", [Fcfs(), Priority(point_s=0.002), Priority()])
@@ -82,7 +84,7 @@ def test_the_order_is_that_of_brute_force(seed: int, policy: AnyPolicy) -> None:
 def test_a_backlog_that_does_not_fit_into_memory_keeps_its_order(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lean, "_SLACK", 100)
     rng = Random(5)
-    jobs = [Job(START_US + place // 40, 1000, priority=rng.randrange(-40, 40)) for place in range(9000)]
+    jobs = [TraceJob(START_US + place // 40, 1000, priority=rng.randrange(-40, 40)) for place in range(9000)]
     trace, policy = Trace("deep", "table", jobs), Priority()
     first = list(replay(trace, policy, 1).order)
     keys = [(policy.key(Facts(jobs[place].priority, jobs[place].arrival_us)), place) for place in first[400:]]
@@ -91,13 +93,13 @@ def test_a_backlog_that_does_not_fit_into_memory_keeps_its_order(monkeypatch: py
 
 
 def test_what_is_tried_again_pauses_without_a_slot_and_is_never_forgotten() -> None:
-    jobs = [Job(START_US, 600, tries=((100, 5000), (200, 0))), Job(START_US, 1000)]
+    jobs = [TraceJob(START_US, 600, tries=((100, 5000), (200, 0))), TraceJob(START_US, 1000)]
     run = replay(Trace("again", "table", jobs), Fcfs(), 1)
     assert list(run.order) == [0, 1, 0, 0]
     assert [at_us - START_US for at_us in run.end_us] == [5600, 1100]
     assert waits(Trace("again", "table", jobs), run).wait == [0, 100]
     # So many that not all of their times are kept in memory.
-    many = [Job(START_US, 20, tries=((10, 1_000_000 + place),)) for place in range(HIGH_WATER + 100)]
+    many = [TraceJob(START_US, 20, tries=((10, 1_000_000 + place),)) for place in range(HIGH_WATER + 100)]
     assert list(replay(Trace("many", "table", many), Fcfs(), len(many)).order) == [*range(len(many))] * 2
 
 
@@ -135,7 +137,7 @@ def test_nobody_is_asked_to_make_room_in_turns_for_ever(name: str, fair: bool, m
 def test_the_same_seed_gives_the_same_bytes_and_everything_ends_in_its_own_time(name: str) -> None:
     trace = random_trace(11)
     runs = [replay(trace, PROFILES[name], fair=True, preempt=True) for _ in range(2)]
-    pages = [page(trace, 3, [result(name, trace, run, Setting(3))], [run]) for run in runs]
+    pages = [page(trace, 3, [result(name, trace, run, ReplaySettings(3))], [run]) for run in runs]
     assert pages[0] == pages[1]
     assert runs[0].order.tobytes() == runs[1].order.tobytes()
     assert sorted(runs[0].order) == list(range(len(trace.jobs)))
@@ -153,7 +155,7 @@ def test_the_same_seed_gives_the_same_bytes_and_everything_ends_in_its_own_time(
 
 
 def test_preemption_and_quanta_are_counted() -> None:
-    long, short = Job(START_US, 10_000, priority=-60), Job(START_US + 3000, 1000, priority=60)
+    long, short = TraceJob(START_US, 10_000, priority=-60), TraceJob(START_US + 3000, 1000, priority=60)
     trace = Trace("two", "table", [long, short])
     assert replay(trace, Priority(), 1).yields == 0
     run = replay(trace, Priority(), 1, preempt=True)
@@ -175,19 +177,19 @@ def test_a_quantum_that_ends_while_nobody_waits_for_its_slot_costs_no_step(
         return step(core, *rest)
 
     monkeypatch.setattr(Core, "step", counted)
-    alone = [Job(START_US + place, 10_000_000) for place in range(3)]
-    run = Replay(Trace("alone", "table", alone), Ordering(PROFILES["mlfq"]), Setting(4, limits=limits)).run()
+    alone = [TraceJob(START_US + place, 10_000_000) for place in range(3)]
+    run = Replay(Trace("alone", "table", alone), Ordering(PROFILES["mlfq"]), ReplaySettings(4, limits=limits)).run()
     assert (run.yields, steps < 50) == (0, True)
 
 
 @pytest.mark.parametrize("seed", range(4))
 def test_quanta_that_are_passed_over_change_no_order(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng = Random(seed)
-    jobs = [Job(START_US + place * 70_000 + rng.randrange(70_000), rng.randrange(300_000)) for place in range(40)]
+    jobs = [TraceJob(START_US + place * 70_000 + rng.randrange(70_000), rng.randrange(300_000)) for place in range(40)]
     trace, limits = Trace("sparse", "table", jobs), (Limit("handler:call", {"tasks": 2}),)
 
-    def runs() -> list[Run]:
-        settings = [Setting(2), Setting(3), Setting(3, limits=limits)]
+    def runs() -> list[ReplayResult]:
+        settings = [ReplaySettings(2), ReplaySettings(3), ReplaySettings(3, limits=limits)]
         return [Replay(trace, Ordering(PROFILES["mlfq"]), setting).run() for setting in settings]
 
     passed = runs()
@@ -203,7 +205,7 @@ def test_a_graph_runs_in_a_valid_order_between_its_bounds(seed: int, name: str) 
     assert broken_rules(trace, replay(trace, PROFILES[name], 4), 4) == []
 
 
-def broken_rules(trace: Trace, run: Run, slots: int) -> list[str]:
+def broken_rules(trace: Trace, run: ReplayResult, slots: int) -> list[str]:
     """What no order of a graph may do, and this one does."""
     broken = [] if sorted(set(run.order)) == list(range(len(trace.jobs))) else ["not everything started"]
     path: list[int] = []
@@ -221,7 +223,7 @@ def broken_rules(trace: Trace, run: Run, slots: int) -> list[str]:
 
 
 def test_an_order_that_no_graph_may_have_is_named() -> None:
-    first, second = Job(START_US, 1000), Job(START_US, 3000, parents=(0,))
+    first, second = TraceJob(START_US, 1000), TraceJob(START_US, 3000, parents=(0,))
     trace = Trace("two", "workflow", [first, second])
     run = replay(trace, Fcfs(), 2)
     assert broken_rules(trace, run, 2) == []
@@ -233,17 +235,17 @@ def test_an_order_that_no_graph_may_have_is_named() -> None:
 def test_every_public_workflow_runs_in_a_valid_order() -> None:
     found = {}
     for file in sorted(INSTANCES.glob("*.json")):
-        trace = adjusted(read_trace(str(file), Reading()), Reading())
+        trace = adjusted(read_trace(str(file), TraceOptions()), TraceOptions())
         found[file.name] = broken_rules(trace, replay(trace, Fcfs(), 16), 16)
     assert found
     assert [name for name, broken in found.items() if broken] == []
 
 
 def test_figures_of_a_trace_that_can_be_worked_out() -> None:
-    first = Job(START_US, 2_000_000, "a", tenant="x", deadline_us=START_US + 2_000_000)
-    second = Job(START_US, 1_000_000, "b", tenant="y", deadline_us=START_US + 2_000_000)
+    first = TraceJob(START_US, 2_000_000, "a", tenant="x", deadline_us=START_US + 2_000_000)
+    second = TraceJob(START_US, 1_000_000, "b", tenant="y", deadline_us=START_US + 2_000_000)
     trace = Trace("two", "table", [first, second])
-    found = result("fcfs", trace, replay(trace, Fcfs(), 1), Setting(1), slo_ms=2000)
+    found = result("fcfs", trace, replay(trace, Fcfs(), 1), ReplaySettings(1), slo_ms=2000)
     everything, a, b = found.classes
     assert (everything.grade, a.grade, b.grade) == ("all", "a", "b")
     assert (b.wait_s.mean, b.completion_s.mean, b.slowdown.mean) == (2.0, 3.0, 3.0)
@@ -253,8 +255,13 @@ def test_figures_of_a_trace_that_can_be_worked_out() -> None:
 
 
 def test_a_micro_batch_takes_as_long_as_its_longest_row_and_waits_so_long_for_more() -> None:
-    jobs = [Job(START_US, 1000), Job(START_US, 3000), Job(START_US, 2000), Job(START_US + 20_000, 1000)]
-    trace, setting = Trace("rows", "table", jobs), Setting(1, batch_sizes={"call": 2}, max_wait_us=5000)
+    jobs = [
+        TraceJob(START_US, 1000),
+        TraceJob(START_US, 3000),
+        TraceJob(START_US, 2000),
+        TraceJob(START_US + 20_000, 1000),
+    ]
+    trace, setting = Trace("rows", "table", jobs), ReplaySettings(1, batch_sizes={"call": 2}, max_wait_us=5000)
     run = Replay(trace, Ordering(Fcfs()), setting).run()
     assert list(run.order) == [0, 1, 2, 3]
     assert [at_us - START_US for at_us in run.start_us] == [0, 0, 5000, 25_000]
@@ -271,7 +278,9 @@ def test_percentiles_are_of_the_nearest_rank() -> None:
 
 
 def test_tenants_that_share_take_turns() -> None:
-    jobs = [Job(START_US, 1000, tenant="a") for _ in range(50)] + [Job(START_US, 1000, tenant="b") for _ in range(50)]
+    jobs = [TraceJob(START_US, 1000, tenant="a") for _ in range(50)] + [
+        TraceJob(START_US, 1000, tenant="b") for _ in range(50)
+    ]
     trace = Trace("shared", "table", jobs)
     plain, fair = (replay(trace, Fcfs(), 1, fair=fair) for fair in (False, True))
     assert sum(place >= 50 for place in plain.order[:50]) == 0
@@ -279,5 +288,5 @@ def test_tenants_that_share_take_turns() -> None:
 
 
 def test_whoever_uses_up_the_time_of_his_level_sinks_to_the_next_one() -> None:
-    turns = replay(Trace("one", "table", [Job(START_US, 30_000)]), PROFILES["mlfq"], 1).turns
+    turns = replay(Trace("one", "table", [TraceJob(START_US, 30_000)]), PROFILES["mlfq"], 1).turns
     assert [turns[place + 1] - turns[place] for place in range(0, 6, 2)] == [4000, 8000, 16_000]

@@ -5,29 +5,29 @@ from types import SimpleNamespace
 import pytest
 
 from wsaios.kernel.errors import NoOwner, NotRunning
-from wsaios.transport.retry import Lost, Trouble
+from wsaios.transport.retry import ConnectionLost, RetryState
 
 
 async def test_nobody_is_told_to_start_what_runs_elsewhere() -> None:
-    trouble = Trouble("the ledger", 0)
+    trouble = RetryState("the ledger", 0)
     with pytest.raises(NoOwner, match="no scheduler runs on the ledger"):
         await trouble.meet(NotRunning())
 
 
 async def test_why_a_scheduler_has_ended_is_told_as_it_says_it() -> None:
-    trouble = Trouble("the ledger", 0)
+    trouble = RetryState("the ledger", 0)
     with pytest.raises(NotRunning, match="has ended by itself, and a new one is needed: the disk is gone"):
         await trouble.meet(NotRunning(reason="the disk is gone"))
 
 
 async def test_an_owner_that_came_back_and_dies_again_is_waited_for_anew(monkeypatch: pytest.MonkeyPatch) -> None:
-    now_s, trouble = 0.0, Trouble("the ledger", 6, waits=True)
+    now_s, trouble = 0.0, RetryState("the ledger", 6, waits=True)
     monkeypatch.setattr("wsaios.transport.retry.time", SimpleNamespace(monotonic=lambda: now_s))
-    await trouble.meet(Lost("it died"))
+    await trouble.meet(ConnectionLost("it died"))
     now_s = 2.0
     await trouble.meet(NotRunning())
     now_s = 7.0
-    await trouble.meet(Lost("it died again"))
+    await trouble.meet(ConnectionLost("it died again"))
     now_s = 7.5
     await trouble.meet(NotRunning())
     now_s = 13.0

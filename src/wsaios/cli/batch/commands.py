@@ -96,9 +96,9 @@ def run(
     Exit status: 0, 1 (some rows failed), 2 (bad usage or input), 130 or 143 (stopped by SIGINT or SIGTERM).
     """
     from wsaios.cli.batch.run import run_batch
-    from wsaios.sdk.batch.plan import Request
+    from wsaios.sdk.batch.plan import BatchRequest
 
-    request = Request(
+    request = BatchRequest(
         source=source,
         out=out,
         handler=handler,

@@ -20,7 +20,7 @@ from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines
 from wsaios.cli.terminal.progress import progress_for
 from wsaios.kernel.views import amount
 from wsaios.scheduler.runtime.fork_signals import give_back, keep
-from wsaios.sdk.batch.plan import Request, prepare
+from wsaios.sdk.batch.plan import BatchRequest, prepare
 from wsaios.sdk.batch.run import BatchRun
 from wsaios.sdk.batch.summary import Summary
 from wsaios.sdk.event_loop import loop_factory
@@ -62,7 +62,7 @@ class Interrupts:
                 os.write(2, (_CLEAR_LINE if sys.stderr.isatty() else b"") + text.encode() + b"\n")
 
 
-def run_batch(request: Request, *, ledger: str | None, grace_s: float, quiet: bool, as_json: bool) -> NoReturn:
+def run_batch(request: BatchRequest, *, ledger: str | None, grace_s: float, quiet: bool, as_json: bool) -> NoReturn:
     """Run it and leave with its exit status."""
     with told(as_json=as_json):
         with asyncio.Runner(loop_factory=loop_factory()) as runner:
@@ -77,7 +77,7 @@ def run_batch(request: Request, *, ledger: str | None, grace_s: float, quiet: bo
 
 
 def _run(
-    request: Request, runner: asyncio.Runner, ledger: str | None, grace_s: float, *, quiet: bool
+    request: BatchRequest, runner: asyncio.Runner, ledger: str | None, grace_s: float, *, quiet: bool
 ) -> tuple[Summary, signal.Signals | None]:
     progress = progress_for(quiet=quiet)
     try:
@@ -105,7 +105,7 @@ def _listening(interrupts: Interrupts) -> Iterator[None]:
             give_back(number)
 
 
-def _say(summary: Summary, request: Request, *, quiet: bool, as_json: bool) -> None:
+def _say(summary: Summary, request: BatchRequest, *, quiet: bool, as_json: bool) -> None:
     if as_json:
         print_json(plain(summary) | {"rate": round(summary.rate, 3)})
         return
@@ -114,7 +114,7 @@ def _say(summary: Summary, request: Request, *, quiet: bool, as_json: bool) -> N
     print_lines(told_of(summary, request))
 
 
-def told_of(summary: Summary, request: Request) -> Iterator[str]:
+def told_of(summary: Summary, request: BatchRequest) -> Iterator[str]:
     """The last lines: what became of the rows, and where they are."""
     source, but = Path(request.source).name, request.but(accepted=bool(summary.id))
     name = f"{summary.id} of {source}" if summary.id else source

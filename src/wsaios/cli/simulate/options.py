@@ -6,7 +6,7 @@ import msgspec
 import typer
 
 
-class Request(msgspec.Struct, frozen=True, kw_only=True):
+class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The options of the command: a field each."""
 
     trace: Annotated[

@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from wsaios.cli.errors import refuse, told
-from wsaios.cli.simulate.options import Request
+from wsaios.cli.simulate.options import SimulateOptions
 from wsaios.cli.simulate.settings import lanes_of, orderings_of, reading_wanted, setting_of
 from wsaios.cli.terminal.output import print_json, print_lines, table
 from wsaios.cli.terminal.progress import Progress, progress_for
@@ -18,8 +18,8 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.policy import Ordering
 from wsaios.simulation.figures import Result, result
 from wsaios.simulation.page import page
-from wsaios.simulation.replay import Replay, Run, Setting
-from wsaios.simulation.trace import Reading, Trace, adjusted
+from wsaios.simulation.replay import Replay, ReplayResult, ReplaySettings
+from wsaios.simulation.trace import Trace, TraceOptions, adjusted
 
 _HEADER: Final = (
     *("policy", "class", "count", "wait-mean", "p50", "p95", "p99", "longest"),
@@ -27,7 +27,7 @@ _HEADER: Final = (
 )
 
 
-def simulate(request: Request) -> None:
+def simulate(request: SimulateOptions) -> None:
     """Read, replay under each policy, and tell."""
     with told(as_json=request.as_json):
         if request.out is not None:
@@ -54,7 +54,7 @@ def simulate(request: Request) -> None:
                 _write(request.out, page(trace, setting.all_slots, results, runs))
 
 
-def _tell(request: Request, setting: Setting, trace: Trace, results: Sequence[Result]) -> None:
+def _tell(request: SimulateOptions, setting: ReplaySettings, trace: Trace, results: Sequence[Result]) -> None:
     slots = setting.all_slots
     if request.as_json:
         shown = {"trace": trace.name, "form": trace.form, "slots": slots, "seed": request.seed}
@@ -66,7 +66,9 @@ def _tell(request: Request, setting: Setting, trace: Trace, results: Sequence[Re
             complain(f"not replayed: {each}")
 
 
-def _runs(setting: Setting, trace: Trace, orderings: dict[str, Ordering], progress: Progress) -> Iterator[Run]:
+def _runs(
+    setting: ReplaySettings, trace: Trace, orderings: dict[str, Ordering], progress: Progress
+) -> Iterator[ReplayResult]:
     for number, ordering in enumerate(orderings.values()):
         before = number * len(trace.jobs)
 
@@ -76,7 +78,7 @@ def _runs(setting: Setting, trace: Trace, orderings: dict[str, Ordering], progre
         yield Replay(trace, ordering, setting).run(advance)
 
 
-def _trace(request: Request, reading: Reading) -> Trace:
+def _trace(request: SimulateOptions, reading: TraceOptions) -> Trace:
     if request.trace is not None and request.from_ledger is None:
         from wsaios.simulation.trace_files import read_trace
 

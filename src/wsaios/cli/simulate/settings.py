@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from wsaios.cli.simulate.options import Request
+from wsaios.cli.simulate.options import SimulateOptions
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import EACH, TASKS, Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
@@ -13,8 +13,8 @@ from wsaios.planning.inputs.mapping import listed
 from wsaios.planning.limits import given, kept_slots
 from wsaios.planning.ordering import given as given_policy
 from wsaios.planning.ordering import ordering_of, shares
-from wsaios.simulation.replay import LANE, Setting
-from wsaios.simulation.trace import Reading, Trace
+from wsaios.simulation.replay import LANE, ReplaySettings
+from wsaios.simulation.trace import Trace, TraceOptions
 
 RECORDED: Final = "recorded"
 """The name of the order that a ledger has."""
@@ -32,7 +32,7 @@ _SUCH: Final = {
 }
 
 
-def orderings_of(request: Request, trace: Trace) -> dict[str, Ordering]:
+def orderings_of(request: SimulateOptions, trace: Trace) -> dict[str, Ordering]:
     """The orders to compare, by name; tenants that share do so by the weights given, or those that a ledger has.
 
     Raises:
@@ -65,7 +65,7 @@ def _policy(text: str) -> AnyPolicy | None:
         raise InvalidInput(f"--policy {text:.80}", error.reason) from None
 
 
-def lanes_of(request: Request) -> dict[str, int]:
+def lanes_of(request: SimulateOptions) -> dict[str, int]:
     """Lanes with their slots.
 
     Raises:
@@ -76,7 +76,7 @@ def lanes_of(request: Request) -> dict[str, int]:
     return {LANE: _SLOTS, **given}
 
 
-def setting_of(request: Request, trace: Trace) -> Setting:
+def setting_of(request: SimulateOptions, trace: Trace) -> ReplaySettings:
     """On what the trace is replayed: lanes, the handlers in them, and the limits of a ledger and of the options.
 
     Raises:
@@ -109,7 +109,9 @@ def setting_of(request: Request, trace: Trace) -> Setting:
     bounds, kept = tuple(limits.values()), _kept(request.reserve, lanes)
     slots = lanes.pop(LANE)
     wait_us = round(1000 * request.max_wait_ms)
-    return Setting(slots, request.seed, request.preempt, lanes, homes, bounds, frozenset(keys), kept, sizes, wait_us)
+    return ReplaySettings(
+        slots, request.seed, request.preempt, lanes, homes, bounds, frozenset(keys), kept, sizes, wait_us
+    )
 
 
 def _kept(texts: Iterable[str] | None, lanes: Mapping[str, int]) -> dict[str, dict[str, int]]:
@@ -145,7 +147,7 @@ def _there(option: str, kind: str, name: str, known: Collection[str]) -> None:
         raise InvalidInput(option, f"there is no {kind} {name!r:.80}; there are {listed(sorted(known))}")
 
 
-def reading_wanted(request: Request) -> Reading:
+def reading_wanted(request: SimulateOptions) -> TraceOptions:
     """How a trace is read.
 
     Raises:
@@ -157,7 +159,7 @@ def reading_wanted(request: Request) -> Reading:
     base, context, generated = (1000 * _number("--model-ms", part) for part in parts)
     if request.by not in {"context", "service"}:
         raise InvalidInput("--class-by", f"must be context or service, not {request.by!r:.80}")
-    return Reading(
+    return TraceOptions(
         base,
         context,
         generated,

@@ -8,7 +8,7 @@ _MINUTE_S: Final = 60
 _ROUND: Final = 100
 
 
-class Pace:
+class RateEstimator:
     """Rate over the last half minute; what was done before the first look does not count."""
 
     def __init__(self, total: int) -> None:

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Protocol, TextIO
 
-from wsaios.cli.terminal.eta import Pace, span, speed
+from wsaios.cli.terminal.eta import RateEstimator, span, speed
 from wsaios.cli.terminal.streams import if_heard
 
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ class Progress(Protocol):
         """Nothing more will come."""
 
 
-class Silent:
+class SilentProgress:
     """Says nothing."""
 
     def phase(self, phase: str, total: int) -> None:
@@ -65,7 +65,7 @@ class Silent:
         """Nothing."""
 
 
-class Lines:
+class LineProgress:
     """A line every five seconds and at every tenth of the way."""
 
     def __init__(self, stream: TextIO, now_s: Clock = time.monotonic) -> None:
@@ -76,7 +76,7 @@ class Lines:
     def phase(self, phase: str, total: int) -> None:
         """Count anew. Rows that run have their tenths told; of the other parts, long ones say that they begin."""
         self._phase, self._total = phase, total
-        self._pace = Pace(total)
+        self._pace = RateEstimator(total)
         self._due_s = self._now_s() + _EVERY_S
         self._tenth = 1 if phase == "run" else _NEVER
         self._told = (-1, -1)
@@ -106,7 +106,7 @@ class Lines:
         """Nothing is left open."""
 
 
-class Bar:
+class BarProgress:
     """A bar with rows done, rate, failures and time left."""
 
     def __init__(self, now_s: Clock = time.monotonic) -> None:
@@ -119,7 +119,7 @@ class Bar:
         before = [TextColumn("{task.description:<9}"), BarColumn(bar_width=None)] if console.width >= _WIDE else []
         self._bar: RichProgress = Progress(*before, told, console=console, auto_refresh=False, expand=True)
         self._task = self._bar.add_task("", total=None, told="", visible=False)
-        self._pace = Pace(0)
+        self._pace = RateEstimator(0)
         self._phase = ""
         self._total = 0
         self._frame_s = 0.0
@@ -129,7 +129,7 @@ class Bar:
     def phase(self, phase: str, total: int) -> None:
         """Begin a bar in the same line."""
         self._phase, self._total = phase, total
-        self._pace = Pace(total)
+        self._pace = RateEstimator(total)
         self._shown = phase == "run" or not _brief(phase, total)
         if self._shown:
             self._bar.update(
@@ -155,12 +155,12 @@ class Bar:
         self._bar.stop()
 
 
-class WhileHeard:
+class BestEffortProgress:
     """Another one, until what it writes to is gone or full: a batch does not end because nobody watches it."""
 
     def __init__(self, make: Callable[[], Progress], stream: TextIO) -> None:
         self._stream = stream
-        self._inner: Progress = Silent()
+        self._inner: Progress = SilentProgress()
         self._heard(lambda: setattr(self, "_inner", make()))
 
     def phase(self, phase: str, total: int) -> None:
@@ -181,25 +181,25 @@ class WhileHeard:
 
     def _heard(self, tell: Callable[[], None]) -> None:
         if not if_heard(tell, self._stream):
-            self._inner = Silent()
+            self._inner = SilentProgress()
 
 
 def progress_for(*, quiet: bool, stream: TextIO | None = None) -> Progress:
     """What fits: nothing when it shall be quiet, a bar on a terminal that can show one, else lines."""
     to = sys.stderr if stream is None else stream
     if quiet:
-        return Silent()
+        return SilentProgress()
     shows_a_bar = to.isatty() and os.environ.get("TERM") not in _PLAIN_TERMINALS
-    return WhileHeard(Bar if shows_a_bar else lambda: Lines(to), to)
+    return BestEffortProgress(BarProgress if shows_a_bar else lambda: LineProgress(to), to)
 
 
-def described(phase: str, done: int, total: int, failed: int, pace: Pace) -> str:
+def described(phase: str, done: int, total: int, failed: int, pace: RateEstimator) -> str:
     """A line for those without a terminal."""
     share = 100 * done // total if total else 100
     return f"{_WORDS[phase]}: {share} %, {counted(phase, done, total, failed, pace)}"
 
 
-def counted(phase: str, done: int, total: int, failed: int, pace: Pace) -> str:
+def counted(phase: str, done: int, total: int, failed: int, pace: RateEstimator) -> str:
     """Done and total, failures, rate and time left in words."""
     left = "" if done >= total else f", {span(pace.left_s)} left"
     if phase in _IN_BYTES:

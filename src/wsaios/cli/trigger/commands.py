@@ -10,7 +10,7 @@ from wsaios.cli.errors import told
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.struct_options import command_of
 from wsaios.cli.terminal.output import print_json, print_lines
-from wsaios.cli.trigger.options import Addition
+from wsaios.cli.trigger.options import TriggerOptions
 from wsaios.kernel.errors import LedgerUnavailable, UnknownTrigger
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ trigger = typer.Typer(
 )
 
 
-def _add(given: Addition) -> None:
+def _add(given: TriggerOptions) -> None:
     """Declare a trigger; one of the same name is changed, and goes on from where it stood.
 
     Give one of --cron, --at, --on-event and --on-change.
@@ -46,7 +46,7 @@ def _add(given: Addition) -> None:
         _show(now, as_json=given.as_json)
 
 
-trigger.command("add")(command_of(_add, Addition, "add"))
+trigger.command("add")(command_of(_add, TriggerOptions, "add"))
 
 
 @trigger.command("list")

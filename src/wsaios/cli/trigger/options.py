@@ -8,7 +8,7 @@ import typer
 from wsaios.cli.options import JsonOption, LedgerOption
 
 
-class Addition(msgspec.Struct, frozen=True, kw_only=True):
+class TriggerOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The options of the command: a field each."""
 
     handler: Annotated[str | None, typer.Argument(metavar="HANDLER", help="What is started; or give --workflow.")] = (

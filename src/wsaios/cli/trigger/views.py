@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from wsaios.cli.terminal.output import fields, plain, table
-from wsaios.cli.trigger.options import Addition
+from wsaios.cli.trigger.options import TriggerOptions
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.trigger import OnTime, Start, StartBatch, StartWorkflow, TriggerSpec, TriggerView
 from wsaios.kernel.views import moment
@@ -16,7 +16,7 @@ from wsaios.planning.triggers.targets import given_of
 from wsaios.planning.triggers.validate import said
 
 
-def spec_of(given: Addition) -> TriggerSpec:
+def spec_of(given: TriggerOptions) -> TriggerSpec:
     """The trigger that the options of a command say.
 
     Raises:

@@ -14,7 +14,7 @@ from wsaios.cli.terminal.output import fields, print_json, print_lines, printabl
 from wsaios.cli.terminal.streams import complain
 
 if TYPE_CHECKING:
-    from wsaios.planning.workflow.plan import Plan
+    from wsaios.planning.workflow.plan import WorkflowPlan
 
 workflow = typer.Typer(name="workflow", help="Check, draw and run workflows; look at runs.", no_args_is_help=True)
 
@@ -106,7 +106,7 @@ def graph(
             complain(f"wsaios: {left:,} of {len(plan.order):,} steps are left out; --limit shows up to 2000")
 
 
-def _summary(plan: "Plan") -> dict[str, Any]:
+def _summary(plan: "WorkflowPlan") -> dict[str, Any]:
     """What is in a plan, in numbers."""
     steps = plan.steps
     return {

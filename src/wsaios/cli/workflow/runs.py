@@ -16,7 +16,7 @@ from wsaios.cli.terminal.output import only_json, print_json, print_lines, print
 from wsaios.cli.terminal.streams import complain
 
 if TYPE_CHECKING:
-    from wsaios.planning.workflow.plan import Plan
+    from wsaios.planning.workflow.plan import WorkflowPlan
     from wsaios.sdk.handles import Run
 
 RunArgument = Annotated[str, typer.Argument(metavar="RUN", help="The id of a run, such as run_0s9vgx7540800.")]
@@ -27,7 +27,7 @@ runs = typer.Typer()
 """Commands that stand beside those of `wsaios.cli.workflow.definitions`."""
 
 
-class Beginning(msgspec.Struct, frozen=True, kw_only=True):
+class RunOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The options of ``wsaios workflow run``: a field each."""
 
     file: Annotated[
@@ -51,7 +51,7 @@ class Beginning(msgspec.Struct, frozen=True, kw_only=True):
     as_json: JsonOption = False
 
 
-def _run(asked: Beginning) -> None:
+def _run(asked: RunOptions) -> None:
     """Run a workflow to its end and show its steps and what it gives back.
 
     A scheduler that lives on the ledger runs it; where there is none, this command is one for so long, and goes on
@@ -66,7 +66,7 @@ def _run(asked: Beginning) -> None:
     carried(asked.ledger, origin, begin, limit=_SHOWN, as_json=asked.as_json, detach=asked.detach)
 
 
-runs.command("run")(command_of(_run, Beginning, "run"))
+runs.command("run")(command_of(_run, RunOptions, "run"))
 
 
 @runs.command("list")
@@ -203,7 +203,7 @@ def signal(
             print_lines([f"{run_id}: {said}"])
 
 
-def _beginning(asked: Beginning, origin: Path) -> Any:
+def _beginning(asked: RunOptions, origin: Path) -> Any:
     from wsaios.cli.workflow.follow import going_on
     from wsaios.sdk.admin.find_run import unfinished_run
     from wsaios.sdk.definitions import look_up, name_in
@@ -228,7 +228,7 @@ def _beginning(asked: Beginning, origin: Path) -> Any:
     return begin
 
 
-def _published(asked: Beginning) -> "Plan":
+def _published(asked: RunOptions) -> "WorkflowPlan":
     """The version of a name that most new runs get."""
     from wsaios.planning.workflow.plan import plan_of
 
@@ -238,7 +238,7 @@ def _published(asked: Beginning) -> "Plan":
         return plan_of(client.run_definition(usual.version))
 
 
-def _input(plan: "Plan | None", text: str) -> tuple[str, Any]:
+def _input(plan: "WorkflowPlan | None", text: str) -> tuple[str, Any]:
     """One input: text where its declaration takes nothing else, otherwise JSON where it is some."""
     from wsaios.kernel.errors import InvalidInput
 

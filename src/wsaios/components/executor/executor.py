@@ -4,15 +4,15 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from wsaios.components.executor.forecast import Forecast
-from wsaios.components.executor.limits.arbiter import Queues
+from wsaios.components.executor.limits.arbiter import LimitArbiter
 from wsaios.components.executor.limits.backfill import first_end_us
 from wsaios.components.executor.limits.wait_list import LIMIT
-from wsaios.components.executor.ordering.fair_share import Shares
-from wsaios.components.executor.ordering.lane_queue import Line
+from wsaios.components.executor.ordering.fair_share import TenantShares
+from wsaios.components.executor.ordering.lane_queue import LaneQueue
 from wsaios.components.executor.ordering.timers import TimerWindow
-from wsaios.components.executor.preemption import Evictions
-from wsaios.components.executor.prefetch import Lent
-from wsaios.components.executor.ready_index import Shelf
+from wsaios.components.executor.preemption import Preemption
+from wsaios.components.executor.prefetch import PrefetchAllowance
+from wsaios.components.executor.ready_index import ReadyIndex
 from wsaios.components.executor.yields import Yields
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import Facts, Fcfs, Multifactor, Ordering, Plain, Priority
@@ -27,16 +27,16 @@ _TIMED: Final = frozenset({State.PENDING, State.RETRYING})
 _UNSTARTED: Final = frozenset({State.PENDING, State.READY, State.PAUSED})
 
 
-class Executor(Shelf):
+class Executor(ReadyIndex):
     """The ready, the waiting-for-a-time and the running, as far as they are in memory."""
 
     def __init__(self, ordering: Ordering) -> None:
         super().__init__()
-        self.queues = Queues(self.slots.gates, self.windows, self.options, self._slot_us)
+        self.queues = LimitArbiter(self.slots.gates, self.windows, self.options, self._slot_us)
         self._choose(ordering)
-        self.lent = Lent()
+        self.lent = PrefetchAllowance()
         self.yields = Yields(self, lambda: self.ordering)
-        self.evictions = Evictions(self, self.yields, self.queues, self.options)
+        self.evictions = Preemption(self, self.yields, self.queues, self.options)
         self.forecast = Forecast(self)
         self.due = TimerWindow(due_of, complete=True)
         self.expiring = TimerWindow(expiry_of, complete=True)
@@ -121,11 +121,11 @@ class Executor(Shelf):
         self.meter.uses = isinstance(ordering.policy, Multifactor) and ordering.policy.share > 0
 
     def _had(self, lane: str) -> Callable[[str], float]:
-        return (self.lanes[lane].shares or Shares({})).counter
+        return (self.lanes[lane].shares or TenantShares({})).counter
 
-    def _line(self, name: str) -> Line:
+    def _line(self, name: str) -> LaneQueue:
         fair = self.ordering.fair
-        return Line(self.windows, name, None if fair is None else Shares(fair.weights))
+        return LaneQueue(self.windows, name, None if fair is None else TenantShares(fair.weights))
 
     def place(self, shard: Shard, body: Body, now_us: int) -> int:
         """The place of a task within its shard, by the policy and what was measured."""

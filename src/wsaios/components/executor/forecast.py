@@ -7,8 +7,8 @@ from itertools import chain, repeat, takewhile
 from wsaios.components.executor.limits.limiter import cost_of
 from wsaios.components.executor.ordering.fair_share import Place
 from wsaios.components.executor.ordering.window import ShardWindow
-from wsaios.components.executor.ready_index import Shelf
-from wsaios.components.executor.reservation import Seat
+from wsaios.components.executor.ready_index import ReadyIndex
+from wsaios.components.executor.reservation import Reservation
 from wsaios.kernel.limit import MANY, REQUESTS
 from wsaios.kernel.task import Effective, Shard
 from wsaios.ports.ledger import LAST, Rows
@@ -17,7 +17,7 @@ from wsaios.ports.ledger import LAST, Rows
 class Forecast:
     """Guesses by the counters of the tenants, and by how long calls have taken."""
 
-    def __init__(self, shelf: Shelf) -> None:
+    def __init__(self, shelf: ReadyIndex) -> None:
         self._shelf = shelf
 
     def others_before(
@@ -81,7 +81,9 @@ class Forecast:
         seats = [seat for ref in slots if (seat := slots.seat(ref)) is not None and seat.key == key]
         return self._ends_us(seats, handler, ahead[0] + 1 - slots.key_room(key, places), places, now_us)
 
-    def _ends_us(self, seats: Collection[Seat], handler: str, ends: int, places: int, now_us: int) -> float | None:
+    def _ends_us(
+        self, seats: Collection[Reservation], handler: str, ends: int, places: int, now_us: int
+    ) -> float | None:
         """How long so many ends take on so many places, where calls last like these, or like those of the handler."""
         if ends <= 0:
             return 0.0

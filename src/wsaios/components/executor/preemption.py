@@ -4,12 +4,12 @@ from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import Final, NamedTuple
 
-from wsaios.components.executor.limits.arbiter import Queues
+from wsaios.components.executor.limits.arbiter import LimitArbiter
 from wsaios.components.executor.ordering.heads import Head
 from wsaios.components.executor.ordering.window import ShardWindow
-from wsaios.components.executor.ready_index import Shelf
-from wsaios.components.executor.reservation import Seat
-from wsaios.components.executor.values import Claim, Ref, Turn
+from wsaios.components.executor.ready_index import ReadyIndex
+from wsaios.components.executor.reservation import Reservation
+from wsaios.components.executor.values import Ref, SlotClaim, YieldState
 from wsaios.components.executor.yields import Yields
 from wsaios.kernel.task import Effective, Task
 
@@ -18,7 +18,7 @@ PATIENCE_US: Final = 100_000
 """How long a coroutine that was asked to make room may take to its next checkpoint until another one is asked too."""
 
 
-class _Seated(NamedTuple):
+class _Candidate(NamedTuple):
     """A call that may be asked to make room, in the order in which they are."""
 
     grade: int
@@ -26,25 +26,27 @@ class _Seated(NamedTuple):
     ref: Ref
     key: int
 
-    def below(self, claim: Claim) -> bool:
+    def below(self, claim: SlotClaim) -> bool:
         """Whether it must give its slot to this."""
         return self.grade < claim.grade and self.key > claim.key
 
 
-class Evictions:
+class Preemption:
     """Who may have to make room, and who must."""
 
-    def __init__(self, shelf: Shelf, yields: Yields, queues: Queues, options: Callable[[Task, str], Effective]) -> None:
+    def __init__(
+        self, shelf: ReadyIndex, yields: Yields, queues: LimitArbiter, options: Callable[[Task, str], Effective]
+    ) -> None:
         self._queues = queues
         self._options = options
         self._shelf = shelf
         self._yields = yields
         self.preemptible: dict[str, dict[Ref, None]] = {}
         self._again_us: int | None = None
-        self._found: list[_Seated] = []
+        self._found: list[_Candidate] = []
         self._coming = self._soonest_us = 0
 
-    def inherit(self, old: "Evictions") -> None:
+    def inherit(self, old: "Preemption") -> None:
         """Take over which calls may have to make room."""
         self.preemptible = old.preemptible
 
@@ -57,7 +59,7 @@ class Evictions:
         """A call that stood at `key` began, and may have to give its slot to work of a higher class."""
         seat = self._shelf.slots.seat(ref)
         if seat is not None:
-            seat.turn = Turn(key, seat.shard.grade, seat.shard.tenant)
+            seat.turn = YieldState(key, seat.shard.grade, seat.shard.tenant)
         seats = self.preemptible.setdefault(lane, {})
         seats[ref] = None
         if len(seats) > _SLACK + 2 * self._shelf.slots.slots(lane):
@@ -125,7 +127,7 @@ class Evictions:
                 return window, [(seat.lane, seat.refs[0]) for seat in victims]
         return None
 
-    def _in_the_way(self, window: ShardWindow, seats: list[Seat], now_us: int) -> list[Seat]:
+    def _in_the_way(self, window: ShardWindow, seats: list[Reservation], now_us: int) -> list[Reservation]:
         """Those that must end for the first of a window, beside those that do; the highest and oldest are spared."""
         head, shard, slots = window.head(), window.shard, self._shelf.slots
         if head is None:
@@ -135,7 +137,7 @@ class Evictions:
         ending = [seat for seat, turn in turns if turn.asked_us is not None]
         below = [seat for seat, turn in turns if turn.grade < shard.grade and turn.key > head.key]
 
-        def enough(victims: list[Seat]) -> bool:
+        def enough(victims: list[Reservation]) -> bool:
             over = {*ending, *victims}
             room = slots.room(window.lane, shard.grade) + sum(seat.lane == window.lane for seat in over)
             return room > 0 and self._queues.fits(shard, window.lane, options, now_us, after=over)
@@ -149,7 +151,7 @@ class Evictions:
 
     def _look(self, lane: str, now_us: int) -> bool:
         """Who of a lane may be asked, and how many are on their way; whether there are any."""
-        seats, found, slots = self.preemptible.get(lane, {}), list[_Seated](), self._shelf.slots
+        seats, found, slots = self.preemptible.get(lane, {}), list[_Candidate](), self._shelf.slots
         # A process that was told to end ends; a coroutine may be long on its way to its next checkpoint.
         sure = self._shelf.kinds[lane] != "async"
         coming = list[int]()
@@ -160,16 +162,16 @@ class Evictions:
             elif (turn := seat.turn) is None or seat.away:
                 continue
             elif turn.asked_us is None:
-                found.append(_Seated(turn.grade, -seat.since_us, ref, turn.key))
+                found.append(_Candidate(turn.grade, -seat.since_us, ref, turn.key))
             elif sure or turn.asked_us + PATIENCE_US > now_us:
                 coming.append(turn.asked_us + PATIENCE_US)
         self._found, self._coming = sorted(found), len(coming)
         self._soonest_us = min(coming, default=0)
         return bool(seats)
 
-    def _choose(self, claim: Claim, wanted: int) -> "list[_Seated]":
+    def _choose(self, claim: SlotClaim, wanted: int) -> "list[_Candidate]":
         """The first so many of those that may be asked for this."""
-        chosen, at = list[_Seated](), 0
+        chosen, at = list[_Candidate](), 0
         while len(chosen) < wanted and at < len(self._found):
             if self._found[at].below(claim):
                 chosen.append(self._found.pop(at))

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 
-class Lent:
+class PrefetchAllowance:
     """Rows by lane and handler; what is not known gets none."""
 
     def __init__(self) -> None:

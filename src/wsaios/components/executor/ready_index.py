@@ -4,11 +4,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from wsaios.components.executor.ordering.lane_queue import Line
-from wsaios.components.executor.ordering.timings import Meter
+from wsaios.components.executor.ordering.lane_queue import LaneQueue
+from wsaios.components.executor.ordering.timings import Timings
 from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.components.executor.slots import Slots
-from wsaios.components.executor.suspended import Resting
+from wsaios.components.executor.suspended import SuspendedCalls
 from wsaios.components.executor.values import Span
 from wsaios.kernel.task import HandlerSpec, LaneKind, Shard, keyed, lane_of
 
@@ -16,16 +16,16 @@ ROOM: Final = 4096
 ROWS_IN_MEMORY: Final = 65_536
 
 
-class Shelf:
+class ReadyIndex:
     """Which window may start something next, and why the others may not."""
 
     def __init__(self) -> None:
         self.handlers: dict[str, HandlerSpec] = {}
         self.windows: dict[int, ShardWindow] = {}
-        self.lanes: dict[str, Line] = {}
-        self.meter = Meter(self.lanes.get)
+        self.lanes: dict[str, LaneQueue] = {}
+        self.meter = Timings(self.lanes.get)
         self.slots = Slots(self.meter)
-        self.resting = Resting()
+        self.resting = SuspendedCalls()
         self.kinds: dict[str, LaneKind] = {}
         self.queue_slots: dict[str, int] = {}
         self._touched: dict[int, ShardWindow] = {}

@@ -4,11 +4,11 @@ from collections.abc import Sequence
 
 import msgspec
 
-from wsaios.components.executor.values import Ref, Turn
+from wsaios.components.executor.values import Ref, YieldState
 from wsaios.kernel.task import Effective, Shard
 
 
-class Seat(msgspec.Struct, eq=False, gc=False):
+class Reservation(msgspec.Struct, eq=False, gc=False):
     """One slot taken by a call, with how many of its attempts are `left`; while it is `away` the slot is free.
 
     `key` is the concurrency key of its shard, `size` the number of its `refs`.
@@ -31,7 +31,7 @@ class Seat(msgspec.Struct, eq=False, gc=False):
     delayed: bool = False
     used_us: int = 0
     charged: float = 0.0
-    turn: Turn | None = None
+    turn: YieldState | None = None
     paid: dict[tuple[str, str], tuple[int, int]] | None = None
     spent: dict[str, int] | None = None
 

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator, Mapping
 
-from wsaios.components.executor.limits.limiters import Gates
-from wsaios.components.executor.ordering.timings import Meter
-from wsaios.components.executor.reservation import Seat
-from wsaios.components.executor.values import AWAITS
+from wsaios.components.executor.limits.limiters import Limiters
+from wsaios.components.executor.ordering.timings import Timings
+from wsaios.components.executor.reservation import Reservation
+from wsaios.components.executor.values import AWAITING
 from wsaios.kernel.task import GRADES, Effective, Shard
 
 Ref = tuple[int, int]
@@ -14,7 +14,7 @@ Ref = tuple[int, int]
 class Slots:
     """Who sits where. Taking and leaving are exact: every attempt leaves once, whatever is reported twice."""
 
-    def __init__(self, meter: Meter) -> None:
+    def __init__(self, meter: Timings) -> None:
         """`meter` is told what is taken and how long."""
         self.meter = meter
         self._limits: dict[str, int] = {}
@@ -23,8 +23,8 @@ class Slots:
         self.reserved: dict[str, list[int]] = {}
         self._keys: dict[str, int] = {}
         self._key_limits: dict[str, list[int]] = {}
-        self._seats: dict[Ref, Seat] = {}
-        self.gates = Gates(self._seats, meter.run_us)
+        self._seats: dict[Ref, Reservation] = {}
+        self.gates = Limiters(self._seats, meter.run_us)
 
     def limit(self, lane: str, slots: int, reserved: Mapping[str, int]) -> None:
         """Say how many slots a lane has, and how many of them are kept for a class of work and those above it."""
@@ -69,7 +69,9 @@ class Slots:
     def take(self, lane: str, shard: Shard, refs: list[Ref], options: Effective, now_us: int) -> None:
         """One slot for these attempts of a shard, and what they hold of limits."""
         size, taken = len(refs), self._taken[lane]
-        seat = Seat(lane, shard, shard.concurrency_key, refs, size, size, options, now_us, taken >= self._limits[lane])
+        seat = Reservation(
+            lane, shard, shard.concurrency_key, refs, size, size, options, now_us, taken >= self._limits[lane]
+        )
         if self.meter.shares:
             seat.charged = self.meter.began(lane, shard)
         self._taken[lane] = taken + 1
@@ -83,11 +85,11 @@ class Slots:
         if self.gates.any:
             self.gates.take(refs[0], now_us)
 
-    def seat(self, ref: Ref) -> Seat | None:
+    def seat(self, ref: Ref) -> Reservation | None:
         """Where an attempt sits, or None when it left or never sat."""
         return self._seats.get(ref)
 
-    def leave(self, ref: Ref, now_us: int | None, ran_us: int | None = None) -> Seat | None:
+    def leave(self, ref: Ref, now_us: int | None, ran_us: int | None = None) -> Reservation | None:
         """An attempt is over for its engine; returns its seat the first time, None afterwards.
 
         `now_us` None: it never came to its engine, and nothing is measured by it. `ran_us` as in `Ended`.
@@ -108,7 +110,7 @@ class Slots:
                 del self._keys[seat.key], self._key_limits[seat.key]
         return seat
 
-    def stand(self, ref: Ref, *, aside: bool, now_us: int, why: int = AWAITS) -> None:
+    def stand(self, ref: Ref, *, aside: bool, now_us: int, why: int = AWAITING) -> None:
         """The call of an attempt stands aside or comes back; its place under a concurrency key stays taken.
 
         It is back when no reason is left. Who comes back sits at once, although the lane may then have more calls than
@@ -119,7 +121,7 @@ class Slots:
             return
         was = seat.away
         seat.away = now = was | why if aside else was & ~why
-        if self.gates.any and (was ^ now) & AWAITS:
+        if self.gates.any and (was ^ now) & AWAITING:
             self.gates.stand(seat, aside=aside)
         if bool(was) is bool(now):
             return
@@ -131,7 +133,7 @@ class Slots:
         if seat.lane in self.reserved:
             self._graded[seat.lane][seat.shard.grade] += step
 
-    def _rose(self, seat: Seat, now_us: int) -> None:
+    def _rose(self, seat: Reservation, now_us: int) -> None:
         """What it had until now counts at once: it may come and go for hours."""
         seat.used_us += max(0, now_us - seat.since_us)
         more = seat.used_us - seat.charged
@@ -143,7 +145,7 @@ class Slots:
         """Take over who sits, not how many may."""
         for ref in old:
             seat = old.seat(ref)
-            if isinstance(seat, Seat):
+            if isinstance(seat, Reservation):
                 self._seats[ref] = seat
         for seat in set(self._seats.values()):
             self._taken[seat.lane] = self._taken.get(seat.lane, 0) + (not seat.away)
@@ -164,7 +166,7 @@ class Slots:
         """Every attempt that sits."""
         return iter(self._seats)
 
-    def _count(self, seat: Seat, now_us: int | None, ran_us: int | None) -> None:
+    def _count(self, seat: Reservation, now_us: int | None, ran_us: int | None) -> None:
         """The seat is empty.
 
         Calls that were handed out ahead have had the slots together.

@@ -3,18 +3,18 @@
 from collections.abc import Callable
 from heapq import heappop, heappush
 
-from wsaios.components.executor.values import Ref, Rest
+from wsaios.components.executor.values import Ref, SuspendedCall
 
 
-class Resting:
+class SuspendedCalls:
     """By lane, class of work and tenant ("" where tenants do not share), best first.
 
     What left meanwhile stays as a husk until it comes to the front.
     """
 
     def __init__(self) -> None:
-        self._lanes: dict[str, dict[tuple[int, str], list[Rest]]] = {}
-        self._inside: dict[Ref, Rest] = {}
+        self._lanes: dict[str, dict[tuple[int, str], list[SuspendedCall]]] = {}
+        self._inside: dict[Ref, SuspendedCall] = {}
 
     def __len__(self) -> int:
         return len(self._inside)
@@ -26,7 +26,7 @@ class Resting:
         """Those in which some call rests."""
         return [lane for lane, groups in self._lanes.items() if any(groups.values())]
 
-    def add(self, lane: str, grade: int, tenant: str, rest: Rest) -> None:
+    def add(self, lane: str, grade: int, tenant: str, rest: SuspendedCall) -> None:
         """A call stopped, or stands in another place from now on."""
         self._inside[rest.ref] = rest
         heappush(self._lanes.setdefault(lane, {}).setdefault((grade, tenant), []), rest)
@@ -37,12 +37,12 @@ class Resting:
 
     def firsts(
         self, lane: str, room: Callable[[int], int] | None = None, had: Callable[[str], float] | None = None
-    ) -> dict[int, Rest]:
+    ) -> dict[int, SuspendedCall]:
         """Of each class of work the one that goes on first.
 
         `room` says how many slots a class may take now, `had` what a tenant has had: who had the least is first.
         """
-        found: dict[int, tuple[float, Rest]] = {}
+        found: dict[int, tuple[float, SuspendedCall]] = {}
         groups = self._lanes.get(lane, {})
         for (grade, tenant), heap in list(groups.items()):
             while heap and self._inside.get(heap[0].ref) is not heap[0]:
@@ -56,7 +56,7 @@ class Resting:
 
     def best(
         self, lane: str, room: Callable[[int], int] | None = None, had: Callable[[str], float] | None = None
-    ) -> Rest | None:
+    ) -> SuspendedCall | None:
         """The one that goes on next: between classes the best place decides."""
         return min(self.firsts(lane, room, had).values(), default=None)
 

@@ -12,15 +12,15 @@ class Span(NamedTuple):
     most: int | None
 
 
-AWAITS: Final = 1
+AWAITING: Final = 1
 """Why a call stands aside: it awaits other tasks."""
-RESTS: Final = 2
+SUSPENDED: Final = 2
 """Why a call stands aside: it stopped at a checkpoint."""
-HANGS: Final = 4
+HUNG: Final = 4
 """Why a call stands aside: it outlived its time, and another worker serves its slot."""
 
 
-class Turn:
+class YieldState:
     """What is known of a call that may give its slot away.
 
     The place from which it goes on, in which class of work and in whose turn, how often it used up its time, and since
@@ -37,7 +37,7 @@ class Turn:
         self.asked_us: int | None = None
 
 
-class Rest(NamedTuple):
+class SuspendedCall(NamedTuple):
     """A call that stopped at a checkpoint, with the place from which it goes on."""
 
     key: int
@@ -50,7 +50,7 @@ class Rest(NamedTuple):
         return self.key, self.task
 
 
-class Claim(NamedTuple):
+class SlotClaim(NamedTuple):
     """What takes the next slot of a lane: its class of work and its place; `goes_on`: a call that had stopped."""
 
     grade: int

@@ -3,8 +3,8 @@
 from collections.abc import Callable
 
 from wsaios.components.executor.ordering.window import ShardWindow
-from wsaios.components.executor.ready_index import Shelf
-from wsaios.components.executor.values import RESTS, Claim, Ref, Rest, Span, Turn
+from wsaios.components.executor.ready_index import ReadyIndex
+from wsaios.components.executor.values import SUSPENDED, Ref, SlotClaim, Span, SuspendedCall, YieldState
 from wsaios.kernel.policy import Facts, Mlfq, Ordering
 from wsaios.kernel.task import Shard, Task
 
@@ -12,7 +12,7 @@ from wsaios.kernel.task import Shard, Task
 class Yields:
     """Who stops at a checkpoint, and who goes on next."""
 
-    def __init__(self, shelf: Shelf, ordering: Callable[[], Ordering]) -> None:
+    def __init__(self, shelf: ReadyIndex, ordering: Callable[[], Ordering]) -> None:
         self._shelf = shelf
         self._ordering = ordering
         self.rested = False
@@ -25,11 +25,11 @@ class Yields:
         that it still runs for.
         """
         seat = self._shelf.slots.seat(ref)
-        if seat is None or seat.away & RESTS:
+        if seat is None or seat.away & SUSPENDED:
             return
         turn = seat.turn
         if turn is None:
-            turn = seat.turn = Turn(task.key, shard.grade, shard.tenant)
+            turn = seat.turn = YieldState(task.key, shard.grade, shard.tenant)
         if used_up and self.quantum_us() is not None:
             turn.level += 1
             body, handler = task.body, shard.handler
@@ -37,14 +37,14 @@ class Yields:
             turn.key, turn.grade = self._ordering().policy.key(facts), shard.grade
             self.lifted.pop(ref, None)
         turn.asked_us, self.rested = None, True
-        self._shelf.slots.stand(ref, aside=True, now_us=now_us, why=RESTS)
+        self._shelf.slots.stand(ref, aside=True, now_us=now_us, why=SUSPENDED)
         self._line_up(ref, turn)
 
     def goes_on(self, ref: Ref, now_us: int) -> int | None:
         """A call that rested takes a slot; for how long until it yields again, µs."""
         slots = self._shelf.slots
         self._shelf.resting.leave(ref)
-        slots.stand(ref, aside=False, now_us=now_us, why=RESTS)
+        slots.stand(ref, aside=False, now_us=now_us, why=SUSPENDED)
         seat = slots.seat(ref)
         if seat is None:
             return None
@@ -71,7 +71,7 @@ class Yields:
         """A call that was lifted has its own place again."""
         self._stand(ref, self.lifted.pop(ref))
 
-    def _stand(self, ref: Ref, key: int, grade: int = 0, tenant: str = "") -> Turn | None:
+    def _stand(self, ref: Ref, key: int, grade: int = 0, tenant: str = "") -> YieldState | None:
         """From now on a call has this place, in this class of work or its own, if that is higher, and in this turn."""
         seat = self._shelf.slots.seat(ref)
         if seat is None or seat.turn is None:
@@ -87,10 +87,10 @@ class Yields:
         self.lifted = old.lifted
         for ref in self._shelf.slots:
             seat = self._shelf.slots.seat(ref)
-            if seat is not None and ref == seat.refs[0] and seat.away & RESTS and seat.turn is not None:
+            if seat is not None and ref == seat.refs[0] and seat.away & SUSPENDED and seat.turn is not None:
                 self._line_up(ref, seat.turn)
 
-    def returns(self, lane: str) -> Rest | None:
+    def returns(self, lane: str) -> SuspendedCall | None:
         """The call that goes on next in a lane, if it comes before all that has not begun.
 
         In its own class of work it may have to let another tenant go first; between the classes the place decides.
@@ -98,7 +98,7 @@ class Yields:
         firsts = self._firsts(lane)
         return self._next(lane, self._shelf.choose(lane) if firsts else None, firsts)
 
-    def _next(self, lane: str, window: ShardWindow | None, firsts: dict[int, Rest]) -> Rest | None:
+    def _next(self, lane: str, window: ShardWindow | None, firsts: dict[int, SuspendedCall]) -> SuspendedCall | None:
         place = None if window is None else window.place()
         if window is None or place is None:
             return min(firsts.values(), default=None)
@@ -108,7 +108,7 @@ class Yields:
         other = min(firsts.values(), default=None)
         return other if other is not None and other.place < place else None
 
-    def _precedes(self, rest: Rest, place: tuple[int, int], tenant: str, lane: str) -> bool:
+    def _precedes(self, rest: SuspendedCall, place: tuple[int, int], tenant: str, lane: str) -> bool:
         """Whether a call goes on before a task of this tenant, of the same class of work, begins."""
         seat, shares = self._shelf.slots.seat(rest.ref), self._shelf.lanes[lane].shares
         if shares is not None and seat is not None and seat.turn is not None:
@@ -127,25 +127,25 @@ class Yields:
         most = 1 if self._shelf.lanes[lane].shares is not None else most
         return Span(rest.place if until is None else min(until, rest.place), most)
 
-    def claim(self, lane: str, window: ShardWindow) -> Claim:
+    def claim(self, lane: str, window: ShardWindow) -> SlotClaim:
         """What takes the next slot of this lane: a call that stopped, or what is first in this window."""
         rest, head = self._next(lane, window, self._firsts(lane, free=False)), window.head()
         if rest is None:
-            return Claim(window.shard.grade, 0 if head is None else head.key, goes_on=False)
+            return SlotClaim(window.shard.grade, 0 if head is None else head.key, goes_on=False)
         seat = self._shelf.slots.seat(rest.ref)
-        return Claim(0 if seat is None or seat.turn is None else seat.turn.grade, rest.key, goes_on=True)
+        return SlotClaim(0 if seat is None or seat.turn is None else seat.turn.grade, rest.key, goes_on=True)
 
-    def _firsts(self, lane: str, *, free: bool = True) -> dict[int, Rest]:
+    def _firsts(self, lane: str, *, free: bool = True) -> dict[int, SuspendedCall]:
         """Of each class the call that goes on first; `free`: of those for which there is a slot."""
         shares = self._shelf.lanes[lane].shares
         had = None if shares is None else shares.counter
         return self._shelf.resting.firsts(lane, self._shelf.room_of(lane) if free else None, had)
 
-    def _line_up(self, ref: Ref, turn: Turn) -> None:
+    def _line_up(self, ref: Ref, turn: YieldState) -> None:
         seat = self._shelf.slots.seat(ref)
         if seat is not None:
             tenant = turn.tenant if self._ordering().fair is not None else ""
-            self._shelf.resting.add(seat.lane, turn.grade, tenant, Rest(turn.key, ref[0], ref))
+            self._shelf.resting.add(seat.lane, turn.grade, tenant, SuspendedCall(turn.key, ref[0], ref))
 
     def quantum_us(self, level: int = 0) -> int | None:
         """How long a call of a level runs until it yields; None: until it is asked to."""

@@ -26,7 +26,7 @@ class Strategy(TypedDict):
     fitness: float
 
 
-class Measured(msgspec.Struct):
+class Measurement(msgspec.Struct):
     """What came of a list of actions; `ok_s` is the time of all successes together, `told` orders by the last
     outcome.
     """
@@ -63,7 +63,7 @@ class ParamOptimizer:
         self._sink = sink
         self._loaded = False
         self._templates: list[tuple[str, Template]] | None = None
-        self._measured: dict[str, Measured] = {}
+        self._measured: dict[str, Measurement] = {}
 
     def init(self, templates: Sequence[Mapping[str, object]]) -> None:
         """Replace the strategies; outcomes of those that stay are kept.
@@ -108,7 +108,7 @@ class ParamOptimizer:
         if not 0 <= duration_s < math.inf:
             raise InvalidInput("duration_s", f"{duration_s!r} is not a number of seconds from 0")
         names = _actions(actions, "actions")
-        self._add(Measured(names, int(ok), int(not ok), duration_s if ok else 0.0))
+        self._add(Measurement(names, int(ok), int(not ok), duration_s if ok else 0.0))
         self._forget()
 
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
@@ -128,23 +128,23 @@ class ParamOptimizer:
 
     def _restore(self, facts: Iterable[tuple[str, object]]) -> None:
         self._templates = None
-        measured: list[tuple[str, Measured]] = []
+        measured: list[tuple[str, Measurement]] = []
         for key, value in facts:
             if key == _TEMPLATES:
                 self._templates = [_keyed(template) for template in msgspec.convert(value, list[dict[str, Any]])]
             else:
-                measured.append((key.removeprefix(_MEASURED), msgspec.convert(value, Measured)))
+                measured.append((key.removeprefix(_MEASURED), msgspec.convert(value, Measurement)))
         self._measured = dict(sorted(measured, key=lambda row: row[1].told))
 
     def _take(self, templates: list[Template]) -> None:
         self._templates = [_keyed(template) for template in templates]
         self._emit(_TEMPLATES, list(templates))
 
-    def _add(self, outcome: Measured) -> None:
+    def _add(self, outcome: Measurement) -> None:
         key = _key(outcome.actions)
-        known = self._measured.pop(key, None) or Measured(outcome.actions)
+        known = self._measured.pop(key, None) or Measurement(outcome.actions)
         latest = next(reversed(self._measured.values()), known)
-        self._measured[key] = Measured(
+        self._measured[key] = Measurement(
             outcome.actions,
             known.ok + outcome.ok,
             known.fail + outcome.fail,

@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from wsaios.components.state.tree import ABSENT, Absent, FactTree, parts_of
-from wsaios.components.state.watch import Callback, Watch, Write
+from wsaios.components.state.watch import Callback, StateWrite, Watch
 from wsaios.kernel.codec.json_value import JsonValue, bounded, checked, copied, same
 from wsaios.ports.change import Change, Sink
 
@@ -69,7 +69,7 @@ class StateStore:
         before = {stem: self._tree.read(parts_of(stem)) for stem in above}
         self._emit(self._tree.place(parts, new, bound=True))
         if not unchanged:
-            self._tell_all(Write(key, old, new), before)
+            self._tell_all(StateWrite(key, old, new), before)
 
     def snapshot(self) -> dict[str, JsonValue]:
         """An independent copy of everything."""
@@ -117,11 +117,11 @@ class StateStore:
             stored = None if isinstance(value, Absent) else {"value": value}
             self._sink(Change(self.component, key, stored))
 
-    def _tell_all(self, write: Write, before: dict[str, JsonValue | Absent]) -> None:
+    def _tell_all(self, write: StateWrite, before: dict[str, JsonValue | Absent]) -> None:
         for watch in tuple(self._watches):
             if watch.is_above(write.key):
                 found = self._tree.read(parts_of(watch.stem))
-                told = iter([Write(watch.stem, before.get(watch.stem, ABSENT), found)])
+                told = iter([StateWrite(watch.stem, before.get(watch.stem, ABSENT), found)])
             else:
                 told = watch.concerns(write)
             for key, old, new in told:

@@ -11,7 +11,7 @@ Callback = Callable[[str, JsonValue, JsonValue], object]
 WILDCARD: Final = "*"
 
 
-class Write(NamedTuple):
+class StateWrite(NamedTuple):
     """One write: the values at the very key that was set."""
 
     key: str
@@ -40,7 +40,7 @@ class Watch:
         """Whether a write at a deeper `key` changes what this exact watch looks at."""
         return self.exact and key.startswith(f"{self.stem}.")
 
-    def concerns(self, write: Write) -> Iterator[Write]:
+    def concerns(self, write: StateWrite) -> Iterator[StateWrite]:
         """What to tell of a write at or above what is watched."""
         if write.key == self.stem or (not self.exact and write.key.startswith(self.stem)):
             yield write
@@ -48,17 +48,17 @@ class Watch:
             rest = self.stem[len(write.key) + 1 :]
             yield from self._found(write, rest) if self.exact else self._leaves(write)
 
-    def _found(self, write: Write, rest: str) -> Iterator[Write]:
+    def _found(self, write: StateWrite, rest: str) -> Iterator[StateWrite]:
         old, new = (_dig(value, rest.split(".")) for value in write[1:])
         if not _equal(old, new):
-            yield Write(self.stem, old, new)
+            yield StateWrite(self.stem, old, new)
 
-    def _leaves(self, write: Write) -> Iterator[Write]:
+    def _leaves(self, write: StateWrite) -> Iterator[StateWrite]:
         old, new = (dict(_leaves(value, write.key)) for value in write[1:])
         for key in old | new:
             before, after = old.get(key, ABSENT), new.get(key, ABSENT)
             if key.startswith(self.stem) and not _equal(before, after):
-                yield Write(key, before, after)
+                yield StateWrite(key, before, after)
 
 
 def _equal(old: JsonValue | Absent, new: JsonValue | Absent) -> bool:

@@ -6,7 +6,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.engines.invoke.context import Context
-from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.mailbox import Mailbox
 from wsaios.engines.invoke.verdicts import GiveUp
@@ -90,7 +90,7 @@ class Arguments:
         self._contexts = contexts
         self._writer = writer
 
-    def of(self, run: Run) -> dict[str, Any]:
+    def of(self, run: Execution) -> dict[str, Any]:
         """The arguments by name for a work with one attempt.
 
         Raises:
@@ -104,7 +104,7 @@ class Arguments:
             found |= self.context(run, run.attempts)
         return found
 
-    def context(self, run: Run, attempts: Sequence[Attempt]) -> dict[str, Context]:
+    def context(self, run: Execution, attempts: Sequence[Attempt]) -> dict[str, Context]:
         """The Context for a call of these attempts, under the name of its parameter; empty when none is asked for."""
         name = run.handler.context
         if name is None:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from wsaios.engines.invoke.arguments import arguments_of
-from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.outcomes import failed, raised, returned, stopped, unawaited
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.refusal import refused_s
@@ -25,7 +25,7 @@ class BatchCall:
     rows may run at most once, or when it is metered.
     """
 
-    def __init__(self, run: Run, writer: JsonWriter) -> None:
+    def __init__(self, run: Execution, writer: JsonWriter) -> None:
         self._run = run
         self._writer = writer
         self._ended: list[Ended] = []

@@ -14,12 +14,12 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import MOST_AMOUNT, REQUESTS
 from wsaios.kernel.task import Failure
-from wsaios.ports.engine import Attempt, Noted
+from wsaios.ports.engine import Attempt, ProgressReport
 
 MAX_NOTE_CHARS: Final = 500
 
 
-class Call(Protocol):
+class CallState(Protocol):
     """What a context sees of the work it belongs to."""
 
     cancelled: bool
@@ -52,7 +52,7 @@ class Context:
 
     def __init__(
         self,
-        call: Call,
+        call: CallState,
         attempts: Sequence[Attempt],
         handler: str,
         post: "Callable[[Context], None]",
@@ -178,7 +178,7 @@ class Context:
             self._logger = structlog.get_logger().bind(task=ids, attempt=self.attempt, handler=self._handler)
         return self._logger
 
-    def unsent(self) -> list[Noted]:
+    def unsent(self) -> list[ProgressReport]:
         """What was said since the last time, one for each row; for the engine, on its loop."""
         self._dirty = False
         note, saved, used = self._note, self._saved, self._used
@@ -188,7 +188,7 @@ class Context:
             return []
         fraction, text = note
         news = saved if saved is not told_saved else None
-        notes = [Noted(each.task, each.fence, fraction, text, news) for each in self._attempts]
+        notes = [ProgressReport(each.task, each.fence, fraction, text, news) for each in self._attempts]
         notes[0].used = used
         return notes
 
@@ -213,3 +213,7 @@ def _amount(unit: str, value: object) -> float:
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= MOST_AMOUNT:
         raise InvalidInput(unit, f"must be a number from 0 to {MOST_AMOUNT:g}, not {value!r:.80}")
     return float(value)
+
+
+Call = CallState
+"""Alias of `CallState`; the public signatures of release 0.1.0 show this name."""

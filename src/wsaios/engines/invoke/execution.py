@@ -16,23 +16,23 @@ Key = tuple[int, int]
 class Lane(Protocol):
     """A pool of slots that runs works of one kind of handler."""
 
-    def begin(self, run: "Run") -> bool:
+    def begin(self, run: "Execution") -> bool:
         """Take a work; False when no worker can be had for it."""
 
-    def cancel(self, run: "Run") -> None:
+    def cancel(self, run: "Execution") -> None:
         """Ask a work to end; its end is reported when it comes."""
 
     def recall(self, *, whole: bool) -> None:
         """Give back what waits beyond the slots, unbegun; `whole`: all that has not begun."""
 
-    def overdue(self, run: "Run") -> None:
+    def overdue(self, run: "Execution") -> None:
         """What was armed for this work has come due."""
 
-    async def checkpoint(self, run: "Run") -> None:
+    async def checkpoint(self, run: "Execution") -> None:
         """A work comes to a point where it may yield."""
 
 
-class Run(msgspec.Struct, eq=False):
+class Execution(msgspec.Struct, eq=False):
     """A work, who runs it, and how far that has come; `keys` stand beside `attempts`, one each.
 
     `named` are the attempts whose end was asked for, `partly` gives the ends of a batched call as far as they are
@@ -49,7 +49,7 @@ class Run(msgspec.Struct, eq=False):
     handler: Handler
     lane: Lane
     task: asyncio.Task[None] | None = None
-    timer: "tuple[float, int, Run] | None" = None
+    timer: "tuple[float, int, Execution] | None" = None
     partly: Callable[[], list[Ended]] | None = None
     named: set[Key] | None = None
     begun_s: float = 0.0

@@ -4,7 +4,7 @@ import inspect
 from collections.abc import Coroutine, Iterable
 from typing import Any, Final
 
-from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.failures import failure_of, message_of
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.refusal import refused_s
@@ -56,7 +56,7 @@ def failed(attempts: Iterable[Attempt], kind: str, message: str, *, for_good: bo
     return [Ended(each.task, each.fence, verdict, failure=failure) for each in attempts]
 
 
-def stopped(run: Run, attempts: Iterable[Attempt]) -> list[Ended]:
+def stopped(run: Execution, attempts: Iterable[Attempt]) -> list[Ended]:
     """The ends of attempts that were made to end: timed out or cancelled."""
     verdict, failure = Verdict.CANCELLED, _CANCELLED
     if run.overdue:

@@ -8,11 +8,11 @@ from typing import Any
 
 from wsaios.engines.invoke.arguments import Arguments
 from wsaios.engines.invoke.batch_call import BatchCall
-from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.outcomes import raised, returned, stopped
 from wsaios.engines.local.slot_release import CALL
 from wsaios.engines.local.timed import Timed
-from wsaios.engines.local.tracker import Register
+from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.task import LaneSpec
 from wsaios.ports.engine import Ended, Yielded
@@ -26,7 +26,7 @@ class CoroutineLane:
     """
 
     def __init__(
-        self, spec: LaneSpec, register: Register, writer: JsonWriter, base: contextvars.Context, grace_s: float
+        self, spec: LaneSpec, register: Tracker, writer: JsonWriter, base: contextvars.Context, grace_s: float
     ) -> None:
         self.slots = spec.slots
         self._register = register
@@ -42,7 +42,7 @@ class CoroutineLane:
         """How many slots are free."""
         return max(0, self.slots - self._occupied)
 
-    def begin(self, run: Run) -> bool:
+    def begin(self, run: Execution) -> bool:
         """Start a work."""
         self._occupied += 1
         work: Coroutine[Any, Any, None] = self._batch(run) if run.handler.batched else self._single(run)
@@ -52,7 +52,7 @@ class CoroutineLane:
         run.task = self._register.loop.create_task(work, context=self._base.copy())
         return True
 
-    def cancel(self, run: Run) -> None:
+    def cancel(self, run: Execution) -> None:
         """Cancel the task of a work; it ends as cancelled unless its handler ends it otherwise."""
         if run.cancelled or run.task is None:
             return
@@ -61,7 +61,7 @@ class CoroutineLane:
         if not run.begun:
             self._finish(run, stopped(run, run.attempts))
 
-    def overdue(self, run: Run) -> None:
+    def overdue(self, run: Execution) -> None:
         """Cancel a work that used up its time; the second time, tell that it goes on."""
         if run.task is None:
             return
@@ -76,7 +76,7 @@ class CoroutineLane:
         else:
             self._finish(run, stopped(run, run.attempts))
 
-    def stand(self, run: Run, *, aside: bool) -> None:
+    def stand(self, run: Execution, *, aside: bool) -> None:
         """A call begins or ends one await for other tasks; its slot is free from the first to the last of them."""
         first = run.aside == 0
         away = run.away
@@ -89,7 +89,7 @@ class CoroutineLane:
     def recall(self, *, whole: bool) -> None:
         """Nothing: what is here has begun."""
 
-    async def checkpoint(self, run: Run) -> None:
+    async def checkpoint(self, run: Execution) -> None:
         """Yield when the call was asked to or has used up its time; else let others run for a moment.
 
         While it waits to go on it has no slot, and its time limit stands still.
@@ -135,7 +135,7 @@ class CoroutineLane:
         if tasks:
             await asyncio.wait(tasks, timeout=wait_s)
 
-    async def _single(self, run: Run) -> None:
+    async def _single(self, run: Execution) -> None:
         run.begun = True
         CALL.set((self, run))
         attempt = run.attempts[0]
@@ -150,7 +150,7 @@ class CoroutineLane:
             ended = stopped(run, run.attempts) if _stops(run, error) else raised(run.attempts, error)
         self._finish(run, ended)
 
-    async def _batch(self, run: Run) -> None:
+    async def _batch(self, run: Execution) -> None:
         run.begun = True
         CALL.set((self, run))
         call = BatchCall(run, self._writer)
@@ -173,11 +173,11 @@ class CoroutineLane:
                 call.raised(part, error)
         self._finish(run, call.over())
 
-    def _is_dropped(self, run: Run) -> bool:
+    def _is_dropped(self, run: Execution) -> bool:
         """Whether a coroutine is closed from outside, because its loop is gone, and did not raise this itself."""
         return asyncio.current_task(self._register.loop) is not run.task
 
-    def _finish(self, run: Run, ended: list[Ended]) -> None:
+    def _finish(self, run: Execution, ended: list[Ended]) -> None:
         if not run.closed:
             self._occupied -= not run.away
             if run.told:
@@ -190,6 +190,6 @@ class CoroutineLane:
                 run.resumed.set_result(None)
 
 
-def _stops(run: Run, error: BaseException) -> bool:
+def _stops(run: Execution, error: BaseException) -> bool:
     """Whether this is the end that was asked for, and not one of the handler's own."""
     return run.overdue or (run.cancelled and isinstance(error, asyncio.CancelledError))

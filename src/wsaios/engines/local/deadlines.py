@@ -6,7 +6,7 @@ from collections.abc import Callable
 from heapq import heapify, heappop, heappush
 from typing import Final
 
-from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.execution import Execution
 
 # Loops round timers to a millisecond; what is due within that is due.
 _SLACK_S: Final = 0.001
@@ -16,16 +16,16 @@ _TIDY_AT: Final = 256
 class Deadlines:
     """Calls `due(run)` once for each armed run whose time has come; each run has at most one deadline."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, due: Callable[[Run], None]) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, due: Callable[[Execution], None]) -> None:
         self._loop = loop
         self._due = due
-        self._heap: list[tuple[float, int, Run]] = []
+        self._heap: list[tuple[float, int, Execution]] = []
         self._number = 0
         self._gone = 0
         self._handle: asyncio.TimerHandle | None = None
         self._next_s = 0.0
 
-    def arm(self, run: Run, delay_s: float) -> None:
+    def arm(self, run: Execution, delay_s: float) -> None:
         """Set the deadline of a run `delay_s` from now, in place of the one it may have."""
         self.disarm(run)
         at_s = time.monotonic() + delay_s
@@ -35,7 +35,7 @@ class Deadlines:
         if self._handle is None or at_s < self._next_s:
             self._schedule(at_s)
 
-    def disarm(self, run: Run) -> None:
+    def disarm(self, run: Execution) -> None:
         """Take the deadline of a run back, if it has one."""
         if run.timer is None:
             return

@@ -6,14 +6,14 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Literal
 
-from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.outcomes import failed
 from wsaios.engines.local.coroutine_lane import CoroutineLane
 from wsaios.engines.local.process.lane import ProcessLane
 from wsaios.engines.local.slot_release import CALL
 from wsaios.engines.local.thread_lane import ThreadLane
-from wsaios.engines.local.tracker import Register, Warn, silent
+from wsaios.engines.local.tracker import Tracker, Warn, silent
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.task import LaneSpec
 from wsaios.ports.engine import AttemptRef, Capabilities, Engine, OutcomeSink, Receipt, Resumed, Work
@@ -59,13 +59,13 @@ class LocalEngine:
         self._grace_s = grace_s
         self._now_us = now_us
         self._warn = warn
-        self._register: Register | None = None
+        self._register: Tracker | None = None
         self._lanes: dict[str, CoroutineLane | ThreadLane | ProcessLane] = {}
 
     async def start(self, sink: OutcomeSink) -> None:
         """Be ready for `submit`; attempts see the context variables of this call, each a copy of its own."""
         await self.stop()
-        self._register = register = Register(asyncio.get_running_loop(), sink, self._warn)
+        self._register = register = Tracker(asyncio.get_running_loop(), sink, self._warn)
         base = contextvars.copy_context()
         for name, spec in self._specs.items():
             if spec.kind == "async":
@@ -75,7 +75,7 @@ class LocalEngine:
             else:
                 self._lanes[name] = ThreadLane(spec, register, self._writer, base, self._max_stuck)
 
-    def calling(self) -> Run | None:
+    def calling(self) -> Execution | None:
         """The call of this engine that the code which asks is part of or was begun by, unless that has ended."""
         _, run = CALL.get() or (None, None)
         return None if run is None or run.closed or run.lane not in self._lanes.values() else run
@@ -162,7 +162,7 @@ class LocalEngine:
         for lane in lanes.values():
             await lane.stop(self._grace_s)
 
-    def _take(self, register: Register, work: Work) -> Receipt:
+    def _take(self, register: Tracker, work: Work) -> Receipt:
         lane = self._lanes.get(work.lane)
         handler = self._handlers.get(work.handler)
         if lane is None or handler is None or not work.attempts or (len(work.attempts) > 1 and not handler.batched):

@@ -4,7 +4,7 @@ import os
 from types import TracebackType
 
 
-class Unforked:
+class ForkGuard:
     """Around code of the user: a process that was forked in there and comes back out of it ends here.
 
     Pipes, threads and the ledger belong to the process that entered. Its exit status is what Python would give it.

@@ -3,7 +3,7 @@
 from typing import Final
 
 from wsaios.kernel.task import LaneSpec
-from wsaios.ports.engine import AtHand
+from wsaios.ports.engine import Prefetch
 
 AHEAD_US: Final = 2_000.0
 """Calls that are as short as that together may wait in the pipe of one worker; longer ones wait in the lane."""
@@ -14,7 +14,7 @@ _SMOOTH: Final = 0.2
 _MUCH: Final = 2.0
 
 
-class Pace:
+class PrefetchEstimator:
     """The usual time of a row, by handler, smoothed over some calls; `lends`: more than the slots was asked for."""
 
     def __init__(self, spec: LaneSpec, workers: int) -> None:
@@ -38,7 +38,7 @@ class Pace:
         """Whether far more wait beyond the slots than may; a few more, after one call that took longer, may stay."""
         return ahead > self.rows(name) * _MUCH
 
-    def took(self, name: str, each_us: float) -> AtHand | None:
+    def took(self, name: str, each_us: float) -> Prefetch | None:
         """A call ended that took so long for each row; what is to report of that, if it changes much."""
         usual_us = self._usual_us.get(name, each_us)
         usual_us += (each_us - usual_us) * _SMOOTH
@@ -48,16 +48,16 @@ class Pace:
             return None
         return self._tell(name, usual_us)
 
-    def stands(self) -> list[AtHand]:
+    def stands(self) -> list[Prefetch]:
         """No worker gets any further: what is to report, so that nothing more waits beyond the slots until one does."""
-        reports = [AtHand(self._lane, name, 0) for name, (_, rows) in self._told.items() if rows]
+        reports = [Prefetch(self._lane, name, 0) for name, (_, rows) in self._told.items() if rows]
         self._told.clear()
         return reports
 
-    def _tell(self, name: str, usual_us: float) -> AtHand | None:
+    def _tell(self, name: str, usual_us: float) -> Prefetch | None:
         rows = self._workers * min(MOST_AHEAD, int(AT_HAND_US / usual_us))
         rows = max(0, rows - self._given)
         before = self._told[name][1] if name in self._told else 0
         self._told[name] = (usual_us, rows)
         self.lends = self.lends or rows > 0
-        return AtHand(self._lane, name, rows) if rows != before else None
+        return Prefetch(self._lane, name, rows) if rows != before else None

@@ -8,17 +8,17 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from typing import Final, Protocol
 
-from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.execution import Execution
 
 
-class Giver(Protocol):
+class SlotReleasingLane(Protocol):
     """A lane whose calls may stand aside."""
 
-    def stand(self, run: Run, *, aside: bool) -> None:
+    def stand(self, run: Execution, *, aside: bool) -> None:
         """A call begins or ends one await for other tasks."""
 
 
-CALL: Final[ContextVar[tuple[Giver | None, Run] | None]] = ContextVar("wsaios_call", default=None)
+CALL: Final[ContextVar[tuple[SlotReleasingLane | None, Execution] | None]] = ContextVar("wsaios_call", default=None)
 """The call that this code is part of, and its lane where calls of that may stand aside."""
 _NOTHING: Final = nullcontext()
 
@@ -30,7 +30,7 @@ def standing_aside() -> AbstractContextManager[None]:
 
 
 @contextmanager
-def _aside(lane: Giver, run: Run) -> Iterator[None]:
+def _aside(lane: SlotReleasingLane, run: Execution) -> Iterator[None]:
     lane.stand(run, aside=True)
     try:
         yield

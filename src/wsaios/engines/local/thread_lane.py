@@ -8,12 +8,12 @@ from queue import SimpleQueue
 
 from wsaios.engines.invoke.arguments import Arguments
 from wsaios.engines.invoke.batch_call import BatchCall
-from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.outcomes import raised, returned, stopped
-from wsaios.engines.local.forks import Unforked
-from wsaios.engines.local.prefetch import Pace
+from wsaios.engines.local.forks import ForkGuard
+from wsaios.engines.local.prefetch import PrefetchEstimator
 from wsaios.engines.local.slot_release import CALL
-from wsaios.engines.local.tracker import Register
+from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.task import LaneSpec
 from wsaios.ports.engine import Ended, Replaced
@@ -36,7 +36,7 @@ class ThreadLane:
     """
 
     def __init__(
-        self, spec: LaneSpec, register: Register, writer: JsonWriter, base: contextvars.Context, max_stuck: int | None
+        self, spec: LaneSpec, register: Tracker, writer: JsonWriter, base: contextvars.Context, max_stuck: int | None
     ) -> None:
         self._name = spec.name
         self.slots = spec.slots
@@ -45,11 +45,11 @@ class ThreadLane:
         self._writer = writer
         self._arguments = Arguments(register.contexts, writer)
         self._base = base
-        self._unforked = Unforked()
-        self._queue: SimpleQueue[Run | None] = SimpleQueue()
-        self._waiting: dict[Run, bool] = {}
+        self._unforked = ForkGuard()
+        self._queue: SimpleQueue[Execution | None] = SimpleQueue()
+        self._waiting: dict[Execution, bool] = {}
         self._over = register.mailbox(self._finish)
-        self._pace = Pace(spec, 1)
+        self._pace = PrefetchEstimator(spec, 1)
         self._patience: asyncio.TimerHandle | None = None
         self._moved_s = 0.0
         self._longer: dict[str, bool] = {}
@@ -66,7 +66,7 @@ class ThreadLane:
         """How many slots are free."""
         return max(0, self.slots - self._occupied)
 
-    def begin(self, run: Run) -> bool:
+    def begin(self, run: Execution) -> bool:
         """Hand a work to the threads; False when there is no thread and none can be started."""
         usable = self._threads - self._replaced
         if usable < self.slots and usable <= self._occupied and not self._start_thread() and not usable:
@@ -84,7 +84,7 @@ class ThreadLane:
             self._patience = self._register.loop.call_later(_PATIENCE_S, self._give_back)
         return True
 
-    def cancel(self, run: Run) -> None:
+    def cancel(self, run: Execution) -> None:
         """Take a work back that waits for a thread; a running one can only be asked, by `Context.cancelled`."""
         run.cancelled = True
         # Whoever pops it has it, this or the thread that was about to begin.
@@ -118,10 +118,10 @@ class ThreadLane:
         for name in names:
             self._take_back(name, self._pace.rows(name))
 
-    async def checkpoint(self, run: Run) -> None:
+    async def checkpoint(self, run: Execution) -> None:
         """Nothing: what runs here is no coroutine."""
 
-    def overdue(self, run: Run) -> None:
+    def overdue(self, run: Execution) -> None:
         """Tell that a work used up its time and replace its thread, unless it has not used it up yet."""
         self._over.collect()
         timeout_s = run.work.timeout_s
@@ -199,7 +199,7 @@ class ThreadLane:
             # A thread that waits must not keep the last payload and result alive.
             del run
 
-    def _single(self, run: Run) -> list[Ended]:
+    def _single(self, run: Execution) -> list[Ended]:
         context = self._base.copy()
         context.run(CALL.set, (None, run))
         try:
@@ -209,7 +209,7 @@ class ThreadLane:
         except BaseException as error:  # noqa: BLE001  # a handler may raise SystemExit; that ends its attempt, not the thread
             return raised(run.attempts, error)
 
-    def _batch(self, run: Run) -> list[Ended]:
+    def _batch(self, run: Execution) -> list[Ended]:
         call = BatchCall(run, self._writer)
         run.partly = call.over
         context = self._base.copy()
@@ -236,7 +236,7 @@ class ThreadLane:
         self._register.report(self._pace.stands())
         self.recall()
 
-    def _finish(self, over: tuple[Run, list[Ended], float]) -> None:
+    def _finish(self, over: tuple[Execution, list[Ended], float]) -> None:
         run, ended, took_s = over
         self._moved_s = time.monotonic()
         name = run.handler.name

@@ -5,20 +5,20 @@ from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final, TypeVar
 
 from wsaios.engines.invoke.context import Context
-from wsaios.engines.invoke.execution import Key, Lane, Run
+from wsaios.engines.invoke.execution import Execution, Key, Lane
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.mailbox import Mailbox
 from wsaios.engines.invoke.outcomes import stopped
 from wsaios.engines.local.deadlines import Deadlines
 from wsaios.ports.engine import (
-    Aside,
     Attempt,
     AttemptRef,
     Ended,
     Freed,
     OutcomeSink,
     Report,
-    Unbegun,
+    Returned,
+    SlotReleased,
     Work,
     WorkerLost,
 )
@@ -37,14 +37,14 @@ REMEMBERED: Final = 16_384
 """How many attempts that ended are surely known, so that a second submit of them is recognised."""
 
 
-class Register:
+class Tracker:
     """The one place where works come in and their ends go out; for the loop alone."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, sink: OutcomeSink, warn: Warn = silent) -> None:
         self.loop = loop
         self.warn = warn
         self.deadlines = Deadlines(loop, _overdue)
-        self.running: dict[Key, Run] = {}
+        self.running: dict[Key, Execution] = {}
         self._mailboxes: list[Mailbox[Any]] = []
         self.contexts: Mailbox[Context] = self.mailbox(self._note)
         self._recent: set[Key] = set()
@@ -64,7 +64,7 @@ class Register:
         self._mailboxes.append(box)
         return box
 
-    def admit(self, work: Work, handler: Handler, lane: Lane) -> Run | None:
+    def admit(self, work: Work, handler: Handler, lane: Lane) -> Execution | None:
         """A run for those attempts of the work that are new here; None when all were seen before."""
         running, recent, older = self.running, self._recent, self._older
         keys = [(attempt.task, attempt.fence) for attempt in work.attempts]
@@ -75,7 +75,7 @@ class Register:
                 break
         if not keys:
             return None
-        run = Run(work, attempts, keys, handler, lane)
+        run = Execution(work, attempts, keys, handler, lane)
         for key in keys:
             running[key] = run
         if not self._owed:
@@ -83,14 +83,14 @@ class Register:
         self._owed += 1
         return run
 
-    def forget(self, run: Run) -> None:
+    def forget(self, run: Execution) -> None:
         """Undo `admit` for a run that could not begin."""
         run.closed = True
         for key in run.keys:
             del self.running[key]
         self._settle(run)
 
-    def finish(self, run: Run, ended: Sequence[Ended]) -> None:
+    def finish(self, run: Execution, ended: Sequence[Ended]) -> None:
         """A run is over: report its ends, or its slot free if the ends were told before."""
         if run.closed or self._closed:
             return
@@ -113,7 +113,7 @@ class Register:
         if not self._flushing:
             self._soon()
 
-    def lose(self, run: Run, reason: str | None, output: str = "", *, begun: bool = True) -> None:
+    def lose(self, run: Execution, reason: str | None, output: str = "", *, begun: bool = True) -> None:
         """A run died with its worker, which held nothing else; None: it goes back unbegun."""
         if run.closed or self._closed:
             return
@@ -123,7 +123,7 @@ class Register:
             del self.running[key]
             self._recent.add(key)
         if reason is None:
-            self._reports += [Unbegun(*key) for key in run.keys]
+            self._reports += [Returned(*key) for key in run.keys]
         else:
             self._reports.append(WorkerLost([AttemptRef(*key) for key in run.keys], reason, output, begun))
         self._settle(run)
@@ -135,7 +135,7 @@ class Register:
             self._reports += reports
             self._soon()
 
-    def tell(self, run: Run) -> None:
+    def tell(self, run: Execution) -> None:
         """Report the ends of a run that is made to end but goes on, and keeps its slot."""
         self.contexts.collect()
         ends = run.partly() if run.partly else stopped(run, run.attempts)
@@ -145,14 +145,14 @@ class Register:
         self._settle(run)
         self._soon()
 
-    def stand(self, run: Run, *, aside: bool) -> None:
+    def stand(self, run: Execution, *, aside: bool) -> None:
         """Report that a run gives its slot away for a while, or takes it again."""
         task, fence = run.keys[0]
         # What was not waited for at all is not worth two reports.
-        if self._reports and self._reports[-1] == Aside(task, fence, back=aside):
+        if self._reports and self._reports[-1] == SlotReleased(task, fence, back=aside):
             self._reports.pop()
             return
-        self._reports.append(Aside(task, fence, back=not aside))
+        self._reports.append(SlotReleased(task, fence, back=not aside))
         self._soon()
 
     def flush(self) -> None:
@@ -206,7 +206,7 @@ class Register:
                 keys.append(key)
         return attempts, keys
 
-    def _settle(self, run: Run) -> None:
+    def _settle(self, run: Execution) -> None:
         run.told = True
         self._owed -= 1
         if not self._owed:
@@ -227,5 +227,5 @@ class Register:
         self.report(context.unsent())
 
 
-def _overdue(run: Run) -> None:
+def _overdue(run: Execution) -> None:
     run.lane.overdue(run)

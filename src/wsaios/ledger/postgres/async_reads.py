@@ -7,10 +7,10 @@ from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, Outcome, Shard, Task
 from wsaios.ledger.postgres import intake, records
 from wsaios.ledger.postgres.commit import undo
-from wsaios.ledger.postgres.connection import Link
+from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.driver.session import Session
-from wsaios.ledger.postgres.lookups import Answers
-from wsaios.ports.ledger import Answer, EndedAfter, Ends, LiveAfter, PausedKeys, Payload, Question, TaskView, Totals
+from wsaios.ledger.postgres.lookups import PostgresLookups
+from wsaios.ports.ledger import Answer, EndedAfter, Ends, LiveAfter, PausedKeys, Payload, Query, TaskView, Totals
 
 T = TypeVar("T")
 
@@ -76,7 +76,7 @@ async def unknown(session: Session, ids: Sequence[int]) -> list[int]:
     return [number for (number,) in await session.rows("unknown_ids", ids=list(ids))]
 
 
-async def asked(session: Session, question: Question) -> Answer:
+async def asked(session: Session, question: Query) -> Answer:
     """As `Reads.asked`."""
     return await _moment(session, _asked, question)
 
@@ -86,10 +86,10 @@ async def totals(session: Session) -> Totals:
     return await _moment(session, _totals)
 
 
-class LinkReads:
+class AsyncReads:
     """The same through a link: methods by the names of `Reads`, to be awaited."""
 
-    def __init__(self, link: Link) -> None:
+    def __init__(self, link: SharedConnection) -> None:
         self._link = link
 
     def __getattr__(self, name: str) -> Any:
@@ -106,8 +106,8 @@ async def _moment(session: Session, asking: Callable[..., Awaitable[T]], *given:
         await undo(session)
 
 
-async def _asked(session: Session, question: Question) -> Answer:
-    return await Answers(session).answer(question)
+async def _asked(session: Session, question: Query) -> Answer:
+    return await PostgresLookups(session).answer(question)
 
 
 async def _batch(session: Session, batch_id: int) -> Batch | None:
@@ -139,7 +139,7 @@ async def _view(session: Session, task_id: int) -> TaskView | None:
 
 
 async def _list(session: Session, states: Sequence[int], after: int, limit: int) -> list[TaskView]:
-    answers = Answers(session)
+    answers = PostgresLookups(session)
     views = [TaskView(shard=_NOWHERE, live=task) for task in await _live(session, answers, states, after, limit)]
     ended = tuple(state for state in states or ENDED if state in ENDED)
     if ended:
@@ -157,11 +157,13 @@ async def _totals(session: Session) -> Totals:
     left = await session.value("intake_total")
     if left:
         live[State.PENDING] = live.get(State.PENDING, 0) + left
-    paused = (await Answers(session).answer(PausedKeys())).facts
+    paused = (await PostgresLookups(session).answer(PausedKeys())).facts
     return Totals(live, ended, await session.value("size"), dict(await session.rows("totals_runs")), paused)
 
 
-async def _live(session: Session, answers: Answers, states: Sequence[int], after: int, limit: int) -> list[Task]:
+async def _live(
+    session: Session, answers: PostgresLookups, states: Sequence[int], after: int, limit: int
+) -> list[Task]:
     if not states:
         return (await answers.answer(LiveAfter(after, _ID_MAX, limit))).tasks
     found: list[Task] = []

@@ -8,7 +8,7 @@ from wsaios.kernel.errors import Fenced
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.rows import growth
-from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, OF_LIVE_TASKS, Prepared, Write, matched
+from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, OF_LIVE_TASKS, PreparedCommit, Write, matched
 from wsaios.ports.failpoints import Failpoint
 
 
@@ -49,7 +49,7 @@ class CommitWriter:
         self._lease_us = lease_us
         self.checkpoints = True
 
-    async def write(self, batch: Prepared) -> int:
+    async def write(self, batch: PreparedCommit) -> int:
         """Write everything in one transaction, or nothing; returns the rows that were purged.
 
         Raises:

@@ -24,7 +24,7 @@ def _sql() -> Mapping[str, Statement]:
     return named("opening", "intake", "reads", "answers", "commit")
 
 
-class Link:
+class SharedConnection:
     """One session at a time; statements take turns."""
 
     def __init__(self, url: str, *, heard: Callable[[], None] | None = None, channel: Channel = "out") -> None:

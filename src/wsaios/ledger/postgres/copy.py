@@ -16,10 +16,10 @@ from wsaios.ledger.postgres.driver.bridge import Bridge
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS, translated
 from wsaios.ledger.postgres.driver.session import Session, named
 from wsaios.ledger.postgres.ledger import PostgresLedger
-from wsaios.ledger.postgres.ownership import Gate
+from wsaios.ledger.postgres.ownership import LockAcquirer
 from wsaios.ledger.postgres.partitions import BY_DAY, make_for
 from wsaios.ledger.postgres.schema import found, require, upgrade
-from wsaios.ledger.transfer import LOWEST, PAGE_BYTES, PAGE_ROWS, Heights, Mark, Row, Table, size_of
+from wsaios.ledger.transfer import LOWEST, PAGE_BYTES, PAGE_ROWS, CopyProgress, HighWaterMarks, Row, Table, size_of
 from wsaios.ports.failpoints import Failpoint, nothing
 
 T = TypeVar("T")
@@ -28,7 +28,7 @@ _LEASE_US: Final = 10_000_000
 _PLACES: Final = ("first", "second", "third")
 
 
-class PostgresSide:
+class PostgresCopyEndpoint:
     """As `Side`."""
 
     def __init__(self, url: str, who: str, failpoint: Failpoint = nothing) -> None:
@@ -53,7 +53,7 @@ class PostgresSide:
         """As `Side.enter`."""
         return self._run(self._enter(make))
 
-    def own(self, word: str, heights: Heights = LOWEST) -> None:
+    def own(self, word: str, heights: HighWaterMarks = LOWEST) -> None:
         """As `Side.own`."""
         self._run(self._own(word, heights))
 
@@ -61,9 +61,9 @@ class PostgresSide:
         """As `Side.renew`."""
         self._run(self._hold(LOWEST))
 
-    def heights(self) -> Heights:
+    def heights(self) -> HighWaterMarks:
         """As `Side.heights`."""
-        return Heights(*self._run(self._owner())[1:])
+        return HighWaterMarks(*self._run(self._owner())[1:])
 
     def counts(self) -> dict[str, int]:
         """As `Side.counts`; through a connection of its own, so that the lease can be prolonged meanwhile."""
@@ -78,15 +78,15 @@ class PostgresSide:
         """As `Side.page`."""
         return self._run(self._page(table, after))
 
-    def mark(self) -> Mark | None:
+    def mark(self) -> CopyProgress | None:
         """As `Side.mark`."""
         return self._run(self._mark())
 
-    def begin(self, mark: Mark) -> None:
+    def begin(self, mark: CopyProgress) -> None:
         """As `Side.begin`."""
         self._run(self._begin(mark))
 
-    def add(self, table: Table, rows: Sequence[Row], mark: Mark) -> None:
+    def add(self, table: Table, rows: Sequence[Row], mark: CopyProgress) -> None:
         """As `Side.add`."""
         self._run(self._add(table, rows, mark))
 
@@ -94,7 +94,7 @@ class PostgresSide:
         """As `Side.check`."""
         return PostgresLedger(self._url).check(half=True)
 
-    def finish(self, heights: Heights) -> None:
+    def finish(self, heights: HighWaterMarks) -> None:
         """As `Side.finish`."""
         self._run(self._finish(heights))
 
@@ -118,7 +118,7 @@ class PostgresSide:
     async def _enter(self, make: bool) -> str:  # noqa: FBT001  # behind a keyword
         session = await Session.open(self._address, self._sql, "owner")
         try:
-            await Gate(self.name, self._address.schema, session).enter(_WAIT_S)
+            await LockAcquirer(self.name, self._address.schema, session).enter(_WAIT_S)
             made = await found(session, self.name, self._address.schema)
             if make and not (made and await session.value("copy_epoch")):
                 await upgrade(session, self.name, self._address.schema, self._failpoint)
@@ -130,7 +130,7 @@ class PostgresSide:
         self._opened = session
         return str(word)
 
-    async def _own(self, word: str, heights: Heights) -> None:
+    async def _own(self, word: str, heights: HighWaterMarks) -> None:
         holder = myself("client", self._who, time.time_ns() // 1000)
         given = {**asdict(holder), "slot": 0, "session": word, "now_us": holder.since_us, "lease_us": _LEASE_US}
         ((self._epoch, *_),) = await self._session.rows("owner_take", **given)
@@ -138,7 +138,7 @@ class PostgresSide:
         if heights.id_high:
             await self._session.value("copy_ids_raise", id_high=heights.id_high)
 
-    async def _hold(self, heights: Heights) -> None:
+    async def _hold(self, heights: HighWaterMarks) -> None:
         owner = {"epoch": self._epoch, "id_high": heights.id_high, "now_us": heights.clock_us}
         await hold(self._session, self.name, owner, _LEASE_US)
 
@@ -164,20 +164,20 @@ class PostgresSide:
         given = {**dict(zip(_PLACES, after, strict=False)), "limit": PAGE_ROWS}
         return [tuple(row) for row in await self._session.page(f"copy_read_{table.name}", enough, **given)]
 
-    async def _mark(self) -> Mark | None:
+    async def _mark(self) -> CopyProgress | None:
         if not await self._session.value("copying_there"):
             return None
         ((source, word, place, last, rows),) = await self._session.rows("copy_mark_read")
-        return Mark(source, word, place, tuple(msgspec.msgpack.decode(last)), rows)
+        return CopyProgress(source, word, place, tuple(msgspec.msgpack.decode(last)), rows)
 
-    async def _begin(self, mark: Mark) -> None:
+    async def _begin(self, mark: CopyProgress) -> None:
         async def make() -> None:
             await self._session.change("copy_mark_make", {})
             await self._session.change("copy_mark_begin", _marked(mark))
 
         await self._write(make)
 
-    async def _add(self, table: Table, rows: Sequence[Row], mark: Mark) -> None:
+    async def _add(self, table: Table, rows: Sequence[Row], mark: CopyProgress) -> None:
         async def put() -> None:
             await self._hold(LOWEST)
             if table.name in BY_DAY:
@@ -188,7 +188,7 @@ class PostgresSide:
 
         await self._write(put)
 
-    async def _finish(self, heights: Heights) -> None:
+    async def _finish(self, heights: HighWaterMarks) -> None:
         async def unmark() -> None:
             await self._hold(LOWEST)
             given = {"epoch": self._epoch, "next": heights.epoch, "clean": heights.clean}
@@ -216,6 +216,6 @@ class PostgresSide:
         await session.close()
 
 
-def _marked(mark: Mark) -> dict[str, Any]:
+def _marked(mark: CopyProgress) -> dict[str, Any]:
     given = mark._asdict()
     return {**given, "place": given.pop("table"), "last": msgspec.msgpack.encode(mark.last)}

@@ -7,45 +7,45 @@ import msgspec
 
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.kernel.ids import IdRange, encode
-from wsaios.kernel.intake import LEFT, Kind, Leaving, Left, LeftBatch, LeftRows
+from wsaios.kernel.intake import LEFT, IntakeBatch, IntakeKind, IntakeRecord, IntakeRows, IntakeTask
 from wsaios.kernel.stage import put_stages
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, Body, NewTask, Shard, Task, grade_of
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ports.ledger import Payload, TaskView
 
-_CALLS: Final = msgspec.msgpack.Decoder(list[Left])
-_HEAD: Final = msgspec.msgpack.Decoder(LeftBatch)
-_ROWS: Final = msgspec.msgpack.Decoder(LeftRows)
+_CALLS: Final = msgspec.msgpack.Decoder(list[IntakeTask])
+_HEAD: Final = msgspec.msgpack.Decoder(IntakeBatch)
+_ROWS: Final = msgspec.msgpack.Decoder(IntakeRows)
 
 
-def leavings_of(rows: list[Any]) -> list[Leaving]:
+def leavings_of(rows: list[Any]) -> list[IntakeRecord]:
     """Rows of the intake."""
-    return [Leaving(*row) for row in rows]
+    return [IntakeRecord(*row) for row in rows]
 
 
-def calls_of(leaving: Leaving) -> list[tuple[int, Left]]:
+def calls_of(leaving: IntakeRecord) -> list[tuple[int, IntakeTask]]:
     """The tasks of a row that is not the head of a batch, each with its id."""
     ids = IdRange(leaving.first, leaving.length).span(0, leaving.length)
-    if leaving.kind == Kind.TASKS:
+    if leaving.kind == IntakeKind.TASKS:
         return list(zip(ids, _CALLS.decode(leaving.body), strict=True))
     part = _ROWS.decode(leaving.body)
     task, given = part.like.task, part.like.given
-    calls = [Left(msgspec.structs.replace(task, payload=payload), given) for payload in part.rows]
+    calls = [IntakeTask(msgspec.structs.replace(task, payload=payload), given) for payload in part.rows]
     return list(zip(ids, calls, strict=True))
 
 
-def tasks_like(leaving: Leaving) -> list[NewTask]:
+def tasks_like(leaving: IntakeRecord) -> list[NewTask]:
     """The tasks of a row, or what the rows of its batch are like; none where it cannot be read."""
     with suppress(msgspec.MsgspecError):
-        if leaving.kind == Kind.TASKS:
+        if leaving.kind == IntakeKind.TASKS:
             return [left.task for _, left in calls_of(leaving)]
-        if leaving.kind == Kind.BATCH:
+        if leaving.kind == IntakeKind.BATCH:
             return [_HEAD.decode(leaving.body).like.task]
     return []
 
 
-def batch_of(leaving: Leaving) -> Batch:
+def batch_of(leaving: IntakeRecord) -> Batch:
     """The batch of a head."""
     head = _HEAD.decode(leaving.body)
     put_stages(head.meta, head.like.task.then)
@@ -72,7 +72,7 @@ async def view_of(session: Session, number: int) -> TaskView | None:
         LedgerUnavailable: this version cannot read it.
     """
     for leaving in leavings_of(await session.rows("intake_of", id=number)):
-        if leaving.kind == Kind.BATCH:
+        if leaving.kind == IntakeKind.BATCH:
             continue
         try:
             return next((_view(leaving, *call) for call in calls_of(leaving) if call[0] == number), None)
@@ -100,7 +100,7 @@ async def views_after(session: Session, after: int, limit: int) -> list[TaskView
 async def batch_in(session: Session, number: int) -> Batch | None:
     """A batch whose head is in the intake and can be read, or None."""
     for leaving in leavings_of(await session.rows("intake_of", id=number)):
-        if leaving.kind == Kind.BATCH and leaving.first == number:
+        if leaving.kind == IntakeKind.BATCH and leaving.first == number:
             with suppress(msgspec.MsgspecError):
                 return batch_of(leaving)
     return None
@@ -115,7 +115,7 @@ async def batches_in(session: Session, limit: int) -> list[Batch]:
     return batches
 
 
-def _view(leaving: Leaving, number: int, left: Left) -> TaskView:
+def _view(leaving: IntakeRecord, number: int, left: IntakeTask) -> TaskView:
     new, at_us, state = left.task, leaving.at_us, State.PENDING
     shard = Shard(0, new.lane, new.tenant, new.handler, leaving.batch, new.concurrency_key, grade_of(new.priority))
     body = Body(at_us, new.priority, deadline_us=new.deadline_us, options=new.options, traceparent=new.traceparent)

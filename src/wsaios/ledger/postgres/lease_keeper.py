@@ -18,7 +18,7 @@ _LOOKS: Final = 10
 """So often in a lease."""
 
 
-class Witness:
+class LeaseKeeper:
     """Speaks for a session only while its bytes come or go: not for a process or a network that stands still."""
 
     def __init__(self, connect: Callable[[], Awaitable[Session]], lease_s: float) -> None:

@@ -19,17 +19,17 @@ from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.driver.bridge import Bridge
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS, translated
 from wsaios.ledger.postgres.driver.session import Session, named
-from wsaios.ledger.postgres.lease_keeper import Witness
-from wsaios.ledger.postgres.lookups import Answers
-from wsaios.ledger.postgres.ownership import Gate
+from wsaios.ledger.postgres.lease_keeper import LeaseKeeper
+from wsaios.ledger.postgres.lookups import PostgresLookups
+from wsaios.ledger.postgres.ownership import LockAcquirer
 from wsaios.ledger.postgres.partitions import make_ahead
 from wsaios.ledger.postgres.pruning import Pruner, contradictions
 from wsaios.ledger.postgres.reads import PostgresReads
 from wsaios.ledger.postgres.rows import MAKERS
 from wsaios.ledger.postgres.schema import refuse_half, require, upgrade
-from wsaios.ledger.prepared import Prepared, prepare
+from wsaios.ledger.prepared import PreparedCommit, prepare
 from wsaios.ports.failpoints import Failpoint, nothing
-from wsaios.ports.ledger import Commit, Committed, Opening, Reads
+from wsaios.ports.ledger import Commit, Committed, Reads, RecoveryState
 
 T = TypeVar("T")
 
@@ -45,7 +45,7 @@ class _Owned:
     def __init__(self, ledger: str, session: Session, failpoint: Failpoint, lease_us: int) -> None:
         self.session = session
         self.writer = CommitWriter(ledger, session, failpoint, lease_us)
-        self.answers = Answers(session)
+        self.answers = PostgresLookups(session)
         self.pruner = Pruner(ledger, session, failpoint, lease_us)
         self.sound = True
 
@@ -72,7 +72,7 @@ class PostgresLedger:
         self._lock_wait_s = lock_wait_s
         self._lease_us = int(lease_s * 1e6)
         self._sql = named("commit", "answers", "opening", "reads", "upkeep", "intake")
-        self._witness = Witness(partial(Session.open, self._address, self._sql, "reader"), lease_s)
+        self._witness = LeaseKeeper(partial(Session.open, self._address, self._sql, "reader"), lease_s)
         self._gate = threading.RLock()
         self._bridge = Bridge()
         self._holder: Holder | None = None
@@ -83,11 +83,11 @@ class PostgresLedger:
         self._renewed_s = float("-inf")
         self._reader: PostgresReads | None = None
 
-    def open(self, now_us: int, who: str) -> Opening:
+    def open(self, now_us: int, who: str) -> RecoveryState:
         """As `Ledger.open`; `who` is what a second owner is told about this one."""
         return self._open(myself("owner", who, now_us))
 
-    def open_as_client(self, now_us: int, who: str) -> Opening:
+    def open_as_client(self, now_us: int, who: str) -> RecoveryState:
         """Hold the ledger for one commit while no owner lives; ids are made in slot 0. Otherwise as `open`."""
         return self._open(myself("client", who, now_us))
 
@@ -99,7 +99,7 @@ class PostgresLedger:
         """As `Ledger.commit`."""
         return self._commit(prepare(self.name, batch, MAKERS))
 
-    def reopen(self, now_us: int) -> Opening:
+    def reopen(self, now_us: int) -> RecoveryState:
         """As `Ledger.reopen`.
 
         Raises:
@@ -177,7 +177,7 @@ class PostgresLedger:
             self._holder = None
             self._renewed_s = float("-inf")
 
-    def _commit(self, batch: Prepared) -> Committed:
+    def _commit(self, batch: PreparedCommit) -> Committed:
         with self._gate:
             owned = self._sound()
             return self._run(owned, self._witness.beside(owned.session, self._write(owned, batch), self._renew))
@@ -191,7 +191,7 @@ class PostgresLedger:
             owned.sound = False
             raise
 
-    async def _write(self, owned: _Owned, batch: Prepared) -> Committed:
+    async def _write(self, owned: _Owned, batch: PreparedCommit) -> Committed:
         purged, began_s = 0, time.monotonic()
         if batch.families:
             purged = await owned.writer.write(batch)
@@ -213,7 +213,7 @@ class PostgresLedger:
         await hold(session, self.name, {"epoch": self._epoch, "id_high": 0, "now_us": 0}, self._lease_us)
         self._renewed_s = began_s
 
-    def _open(self, holder: Holder) -> Opening:
+    def _open(self, holder: Holder) -> RecoveryState:
         with self._gate:
             if self._holder is not None:
                 raise LedgerOwned(self.name, f"this very object, opened as {self._holder.who!r}")
@@ -226,11 +226,11 @@ class PostgresLedger:
             self._holder = holder
             return opening
 
-    async def _begin(self, holder: Holder) -> Opening:
+    async def _begin(self, holder: Holder) -> RecoveryState:
         """Connect, take the lock, bring the schema up to date, raise the epoch and read what an owner needs."""
         session = await Session.open(self._address, self._sql, "owner")
         try:
-            await Gate(self.name, self._address.schema, session).enter(self._lock_wait_s, self.lease_s)
+            await LockAcquirer(self.name, self._address.schema, session).enter(self._lock_wait_s, self.lease_s)
             self._failpoint("open.locked")
             await upgrade(session, self.name, self._address.schema, self._failpoint)
             await refuse_half(session, self.name)
@@ -240,7 +240,7 @@ class PostgresLedger:
             await session.close()
             raise
 
-    async def _begin_again(self, holder: Holder) -> Opening:
+    async def _begin_again(self, holder: Holder) -> RecoveryState:
         owned, self._owned = self._owned, None
         if owned is not None and owned.sound:
             session = owned.session
@@ -251,14 +251,14 @@ class PostgresLedger:
             session = await Session.open(self._address, self._sql, "owner")
         try:
             if owned is None or session is not owned.session:
-                gate = Gate(self.name, self._address.schema, session)
+                gate = LockAcquirer(self.name, self._address.schema, session)
                 await gate.enter_again(self._mine, self._old_pid, self._lock_wait_s, Fenced(self.name, self._epoch))
             return await self._witness.beside(session, self._take(session, holder), self._renew)
         except BaseException:
             await session.close()
             raise
 
-    async def _take(self, session: Session, holder: Holder) -> Opening:
+    async def _take(self, session: Session, holder: Holder) -> RecoveryState:
         began_s = time.monotonic()
         wanted = 0 if holder.kind == "client" else None
         # Noted before it is written: whether it was is unknown when the connection breaks here.
@@ -277,7 +277,7 @@ class PostgresLedger:
         if holder.kind == "owner":
             await make_ahead(session, holder.since_us)
         ready = [shard for (shard,) in await session.rows("shards_ready")]
-        opening = Opening(
+        opening = RecoveryState(
             epoch=epoch,
             slot=slot,
             id_high=id_high,
@@ -313,7 +313,7 @@ class PostgresLedger:
     async def _seen(self) -> Holder | None:
         session = await Session.open(self._address, self._sql, "upkeep")
         try:
-            claim = await Gate(self.name, self._address.schema, session).claim()
+            claim = await LockAcquirer(self.name, self._address.schema, session).claim()
             return None if claim is None or claim.free else claim.holder
         finally:
             await session.close()
@@ -338,9 +338,9 @@ class PostgresLedger:
         return self._owned
 
 
-class VisitedPostgresLedger(PostgresLedger):
+class TemporaryPostgresLedger(PostgresLedger):
     """A ledger that a client holds for a moment while no owner lives."""
 
-    def open(self, now_us: int, who: str) -> Opening:
+    def open(self, now_us: int, who: str) -> RecoveryState:
         """As `Ledger.open`, but a starting owner waits for this holder; ids are made in the ledger's own slot."""
         return self.open_as_client(now_us, who)

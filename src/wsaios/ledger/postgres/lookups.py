@@ -27,7 +27,7 @@ from wsaios.ports.ledger import (
     LiveAfter,
     PausedKeys,
     Payload,
-    Question,
+    Query,
     ReadyAfter,
     ResultsOf,
     RunsBefore,
@@ -36,14 +36,14 @@ from wsaios.ports.ledger import (
 )
 
 
-class Answers:
+class PostgresLookups:
     """Reads through one session what questions ask for."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
 
     @singledispatchmethod
-    async def answer(self, question: Question) -> Answer:
+    async def answer(self, question: Query) -> Answer:
         """The answer as of now."""
         raise TypeError(f"{type(question).__name__} is no question to a ledger")
 
@@ -51,7 +51,7 @@ class Answers:
         """Bytes by task; `name` is the statement that finds them."""
         return records.payloads_of(await self._session.rows(name, ids=ids))
 
-    async def shards(self, questions: Sequence[Question], answers: Sequence[Answer]) -> list[Shard]:
+    async def shards(self, questions: Sequence[Query], answers: Sequence[Answer]) -> list[Shard]:
         """Those of the tasks and outcomes in answers, but for `ReadyAfter`."""
         found: set[int] = set()
         for question, answer in zip(questions, answers, strict=True):

@@ -22,7 +22,7 @@ _WRITING_S: Final = 0.2
 _GRACE_S: Final = 0.5
 
 
-class Claim(NamedTuple):
+class OwnerClaim(NamedTuple):
     """What the owner's row says; `session` is a word that each opening makes up for itself.
 
     `left_us` is None when that owner left, and below 0 when its lease is over. `gone`: its process is not there, and no
@@ -46,7 +46,7 @@ class Claim(NamedTuple):
         return self.left_us is not None and self.left_us < 0 and not self.gone
 
 
-async def claim_of(session: Session) -> Claim:
+async def claim_of(session: Session) -> OwnerClaim:
     """What the owner's row of a ledger says.
 
     Raises:
@@ -63,7 +63,7 @@ async def claim_of(session: Session) -> Claim:
         # It waits for a lock, a slow disk or a slow way: it is not silent, and another one would wait there too.
         left_us = 0
     # A container may have the name of this machine and processes of its own.
-    return Claim(named, holder, left_us, gone and locked is None, clean)
+    return OwnerClaim(named, holder, left_us, gone and locked is None, clean)
 
 
 async def _as_login(session: Session, name: str, pid: int) -> Any:
@@ -76,7 +76,7 @@ async def _as_login(session: Session, name: str, pid: int) -> Any:
             await session.change("role_usual", {})
 
 
-class Gate:
+class LockAcquirer:
     """The way to the lock of a ledger, for one session."""
 
     def __init__(self, ledger: str, schema: str, session: Session) -> None:
@@ -141,14 +141,14 @@ class Gate:
         """Give the lock back."""
         await self._session.value("lock_release", schema=self._schema)
 
-    async def claim(self) -> Claim | None:
+    async def claim(self) -> OwnerClaim | None:
         """What the owner's row says; None while there is no ledger."""
         ours, _ = await tables_in(self._session, self._ledger, self._schema)
         if not ours:
             return None
         return await claim_of(self._session)
 
-    async def _judge(self, claim: Claim | None, waited_s: float, wait_s: float) -> None:
+    async def _judge(self, claim: OwnerClaim | None, waited_s: float, wait_s: float) -> None:
         """Go on waiting for a lock that another session has, or raise with the name of its holder."""
         if claim is None or claim.left_us is None:
             # Whoever took the lock is about to write its name, unless it stands still.
@@ -180,5 +180,5 @@ class Gate:
             raise LedgerUnavailable(self._ledger, reason) from error
 
 
-def _left_s(claim: Claim | None) -> float:
+def _left_s(claim: OwnerClaim | None) -> float:
     return 0.0 if claim is None or claim.left_us is None else claim.left_us / 1e6

@@ -81,7 +81,7 @@ class _Count:
         self.shards: Counter[int] = Counter()
 
 
-class Days:
+class Partitions:
     """Drops days, oldest first, each in a transaction of its own."""
 
     def __init__(self, ledger: str, session: Session, lease_us: int) -> None:

@@ -7,7 +7,7 @@ import asyncpg
 
 from wsaios.ledger.postgres.commit import hold, undo
 from wsaios.ledger.postgres.driver.session import Session
-from wsaios.ledger.postgres.partitions import Days
+from wsaios.ledger.postgres.partitions import Partitions
 from wsaios.ledger.postgres.rows import growth
 from wsaios.ledger.prepared import CHECKS, OF_ENDED_TASKS
 from wsaios.ports.failpoints import Failpoint
@@ -21,7 +21,7 @@ class Pruner:
         self._ledger = ledger
         self._session = session
         self._lease_us = lease_us
-        self._days = Days(ledger, session, lease_us)
+        self._days = Partitions(ledger, session, lease_us)
         self._from_us = 0
         self._beyond = 0
 

@@ -7,12 +7,12 @@ from typing import TypeVar
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.task import Batch, Outcome
 from wsaios.ledger.postgres import async_reads
-from wsaios.ledger.postgres.driver.address import Address
+from wsaios.ledger.postgres.driver.address import PostgresAddress
 from wsaios.ledger.postgres.driver.bridge import Bridge
 from wsaios.ledger.postgres.driver.errors import LOST, translated
 from wsaios.ledger.postgres.driver.session import Session, Statement
 from wsaios.ledger.postgres.schema import refuse_half, require
-from wsaios.ports.ledger import Answer, Ends, Question, TaskView, Totals
+from wsaios.ports.ledger import Answer, Ends, Query, TaskView, Totals
 
 T = TypeVar("T")
 
@@ -20,7 +20,7 @@ T = TypeVar("T")
 class PostgresReads:
     """`Reads` through a connection of their own; each call sees one moment of the ledger."""
 
-    def __init__(self, address: Address, sql: Mapping[str, Statement]) -> None:
+    def __init__(self, address: PostgresAddress, sql: Mapping[str, Statement]) -> None:
         """Connect.
 
         Raises:
@@ -76,7 +76,7 @@ class PostgresReads:
         """As `Reads.ended_ids`."""
         return self._run(lambda session: async_reads.ended_ids(session, first, last, limit))
 
-    def asked(self, question: Question) -> Answer:
+    def asked(self, question: Query) -> Answer:
         """As `Reads.asked`."""
         return self._run(lambda session: async_reads.asked(session, question))
 

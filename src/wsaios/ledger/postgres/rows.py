@@ -8,7 +8,7 @@ import msgspec
 
 from wsaios.kernel.task import Batch, BatchState, Failure, Task
 from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, PASSED, Makers, Write, as_json
-from wsaios.ports.ledger import Commit, Passed, Payload
+from wsaios.ports.ledger import Commit, Payload, StageAdvance
 
 
 def growth(shards: Iterable[int], step: int) -> dict[str, list[int]]:
@@ -30,7 +30,7 @@ def _array(values: Sequence[int | str | None]) -> str:
     return f"{{{as_json(values)[1:-1]}}}"
 
 
-def _bytes(name: str, payloads: Sequence[Payload | Passed]) -> list[Write]:
+def _bytes(name: str, payloads: Sequence[Payload | StageAdvance]) -> list[Write]:
     columns = {
         "ids": _array([item.id for item in payloads]),
         "codecs": _array([item.codec for item in payloads]),

@@ -8,7 +8,7 @@ import apsw
 import msgspec
 
 from wsaios.kernel.errors import Fenced
-from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, OF_LIVE_TASKS, Prepared, Write, as_json, matched
+from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, OF_LIVE_TASKS, PreparedCommit, Write, as_json, matched
 from wsaios.ports.failpoints import Failpoint
 
 _PAIRS: Final = msgspec.json.Decoder(list[tuple[int, int]])
@@ -37,7 +37,7 @@ class CommitWriter:
         self._failpoint = failpoint
         self.checkpoints = bool(connection.execute(sql["checkpoints_any"]).get)
 
-    def write(self, batch: Prepared) -> int:
+    def write(self, batch: PreparedCommit) -> int:
         """Write everything in one transaction, or nothing; returns the rows that were purged.
 
         Raises:

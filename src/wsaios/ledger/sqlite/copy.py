@@ -17,14 +17,14 @@ from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ledger.sqlite.connection import connect, translated, write_ahead
 from wsaios.ledger.sqlite.schema import require, upgrade, version_of
 from wsaios.ledger.statements import statements
-from wsaios.ledger.transfer import LOWEST, PAGE_BYTES, PAGE_ROWS, Heights, Mark, Row, Table, size_of
+from wsaios.ledger.transfer import LOWEST, PAGE_BYTES, PAGE_ROWS, CopyProgress, HighWaterMarks, Row, Table, size_of
 from wsaios.ports.failpoints import Failpoint, nothing
 
 _WAIT_S: Final = 5.0
 _PLACES: Final = ("first", "second", "third")
 
 
-class SqliteSide:
+class SqliteCopyEndpoint:
     """As `Side`."""
 
     def __init__(self, place: Location, who: str, failpoint: Failpoint = nothing) -> None:
@@ -60,7 +60,7 @@ class SqliteSide:
             self._lock.undo()
             raise
 
-    def own(self, word: str, heights: Heights = LOWEST) -> None:
+    def own(self, word: str, heights: HighWaterMarks = LOWEST) -> None:
         """As `Side.own`."""
         holder = myself("client", self._who, time.time_ns() // 1000)
         given = {**asdict(holder), "slot": 0, "session": word, "now_us": holder.since_us}
@@ -74,11 +74,11 @@ class SqliteSide:
     def renew(self) -> None:
         """As `Side.renew`; the lock has no end."""
 
-    def heights(self) -> Heights:
+    def heights(self) -> HighWaterMarks:
         """As `Side.heights`."""
         with translated(self.name):
             _, epoch, id_high, clock_us, clean, waiting = self._owner()
-            return Heights(epoch, id_high, clock_us, bool(clean), waiting)
+            return HighWaterMarks(epoch, id_high, clock_us, bool(clean), waiting)
 
     def counts(self) -> dict[str, int]:
         """As `Side.counts`."""
@@ -99,15 +99,15 @@ class SqliteSide:
                     break
         return found
 
-    def mark(self) -> Mark | None:
+    def mark(self) -> CopyProgress | None:
         """As `Side.mark`."""
         with translated(self.name):
             if not self._connection.execute(self._sql["copying_there"]).get:
                 return None
             source, word, place, last, rows = self._connection.execute(self._sql["copy_mark_read"]).get
-            return Mark(source, word, place, tuple(msgspec.msgpack.decode(last)), rows)
+            return CopyProgress(source, word, place, tuple(msgspec.msgpack.decode(last)), rows)
 
-    def begin(self, mark: Mark) -> None:
+    def begin(self, mark: CopyProgress) -> None:
         """As `Side.begin`."""
 
         def make(connection: apsw.Connection) -> None:
@@ -116,7 +116,7 @@ class SqliteSide:
 
         self._write(make)
 
-    def add(self, table: Table, rows: Sequence[Row], mark: Mark) -> None:
+    def add(self, table: Table, rows: Sequence[Row], mark: CopyProgress) -> None:
         """As `Side.add`."""
 
         def put(connection: apsw.Connection) -> None:
@@ -133,7 +133,7 @@ class SqliteSide:
         """As `Side.check`."""
         return SqliteLedger(self._path).check(half=True)
 
-    def finish(self, heights: Heights) -> None:
+    def finish(self, heights: HighWaterMarks) -> None:
         """As `Side.finish`."""
 
         def unmark(connection: apsw.Connection) -> None:
@@ -159,7 +159,7 @@ class SqliteSide:
         owner: Row = self._connection.execute(self._sql["copy_owner"]).get
         return owner
 
-    def _advance(self, heights: Heights) -> None:
+    def _advance(self, heights: HighWaterMarks) -> None:
         given = {"epoch": self._epoch, "id_high": heights.id_high, "clock_us": heights.clock_us}
         self._connection.execute(self._sql["copy_owner_raise"], given)
         if self._connection.changes() != 1:
@@ -195,6 +195,6 @@ def _truths(row: Row, booleans: Sequence[int]) -> Row:
     return tuple(changed)
 
 
-def _marked(mark: Mark) -> dict[str, Any]:
+def _marked(mark: CopyProgress) -> dict[str, Any]:
     given = mark._asdict()
     return {**given, "place": given.pop("table"), "last": msgspec.msgpack.encode(mark.last)}

@@ -19,7 +19,7 @@ from wsaios.kernel.run import Run
 from wsaios.kernel.task import Batch, Shard, Task
 from wsaios.ledger.location import locate
 from wsaios.ledger.ownership import Holder, OwnerLock, myself
-from wsaios.ledger.prepared import Prepared, prepare
+from wsaios.ledger.prepared import PreparedCommit, prepare
 from wsaios.ledger.sqlite.commit import CommitWriter
 from wsaios.ledger.sqlite.connection import (
     Synchronous,
@@ -29,14 +29,14 @@ from wsaios.ledger.sqlite.connection import (
     translated,
     write_ahead,
 )
-from wsaios.ledger.sqlite.lookups import Answers
+from wsaios.ledger.sqlite.lookups import SqliteLookups
 from wsaios.ledger.sqlite.pruning import Pruner, contradictions
 from wsaios.ledger.sqlite.reads import SqliteReads
 from wsaios.ledger.sqlite.rows import MAKERS
 from wsaios.ledger.sqlite.schema import refuse_half, require, upgrade
 from wsaios.ledger.statements import statements
 from wsaios.ports.failpoints import Failpoint, nothing
-from wsaios.ports.ledger import Commit, Committed, Opening, Reads
+from wsaios.ports.ledger import Commit, Committed, Reads, RecoveryState
 
 _SHARDS: Final = msgspec.json.Decoder(list[Shard])
 _BATCHES: Final = msgspec.json.Decoder(list[Batch])
@@ -53,7 +53,7 @@ class _Session:
     def __init__(self, ledger: str, connection: apsw.Connection, sql: Mapping[str, str], failpoint: Failpoint) -> None:
         self.connection = connection
         self.writer = CommitWriter(ledger, connection, sql, failpoint)
-        self.answers = Answers(connection, sql)
+        self.answers = SqliteLookups(connection, sql)
         self.pruner = Pruner(ledger, connection, sql, failpoint)
         self.sound = True
 
@@ -95,11 +95,11 @@ class SqliteLedger:
         self._file: tuple[int, int] | None = None
         self._readers: WeakSet[SqliteReads] = WeakSet()
 
-    def open(self, now_us: int, who: str) -> Opening:
+    def open(self, now_us: int, who: str) -> RecoveryState:
         """As `Ledger.open`; `who` is what a second owner is told about this one."""
         return self._open(myself("owner", who, now_us))
 
-    def open_as_client(self, now_us: int, who: str) -> Opening:
+    def open_as_client(self, now_us: int, who: str) -> RecoveryState:
         """Hold the ledger for one commit while no owner lives; ids are made in slot 0. Otherwise as `open`."""
         return self._open(myself("client", who, now_us))
 
@@ -111,7 +111,7 @@ class SqliteLedger:
         """As `Ledger.commit`."""
         return self._commit(prepare(self.name, batch, MAKERS))
 
-    def reopen(self, now_us: int) -> Opening:
+    def reopen(self, now_us: int) -> RecoveryState:
         """As `Ledger.reopen`."""
         with self._gate:
             if self._holder is None:
@@ -200,7 +200,7 @@ class SqliteLedger:
                 let_go(self._lock)
             self._holder = self._file = None
 
-    def _commit(self, batch: Prepared) -> Committed:
+    def _commit(self, batch: PreparedCommit) -> Committed:
         with self._gate:
             session = self._sound()
             try:
@@ -231,7 +231,7 @@ class SqliteLedger:
         if path is not None and (self._file is None or file_at(self.name, path) != self._file):
             raise LedgerBroken(self.name, _GONE)
 
-    def _open(self, holder: Holder) -> Opening:
+    def _open(self, holder: Holder) -> RecoveryState:
         with self._gate:
             if self._holder is not None:
                 raise LedgerOwned(self.name, f"this very object, opened as {self._holder.who!r}")
@@ -246,7 +246,7 @@ class SqliteLedger:
                 self._close(OwnerLock.undo)
                 raise
 
-    def _begin(self, holder: Holder) -> Opening:
+    def _begin(self, holder: Holder) -> RecoveryState:
         """Connect under the lock that is held, raise the epoch and read what an owner needs."""
         with translated(self.name):
             if self._session is None:
@@ -288,7 +288,7 @@ class SqliteLedger:
             raise
         return connection
 
-    def _take(self, connection: apsw.Connection, holder: Holder) -> Opening:
+    def _take(self, connection: apsw.Connection, holder: Holder) -> RecoveryState:
         sql = self._sql
         wanted = 0 if holder.kind == "client" else None
         given = {"slot": wanted, "session": token_hex(8), "now_us": holder.since_us}
@@ -303,7 +303,7 @@ class SqliteLedger:
 
         ready = one("shards_ready")
 
-        return Opening(
+        return RecoveryState(
             epoch=epoch,
             slot=slot,
             id_high=id_high,

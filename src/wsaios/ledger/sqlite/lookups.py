@@ -28,7 +28,7 @@ from wsaios.ports.ledger import (
     LiveAfter,
     PausedKeys,
     Payload,
-    Question,
+    Query,
     ReadyAfter,
     ResultsOf,
     RunsBefore,
@@ -59,7 +59,7 @@ def in_parts(read: Callable[[Sequence[int]], T], ids: Sequence[int]) -> list[T]:
     return in_parts(read, ordered[:half]) + in_parts(read, ordered[half:])
 
 
-class Answers:
+class SqliteLookups:
     """Reads through one connection what questions ask for."""
 
     def __init__(self, connection: apsw.Connection, sql: Mapping[str, str]) -> None:
@@ -67,7 +67,7 @@ class Answers:
         self._sql = sql
 
     @singledispatchmethod
-    def answer(self, question: Question) -> Answer:
+    def answer(self, question: Query) -> Answer:
         """The answer as of now."""
         raise TypeError(f"{type(question).__name__} is no question to a ledger")
 
@@ -81,7 +81,7 @@ class Answers:
                 place += size
         return found
 
-    def shards(self, questions: Sequence[Question], answers: Sequence[Answer]) -> list[Shard]:
+    def shards(self, questions: Sequence[Query], answers: Sequence[Answer]) -> list[Shard]:
         """Those of the tasks and outcomes in answers, but for `ReadyAfter`."""
         found: set[int] = set()
         for question, answer in zip(questions, answers, strict=True):

@@ -14,8 +14,8 @@ from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, Outcome, Shard, Task
 from wsaios.ledger.prepared import as_json
 from wsaios.ledger.sqlite.connection import translated
-from wsaios.ledger.sqlite.lookups import Answers, in_parts
-from wsaios.ports.ledger import Answer, EndedAfter, Ends, LiveAfter, PausedKeys, Payload, Question, TaskView, Totals
+from wsaios.ledger.sqlite.lookups import SqliteLookups, in_parts
+from wsaios.ports.ledger import Answer, EndedAfter, Ends, LiveAfter, PausedKeys, Payload, Query, TaskView, Totals
 
 _BATCHES: Final = msgspec.json.Decoder(list[Batch])
 _OUTCOME: Final = msgspec.json.Decoder(Outcome)
@@ -44,7 +44,7 @@ class SqliteReads:
         """`gate` guards the connection, which this object closes when `path`, its file, is given."""
         self._ledger = ledger
         self._connection: apsw.Connection | None = connection
-        self._answers = Answers(connection, sql)
+        self._answers = SqliteLookups(connection, sql)
         self._sql = sql
         self._gate = gate
         self._path = path
@@ -120,7 +120,7 @@ class SqliteReads:
         """As `Reads.ended_ids`."""
         return _PAIRS.decode(self._one("ended_ids", {"first": first, "last": last, "limit": limit}))
 
-    def asked(self, question: Question) -> Answer:
+    def asked(self, question: Query) -> Answer:
         """As `Reads.asked`."""
         with self._moment():
             return self._answers.answer(question)

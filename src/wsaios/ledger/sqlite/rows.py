@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from wsaios.kernel.task import Outcome
 from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, PASSED, Makers, Write, as_json
-from wsaios.ports.ledger import Commit, Passed, Payload
+from wsaios.ports.ledger import Commit, Payload, StageAdvance
 
 
 def _rows(name: str, rows: Sequence[object], matched: str = "") -> list[Write]:
@@ -17,7 +17,7 @@ def _ids(name: str, ids: Iterable[int]) -> list[Write]:
     return [Write(name, {"ids": as_json(ids)})]
 
 
-def _bytes(name: str, payloads: Sequence[Payload | Passed]) -> list[Write]:
+def _bytes(name: str, payloads: Sequence[Payload | StageAdvance]) -> list[Write]:
     rows, place = [], 0
     for item in payloads:
         size = len(item.data)

@@ -5,7 +5,7 @@ import hashlib
 import json
 from typing import Final
 
-from wsaios.planning.inputs.mapping import Mapping
+from wsaios.planning.inputs.mapping import ColumnMapping
 
 _VERSION: Final = 1
 
@@ -13,7 +13,7 @@ _VERSION: Final = 1
 def batch_key(
     *,
     content_digest: str,
-    mapping: Mapping,
+    mapping: ColumnMapping,
     id_column: str | None,
     handler: str,
     options: collections.abc.Mapping[str, object],

@@ -14,13 +14,13 @@ _NAMED_AT_MOST: Final = 20
 _OTHER_SEPARATORS: Final = frozenset(";\t|")
 
 
-class Mapping(msgspec.Struct, frozen=True):
+class ColumnMapping(msgspec.Struct, frozen=True):
     """Pairs of argument and column; without pairs every column is an argument of its own name."""
 
     pairs: tuple[tuple[str, str], ...] = ()
 
     @classmethod
-    def parse(cls, items: Iterable[str]) -> "Mapping":
+    def parse(cls, items: Iterable[str]) -> "ColumnMapping":
         """The mapping that texts such as ``argument=column`` say; the column may hold further ``=``.
 
         Raises: InvalidInput for a text without a name on both sides, and for an argument that is named twice.

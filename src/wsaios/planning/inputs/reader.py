@@ -13,7 +13,7 @@ from wsaios.planning.inputs.chunks import ContentDigest
 from wsaios.planning.inputs.csv_rows import csv_rows
 from wsaios.planning.inputs.json_rows import json_rows
 from wsaios.planning.inputs.jsonl_rows import jsonl_rows
-from wsaios.planning.inputs.mapping import Mapping, listed, missing_column, row_id
+from wsaios.planning.inputs.mapping import ColumnMapping, listed, missing_column, row_id
 from wsaios.planning.inputs.repeated_ids import IdHashes, repeat_among
 from wsaios.planning.inputs.rows import Kind, Row
 
@@ -26,7 +26,7 @@ _KINDS: Final[dict[str, Kind]] = {"csv": "csv", "json": "json", "jsonl": "jsonl"
 MAX_ROWS: Final = 1_000_000_000
 
 
-class Intake(msgspec.Struct, frozen=True):
+class RowSelection(msgspec.Struct, frozen=True):
     """Which rows of an input become tasks, and with which arguments.
 
     `source` is the name that errors show. `limit`: only so many rows, from the first; None is all. `id_column` None: a
@@ -35,7 +35,7 @@ class Intake(msgspec.Struct, frozen=True):
 
     source: str
     kind: Kind
-    mapping: Mapping = Mapping()
+    mapping: ColumnMapping = ColumnMapping()
     id_column: str | None = None
     limit: int | None = None
     required: frozenset[str] = frozenset()
@@ -48,7 +48,7 @@ class Intake(msgspec.Struct, frozen=True):
             )
 
 
-class Entry(msgspec.Struct, frozen=True, gc=False):
+class InputEntry(msgspec.Struct, frozen=True, gc=False):
     """One row as a task: its number and line, its id in the results, the handler's arguments."""
 
     number: int
@@ -57,7 +57,7 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
     arguments: dict[str, Any]
 
 
-class Checked(msgspec.Struct, frozen=True):
+class CheckedInput(msgspec.Struct, frozen=True):
     """An input that can run: how many rows become tasks, and the SHA-256 of the whole file in hex."""
 
     rows: int
@@ -91,7 +91,7 @@ def read_rows(chunks: Iterable[bytes], *, source: str, kind: Kind) -> Iterator[R
     yield from rows
 
 
-def entries(chunks: Iterable[bytes], intake: Intake) -> Iterator[Entry]:
+def entries(chunks: Iterable[bytes], intake: RowSelection) -> Iterator[InputEntry]:
     """The rows as tasks, up to the limit; ids are not compared.
 
     Without a mapping, the id column is an argument only if the handler accepts one of that name.
@@ -119,10 +119,10 @@ def entries(chunks: Iterable[bytes], intake: Intake) -> Iterator[Entry]:
         if len(payload) > MAX_PAYLOAD_BYTES:
             reason = f"the arguments take {len(payload):,} bytes of JSON; at most {MAX_PAYLOAD_BYTES:,} are taken"
             raise InputError(source, row.place, reason)
-        yield Entry(row.number, row.line, identity, arguments)
+        yield InputEntry(row.number, row.line, identity, arguments)
 
 
-def check(open_chunks: Callable[[], Iterable[bytes]], intake: Intake) -> Checked:
+def check(open_chunks: Callable[[], Iterable[bytes]], intake: RowSelection) -> CheckedInput:
     """Proves in one pass that every row up to the limit can become a task.
 
     `open_chunks` begins at the start at each call; a second pass is made only to name a repeated id. The digest covers
@@ -142,17 +142,17 @@ def check(open_chunks: Callable[[], Iterable[bytes]], intake: Intake) -> Checked
         suspects = hashes.suspects()
         if suspects:
             _refuse_repeat(open_chunks(), intake, suspects)
-    return Checked(count, content.whole())
+    return CheckedInput(count, content.whole())
 
 
-def _refuse_repeat(chunks: Iterable[bytes], intake: Intake, suspects: set[int]) -> None:
+def _refuse_repeat(chunks: Iterable[bytes], intake: RowSelection, suspects: set[int]) -> None:
     repeat = repeat_among(((entry.number, entry.id) for entry in entries(chunks, intake)), suspects)
     if repeat is not None:
         reason = f"id {repeat.id!r} in column {intake.id_column!r} stands in row {repeat.first} already"
         raise InputError(intake.source, f"row {repeat.second}", reason)
 
 
-def _check_arguments(mapping: Mapping, intake: Intake) -> None:
+def _check_arguments(mapping: ColumnMapping, intake: RowSelection) -> None:
     given = {argument for argument, _ in mapping.pairs}
     lacking = sorted(intake.required - given)
     if lacking:
@@ -164,7 +164,7 @@ def _check_arguments(mapping: Mapping, intake: Intake) -> None:
         )
 
 
-def _wrong_columns(row: Row, columns: AbstractSet[str], intake: Intake) -> InputError:
+def _wrong_columns(row: Row, columns: AbstractSet[str], intake: RowSelection) -> InputError:
     lacking = sorted(intake.required - columns)
     if lacking:
         return missing_column(row, lacking[0], intake.source, f"; --map {lacking[0]}=COLUMN takes another one")

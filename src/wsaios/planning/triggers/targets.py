@@ -11,12 +11,12 @@ from wsaios.kernel.expression import Expression
 from wsaios.kernel.run import NewRun
 from wsaios.kernel.signature import check_names as check_arguments
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES, HandlerSpec, NewTask
-from wsaios.kernel.trigger import Moment, OnCron, OnTime, Start, StartBatch, StartTask, StartWorkflow, TriggerSpec
+from wsaios.kernel.trigger import Occurrence, OnCron, OnTime, Start, StartBatch, StartTask, StartWorkflow, TriggerSpec
 from wsaios.kernel.views import moment as utc
-from wsaios.planning.calls import CALLS, TRIES, Calls, seconds, whole, with_defaults
+from wsaios.planning.calls import CALLS, TRIES, TaskBuilder, seconds, whole, with_defaults
 from wsaios.planning.calls import name as text
 from wsaios.planning.workflow.inputs import bound, chosen
-from wsaios.planning.workflow.plan import Plan
+from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.planning.workflow.template import expressions_in, filled, prepared
 
 MAX_ROWS: Final = 10_000
@@ -24,11 +24,11 @@ MAX_ROWS: Final = 10_000
 _AFTER: Final = ("deadline_after_s", "expires_after_s")
 _NOT_HERE: Final = ("run_at", "deadline", "expires_at", "idempotency_key", "depends_on", "traceparent")
 _RUNS: Final = ("priority", "tenant", "callback")
-_CALLS: Final = Calls(MAX_PAYLOAD_BYTES)
+_CALLS: Final = TaskBuilder(MAX_PAYLOAD_BYTES)
 _encode: Final = msgspec.json.Encoder().encode
 
 
-class Prepared(NamedTuple):
+class PreparedTarget(NamedTuple):
     """What a trigger starts, its texts read."""
 
     start: Start
@@ -65,7 +65,7 @@ def check_call(spec: TriggerSpec, handler: HandlerSpec) -> None:
             raise InvalidInput(f"row {number}, {error.field}", error.reason) from error
 
 
-def prepare(start: Start, compiled: Callable[[str], Expression], roots: tuple[str, ...]) -> Prepared:
+def prepare(start: Start, compiled: Callable[[str], Expression], roots: tuple[str, ...]) -> PreparedTarget:
     """Read what a trigger starts; its expressions may name `roots`.
 
     Raises:
@@ -86,7 +86,7 @@ def prepare(start: Start, compiled: Callable[[str], Expression], roots: tuple[st
         _check_run(start)
     else:
         _call(start.handler, {}, start.options, None, 0)
-    return Prepared(start, ready)
+    return PreparedTarget(start, ready)
 
 
 def check_names(expression: Expression, roots: tuple[str, ...]) -> None:
@@ -103,7 +103,7 @@ def check_names(expression: Expression, roots: tuple[str, ...]) -> None:
             )
 
 
-def context_of(name: str, moment: Moment) -> dict[str, JsonValue]:
+def context_of(name: str, moment: Occurrence) -> dict[str, JsonValue]:
     """What expressions read at a moment."""
     found: dict[str, JsonValue] = {
         "trigger": {"name": name, "at": utc(moment.at_us).isoformat(), "at_us": moment.at_us, "key": moment.key}
@@ -115,7 +115,7 @@ def context_of(name: str, moment: Moment) -> dict[str, JsonValue]:
     return found
 
 
-def call_of(ready: Prepared, moment: Moment, name: str, spec: HandlerSpec | None, now_us: int) -> NewTask:
+def call_of(ready: PreparedTarget, moment: Occurrence, name: str, spec: HandlerSpec | None, now_us: int) -> NewTask:
     """The task that a trigger starts.
 
     Raises:
@@ -128,7 +128,7 @@ def call_of(ready: Prepared, moment: Moment, name: str, spec: HandlerSpec | None
 
 
 def rows_of(
-    ready: Prepared, moment: Moment, name: str, spec: HandlerSpec | None, now_us: int
+    ready: PreparedTarget, moment: Occurrence, name: str, spec: HandlerSpec | None, now_us: int
 ) -> tuple[NewTask, list[bytes]]:
     """What every row of a batch is like, and their arguments. Raises as `call_of`."""
     start = ready.start
@@ -145,7 +145,7 @@ def rows_of(
     return template, encoded
 
 
-def run_of(ready: Prepared, moment: Moment, name: str, plan: Plan) -> NewRun:
+def run_of(ready: PreparedTarget, moment: Occurrence, name: str, plan: WorkflowPlan) -> NewRun:
     """The run that a trigger starts, of this plan; what it is given is not checked yet. Raises as `call_of`."""
     values = _handed(ready, moment, name, plan.definition.input)
     if not isinstance(values, dict):
@@ -165,7 +165,7 @@ def check_run(new: NewRun) -> NewRun:
     return new
 
 
-def _handed(ready: Prepared, moment: Moment, name: str, takes: Collection[str] | None) -> Any:
+def _handed(ready: PreparedTarget, moment: Occurrence, name: str, takes: Collection[str] | None) -> Any:
     """What was declared, or else what the moment brings: of a change what the other side `takes`, None: all."""
     given: Any = filled(ready.given, context_of(name, moment))
     if given is None:

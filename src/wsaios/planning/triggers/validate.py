@@ -9,19 +9,19 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.expression import Expression
 from wsaios.kernel.trigger import (
     CatchUp,
-    Languages,
     OnChange,
     OnCron,
     OnEvent,
     OnTime,
     Overlap,
+    TriggerParsers,
     TriggerSpec,
     When,
 )
 from wsaios.planning.calls import name as text
 from wsaios.planning.calls import whole
 from wsaios.planning.triggers.cron import Cron, zone_of
-from wsaios.planning.triggers.targets import Prepared, check_names, given_of, prepare
+from wsaios.planning.triggers.targets import PreparedTarget, check_names, given_of, prepare
 
 MOST_CAUGHT_UP: Final = 1000
 _MAX_BYTES: Final = 1 << 20
@@ -33,15 +33,15 @@ _ROOTS: Final[dict[type, tuple[str, ...]]] = {
 }
 
 
-class Armed(NamedTuple):
+class CompiledTrigger(NamedTuple):
     """A trigger that can fire."""
 
-    ready: Prepared
+    ready: PreparedTarget
     cron: Cron | None
     where: Expression | None
 
 
-def armed(spec: TriggerSpec, languages: Languages) -> Armed:
+def armed(spec: TriggerSpec, languages: TriggerParsers) -> CompiledTrigger:
     """Read all that a trigger says.
 
     Raises:
@@ -70,7 +70,7 @@ def armed(spec: TriggerSpec, languages: Languages) -> Armed:
     size = len(msgspec.json.encode(spec))
     if size > _MAX_BYTES:
         raise InvalidInput("trigger", f"has {size:,} bytes as JSON, {_MAX_BYTES:,} are the most; name a place instead")
-    return Armed(prepare(start, languages.expressions.compile, _ROOTS[type(when)]), cron, where)
+    return CompiledTrigger(prepare(start, languages.expressions.compile, _ROOTS[type(when)]), cron, where)
 
 
 def first_through_us(when: When, now_us: int) -> int:

@@ -13,7 +13,7 @@ _SERVER: Final = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*:)?+(//)?+[^/?#]*[/?#]")
 """What stands before a path or a query."""
 
 
-class Address(Template):
+class UrlTemplate(Template):
     """A text with expressions in it. Values behind the name of the server are encoded, slashes too.
 
     What stands before that, or is the whole address, is taken as it is: ``${input.base}/items/${item}``.

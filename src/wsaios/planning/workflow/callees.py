@@ -4,11 +4,11 @@ from collections.abc import Callable
 from functools import cache
 
 from wsaios.kernel.errors import CallerError, InvalidInput
-from wsaios.kernel.signature import Called, check_names
+from wsaios.kernel.signature import HandlerSignature, check_names
 from wsaios.planning.workflow.definition import Definition, handler_of
 from wsaios.planning.workflow.finding import Finding, Findings, Path
 
-Find = Callable[[str], Called | None]
+Find = Callable[[str], HandlerSignature | None]
 """The handler of a name; None: nobody can tell. Raises a `CallerError` where there is none."""
 
 
@@ -16,7 +16,7 @@ def check_callees(definition: Definition, find: Find, findings: Findings) -> Non
     """Add to `findings` each call that could not be made; each name is looked for once."""
 
     @cache
-    def found(name: str) -> Called | CallerError | None:
+    def found(name: str) -> HandlerSignature | CallerError | None:
         try:
             return find(name) if name else None
         except CallerError as error:

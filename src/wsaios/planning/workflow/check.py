@@ -11,11 +11,11 @@ from wsaios.kernel.expression import Expressions
 from wsaios.kernel.flaw import Flaw
 from wsaios.planning.workflow.callees import Find, check_callees
 from wsaios.planning.workflow.definition import Definition, canonical, version_of
-from wsaios.planning.workflow.finding import Finding, Findings, Path, Span
+from wsaios.planning.workflow.finding import Finding, Findings, Path, TextSpan
 from wsaios.planning.workflow.formats.json_text import locate_json, read_json
 from wsaios.planning.workflow.formats.yaml_text import locate_yaml, read_yaml
 from wsaios.planning.workflow.pause import undisturbed
-from wsaios.planning.workflow.plan import Plan
+from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.planning.workflow.rules import check_rules
 from wsaios.planning.workflow.shape import check_shape
 from wsaios.planning.workflow.usable import usable
@@ -45,7 +45,7 @@ def check_text(
     language: Expressions,
     handlers: Collection[str] | None = None,
     find: Find | None = None,
-) -> Plan:
+) -> WorkflowPlan:
     """The plan that a text in UTF-8 says; `source` is its name in errors.
 
     `handlers` are those that there are, beside any MODULE:FUNCTION; None: whatever is named will be there. With
@@ -71,7 +71,7 @@ def _checked(
     language: Expressions,
     handlers: Collection[str] | None,
     find: Find | None,
-) -> Plan | None:
+) -> WorkflowPlan | None:
     value = (read_json if form == "json" else read_yaml)(text, findings)
     return None if value is None and findings else check_value(value, findings, language, handlers, find)
 
@@ -82,7 +82,7 @@ def check_value(
     language: Expressions,
     handlers: Collection[str] | None = None,
     find: Find | None = None,
-) -> Plan | None:
+) -> WorkflowPlan | None:
     """The plan that a value of JSON says; None where `findings` got a reason."""
     if not check_shape(value, findings):
         value = usable(value, findings)
@@ -99,7 +99,7 @@ def check_value(
     if findings:
         return None
     content = canonical(definition)
-    return Plan(version_of(content), content, definition, index, parents, children, order.steps, order.depth)
+    return WorkflowPlan(version_of(content), content, definition, index, parents, children, order.steps, order.depth)
 
 
 def _decoded(data: bytes, findings: Findings) -> str:
@@ -118,7 +118,7 @@ def _decoded(data: bytes, findings: Findings) -> str:
 
 def _flaws(text: str, source: str, form: Format, findings: Findings) -> tuple[Flaw, ...]:
     wanted = {path[:length] for path, *_ in findings for length in range(len(path) + 1) if path}
-    spans: Mapping[Path, tuple[Span, Span]] = {}
+    spans: Mapping[Path, tuple[TextSpan, TextSpan]] = {}
     if wanted:
         spans = (locate_json if form == "json" else locate_yaml)(text, wanted)
     starts = [0]
@@ -133,7 +133,7 @@ def _flaws(text: str, source: str, form: Format, findings: Findings) -> tuple[Fl
     return tuple(sorted(flaws))
 
 
-def _offset(text: str, finding: Finding, spans: Mapping[Path, tuple[Span, Span]]) -> int:
+def _offset(text: str, finding: Finding, spans: Mapping[Path, tuple[TextSpan, TextSpan]]) -> int:
     """Where in the text a finding stands; at the part around it where it has no place of its own."""
     if not finding.path:
         return min(finding.offset, len(text))

@@ -13,7 +13,7 @@ _COMPARED: Final = 1_000
 _SUGGESTED: Final = 20
 
 
-class Span(NamedTuple):
+class TextSpan(NamedTuple):
     """Where something stands in a text: from `start` to before `end`, in characters from 0."""
 
     start: int

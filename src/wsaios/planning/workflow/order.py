@@ -13,7 +13,7 @@ Links = Sequence[Sequence[int]]
 """For each step, by number, the numbers of others."""
 
 
-class Order(NamedTuple):
+class StepOrder(NamedTuple):
     """Numbers of steps, each after its parents; those in or behind a cycle are missing. `depth` counts from 0."""
 
     steps: list[int]
@@ -29,7 +29,7 @@ def children_of(parents: Links) -> list[list[int]]:
     return children
 
 
-def ordered(parents: Links, children: Links, rank: Sequence[int] | None = None) -> Order:
+def ordered(parents: Links, children: Links, rank: Sequence[int] | None = None) -> StepOrder:
     """Of several steps that could come next the one with the smallest `rank` does; without it, the first defined.
 
     Ranks are 0, 1, 2 … in any order. A step's `depth` is the number of steps on the longest way to it.
@@ -50,7 +50,7 @@ def ordered(parents: Links, children: Links, rank: Sequence[int] | None = None) 
             left[child] -= 1
             if not left[child]:
                 heappush(heap, ranks[child])
-    return Order(steps, depth)
+    return StepOrder(steps, depth)
 
 
 def heights(order: Sequence[int], children: Links, weights: Sequence[float]) -> list[float]:

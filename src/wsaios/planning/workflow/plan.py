@@ -12,7 +12,7 @@ from wsaios.planning.workflow.pause import undisturbed
 _DECODER: Final = msgspec.json.Decoder(Definition)
 
 
-class Plan(msgspec.Struct, frozen=True):
+class WorkflowPlan(msgspec.Struct, frozen=True):
     """A workflow of one version; steps are known by their number, from 0 in the order of the definition.
 
     `version` is the SHA-256 of `content`, the canonical JSON. `order` has every step after its `parents`; `depth` is
@@ -52,21 +52,21 @@ class Plan(msgspec.Struct, frozen=True):
         return ordered(self.parents, self.children, ranks).steps
 
 
-def plan_of(content: bytes) -> Plan:
+def plan_of(content: bytes) -> WorkflowPlan:
     """The plan of a canonical text that was checked before, such as one from a ledger; needs no extra package."""
     with undisturbed(len(content)):
         return _plan_of(content)
 
 
-def _plan_of(content: bytes) -> Plan:
+def _plan_of(content: bytes) -> WorkflowPlan:
     definition = _DECODER.decode(content)
     index = {step.id: number for number, step in enumerate(definition.steps)}
     parents = [[index[name] for name in step.depends_on] for step in definition.steps]
     children = children_of(parents)
     order = ordered(parents, children)
-    return Plan(version_of(content), content, definition, index, parents, children, order.steps, order.depth)
+    return WorkflowPlan(version_of(content), content, definition, index, parents, children, order.steps, order.depth)
 
 
-def planned(definition: Definition) -> Plan:
+def planned(definition: Definition) -> WorkflowPlan:
     """The plan of a definition that was checked before."""
     return plan_of(canonical(definition))

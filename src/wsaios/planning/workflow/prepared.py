@@ -6,14 +6,14 @@ from typing import Any
 from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed
 from wsaios.kernel.expression import Expression, Expressions
-from wsaios.planning.workflow.address import Address
+from wsaios.planning.workflow.address import UrlTemplate
 from wsaios.planning.workflow.definition import Step
 from wsaios.planning.workflow.template import Template, expressions_in, filled, prepared
 
 Context = Mapping[str, JsonValue]
 
 
-class Prepared:
+class PreparedStep:
     """A step whose expressions are compiled.
 
     `reads` are the ids of the steps whose result or state they read; of these, `argument_reads` those for its
@@ -37,7 +37,7 @@ class Prepared:
         call = {} if http is None else {"url": http.url, "json": http.json, "params": http.params}
         self._http = prepared({name: value for name, value in call.items() if value is not None}, compiled)
         if isinstance(self._http.get("url"), Template):
-            self._http["url"] = Address(*self._http["url"])
+            self._http["url"] = UrlTemplate(*self._http["url"])
         alone = [each for each in (self._when, self._foreach, self._filter) if each is not None]
         filled_in = [*expressions_in(self._args), *expressions_in(self._http)]
         self.argument_reads = reads(filled_in)

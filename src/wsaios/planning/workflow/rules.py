@@ -11,8 +11,8 @@ from wsaios.planning.calls import stages_of
 from wsaios.planning.workflow.definition import Definition, Http, Step, handler_of
 from wsaios.planning.workflow.finding import Finding, Findings, Path
 from wsaios.planning.workflow.inputs import check_declarations
-from wsaios.planning.workflow.order import Order, children_of, cycles, ordered, unreached
-from wsaios.planning.workflow.template import Hole, holes
+from wsaios.planning.workflow.order import StepOrder, children_of, cycles, ordered, unreached
+from wsaios.planning.workflow.template import Placeholder, holes
 
 MAX_DEPTH: Final = 100
 STEP_FIELDS: Final = ("result", "state")
@@ -42,7 +42,7 @@ class Graph(NamedTuple):
     numbers: dict[str, int]
     parents: list[list[int]]
     children: list[list[int]]
-    order: Order
+    order: StepOrder
 
 
 def check_rules(
@@ -161,7 +161,7 @@ class _Reading:
         self, definition: Definition, index: dict[str, int], findings: Findings, language: Expressions
     ) -> None:
         self.asked: dict[int, list[int]] = {}
-        self._places: dict[tuple[int, int], tuple[Path, Hole, Reference]] = {}
+        self._places: dict[tuple[int, int], tuple[Path, Placeholder, Reference]] = {}
         self._definition, self._index = definition, index
         self._findings, self._language = findings, language
 
@@ -170,14 +170,14 @@ class _Reading:
         here: Path = ("steps", number)
         known = parents if len(parents) <= _FEW else frozenset(parents)
         if step.when:
-            self._one((*here, "when"), Hole(step.when, 0), BASE, number, known)
+            self._one((*here, "when"), Placeholder(step.when, 0), BASE, number, known)
         if step.foreach:
-            self._one((*here, "foreach"), Hole(step.foreach, 0), BASE, number, known)
+            self._one((*here, "foreach"), Placeholder(step.foreach, 0), BASE, number, known)
         names = BASE
         if step.wait_for is not None:
             names |= {"event"}
             if step.wait_for.filter:
-                self._one((*here, "wait_for", "filter"), Hole(step.wait_for.filter, 0), names, number, known)
+                self._one((*here, "wait_for", "filter"), Placeholder(step.wait_for.filter, 0), names, number, known)
         if step.foreach:
             names |= {"item", "index"}
         if step.args:
@@ -195,7 +195,7 @@ class _Reading:
             try:
                 parts = holes(text)
             except InvalidExpression as error:
-                self._wrong(where, Hole(text, 0), error)
+                self._wrong(where, Placeholder(text, 0), error)
                 continue
             for part in parts:
                 if not isinstance(part, str):
@@ -221,7 +221,7 @@ class _Reading:
                     waiting.append(((*where, key), item))
         return texts
 
-    def _one(self, path: Path, hole: Hole, names: frozenset[str], number: int, known: Container[int]) -> None:
+    def _one(self, path: Path, hole: Placeholder, names: frozenset[str], number: int, known: Container[int]) -> None:
         try:
             expression = self._language.compile(hole.source)
         except InvalidExpression as error:
@@ -243,14 +243,14 @@ class _Reading:
             message = f"{field} needs a value of type {_BARE[field]}, and {_short(source)} is of type {found}"
             self._findings.append(Finding(path, "type", message, field))
 
-    def _wrong(self, path: Path, hole: Hole, error: InvalidExpression) -> None:
+    def _wrong(self, path: Path, hole: Placeholder, error: InvalidExpression) -> None:
         hint = "; write it without ${ }" if hole.source.startswith("${") and path[-1] in _BARE else ""
         message = f"expression {_short(hole.source)}: {error.reason}{hint}"
         offset = error.position or 0
         self._findings.append(Finding(path, "expression", message, error.name, "", part=hole.source, offset=offset))
 
     def _reference(
-        self, path: Path, hole: Hole, found: Reference, names: frozenset[str], number: int, known: Container[int]
+        self, path: Path, hole: Placeholder, found: Reference, names: frozenset[str], number: int, known: Container[int]
     ) -> None:
         root, rest = found.path[0], found.path[1:]
         if root not in names:
@@ -269,7 +269,7 @@ class _Reading:
         elif root == "steps":
             self._step(path, hole, found, number, known)
 
-    def _step(self, path: Path, hole: Hole, found: Reference, number: int, known: Container[int]) -> None:
+    def _step(self, path: Path, hole: Placeholder, found: Reference, number: int, known: Container[int]) -> None:
         rest = found.path[1:]
         if not rest:
             self._tell(path, hole, found, 'name the step: steps.ID.result or steps["ID"].result', "steps")
@@ -291,7 +291,9 @@ class _Reading:
     def _meant(self, name: str, known: Collection[str]) -> str:
         return self._findings.meant(name, known)
 
-    def _tell(self, path: Path, hole: Hole, found: Reference, reason: str, name: str, suggestion: str = "") -> None:
+    def _tell(
+        self, path: Path, hole: Placeholder, found: Reference, reason: str, name: str, suggestion: str = ""
+    ) -> None:
         message = f"expression {_short(hole.source)}: {reason}"
         finding = Finding(path, "reference", message, name, suggestion, part=hole.source, offset=found.position)
         self._findings.append(finding)

@@ -28,7 +28,7 @@ _encode: Final = msgspec.json.Encoder().encode
 Compile = Callable[[str], Expression]
 
 
-class Hole(NamedTuple):
+class Placeholder(NamedTuple):
     """An expression in a text, and where its own text begins there."""
 
     source: str
@@ -53,7 +53,7 @@ class Template(NamedTuple):
         return "".join(part if isinstance(part, str) else written(part.evaluate(context)) for part in self.parts)
 
 
-def holes(text: str) -> list[str | Hole]:
+def holes(text: str) -> list[str | Placeholder]:
     """The parts of a text.
 
     Raises:
@@ -61,8 +61,8 @@ def holes(text: str) -> list[str | Hole]:
     """
     alone = _ALONE.fullmatch(text)
     if alone is not None:
-        return [Hole(alone[1], alone.start(1))]
-    parts: list[str | Hole] = []
+        return [Placeholder(alone[1], alone.start(1))]
+    parts: list[str | Placeholder] = []
     at = 0
     while (begin := _BEGIN.search(text, at)) is not None:
         if begin.start() > at:
@@ -74,7 +74,7 @@ def holes(text: str) -> list[str | Hole]:
         end = _end(text, begin.end())
         source = text[begin.end() : end]
         lead = len(source) - len(source.lstrip())
-        parts.append(Hole(source.strip(), begin.end() + lead))
+        parts.append(Placeholder(source.strip(), begin.end() + lead))
         at = end + 1
     if at < len(text) or not parts:
         parts.append(text[at:])

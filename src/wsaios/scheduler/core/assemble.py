@@ -6,18 +6,18 @@ from wsaios.components.executor.executor import Executor
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.task import HandlerSpec, LaneSpec
-from wsaios.ports.components import Hub
-from wsaios.ports.ledger import Opening
+from wsaios.ports.components import CoreComponents
+from wsaios.ports.ledger import RecoveryState
 from wsaios.scheduler.core.core import Core
 
 
 def assemble(
-    opening: Opening,
+    opening: RecoveryState,
     ordering: Ordering,
     rng: Rng,
     *,
     specs: Iterable[LaneSpec | HandlerSpec] = (),
-    hub: Hub | None = None,
+    hub: CoreComponents | None = None,
     died: bool = True,
     recover: bool = True,
 ) -> Core:

@@ -16,25 +16,25 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import BatchState, Failure, Flag, Task
 from wsaios.kernel.trigger import TriggerSpec
 from wsaios.ports import events as ev
-from wsaios.ports.components import Hub
+from wsaios.ports.components import CoreComponents
 from wsaios.ports.engine import AttemptRef, Report, Work
-from wsaios.ports.ledger import Answer, Committed, DueAfter, ExpiringAfter, Opening, ReadyAfter
+from wsaios.ports.ledger import Answer, Committed, DueAfter, ExpiringAfter, ReadyAfter, RecoveryState
 from wsaios.scheduler.core.dispatch.cycle import Cycle
-from wsaios.scheduler.core.dispatch.limits import Bounds
+from wsaios.scheduler.core.dispatch.limits import LimitSettings
 from wsaios.scheduler.core.dispatch.reorder import Reordering
-from wsaios.scheduler.core.dispatch.shard_cleanup import Leftovers
-from wsaios.scheduler.core.goal_loop import Pursuit
-from wsaios.scheduler.core.handover import Heritage
-from wsaios.scheduler.core.state.task_table import Book, free_keys
-from wsaios.scheduler.core.tasks.admission import Intake
+from wsaios.scheduler.core.dispatch.shard_cleanup import ShardCleanup
+from wsaios.scheduler.core.goal_loop import GoalLoop
+from wsaios.scheduler.core.handover import Handover
+from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
+from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.tasks.callbacks import Callbacks
-from wsaios.scheduler.core.tasks.control import Verbs
-from wsaios.scheduler.core.tasks.dependencies import Links
+from wsaios.scheduler.core.tasks.control import TaskControl
+from wsaios.scheduler.core.tasks.dependencies import Dependencies
 from wsaios.scheduler.core.tasks.reports import Reports
-from wsaios.scheduler.core.triggers.launch import Starting
-from wsaios.scheduler.core.triggers.plans import Plans
-from wsaios.scheduler.core.triggers.triggers import Triggers
+from wsaios.scheduler.core.triggers.launch import Launcher
+from wsaios.scheduler.core.triggers.plans import PlanCache
+from wsaios.scheduler.core.triggers.triggers import TriggerManager
 from wsaios.scheduler.core.workflows.catalog import Catalog
 from wsaios.scheduler.core.workflows.runs import Runs
 
@@ -55,10 +55,10 @@ class Core:
     def __init__(
         self,
         executor: Executor,
-        opening: Opening,
+        opening: RecoveryState,
         rng: Rng,
         *,
-        hub: Hub | None = None,
+        hub: CoreComponents | None = None,
         died: bool = True,
         recover: bool = True,
     ) -> None:
@@ -68,34 +68,34 @@ class Core:
 
         `hub` are the five other components and what they changed; without it no goals are pursued.
         """
-        self.book = book = Book(executor, opening)
+        self.book = book = TaskTable(executor, opening)
         self.executor = executor
         self.cycle = Cycle(book)
         book.key_freed = book.standing.freed = self.cycle.wake_key
-        self._intake = Intake(book)
+        self._intake = Admission(book)
         self._callbacks = Callbacks(book, self._intake)
         self.reordering = Reordering(book)
         self._batches = Batches(book, self.reordering)
-        self.bounds = Bounds(book)
+        self.bounds = LimitSettings(book)
         self.bounds.recover(opening.facts)
         self._reports = Reports(book, rng)
-        self._links = Links(book)
-        self._verbs = Verbs(book, opening.facts)
-        self._leftovers = Leftovers(book)
+        self._links = Dependencies(book)
+        self._verbs = TaskControl(book, opening.facts)
+        self._leftovers = ShardCleanup(book)
         self._catalog = Catalog(book, opening.facts)
         self.runs = Runs(book, self._intake, self._verbs, serves=recover)
-        self._pursuit: Pursuit | None = None
+        self._pursuit: GoalLoop | None = None
         if hub is not None:
-            self._pursuit = Pursuit(book, self._intake, hub)
+            self._pursuit = GoalLoop(book, self._intake, hub)
         self._changes = hub.changes if hub is not None else None
-        starting = Starting(book, self._intake, self._batches, self.runs, Plans(book, self._catalog, rng))
-        self.triggers = Triggers(book, starting, self._verbs, hub)
+        starting = Launcher(book, self._intake, self._batches, self.runs, PlanCache(book, self._catalog, rng))
+        self.triggers = TriggerManager(book, starting, self._verbs, hub)
         if recover:
             self.triggers.events.listeners.append(self.runs.hearing)
         else:
             self.triggers.load(opening.facts)
         self._waiting: deque[list[tuple[Any, Callable[[Answer], None]]]] = deque()
-        self._opening: Opening | None = opening if recover else None
+        self._opening: RecoveryState | None = opening if recover else None
         self._died = died
         self._stops = any((component, key) == _STOPS for component, key, _ in opening.facts)
         self.wanted: Ordering | None = None
@@ -103,11 +103,11 @@ class Core:
         self.wanted_triggers: Sequence[TriggerSpec] = ()
         self.wanted_facts: list[tuple[str, str, Any]] = []
         self._settled = False
-        self.heritage = Heritage()
+        self.heritage = Handover()
         self._handle: dict[type, Callable[[Any], None]] = {
             ev.Submit: self._intake.submit,
-            ev.TakeIn: self._intake.take_in,
-            ev.TakeBatch: self._intake.take_batch,
+            ev.AdmitTasks: self._intake.take_in,
+            ev.AdmitBatch: self._intake.take_batch,
             ev.Reported: self._reported,
             ev.OpenBatch: self._batches.open,
             ev.StageRows: self._batches.stage,
@@ -118,17 +118,17 @@ class Core:
             ev.Publish: self._catalog.publish,
             ev.Route: self._catalog.route,
             ev.Signal: self.runs.signal,
-            ev.HandlerKnown: self._handler_known,
+            ev.HandlerRegistered: self._handler_known,
             ev.Reorder: self.reordering.change,
             ev.SetLimits: self.bounds.change,
-            ev.LaneKnown: lambda event: executor.lane(event.spec),
+            ev.LaneRegistered: lambda event: executor.lane(event.spec),
             ev.Barrier: lambda event: book.reply(event.token),
             ev.Hold: self._hold,
-            ev.Only: self._only,
-            ev.Recall: self._recall,
+            ev.RestrictToBatch: self._only,
+            ev.RequeueRunning: self._recall,
             ev.PutTrigger: self.triggers.put,
             ev.ActOnTrigger: self.triggers.act,
-            ev.AskTriggers: self.triggers.ask,
+            ev.QueryTriggers: self.triggers.ask,
             ev.Emit: self.triggers.events.emit,
         }
 
@@ -299,7 +299,7 @@ class Core:
                     then(each)
         self.book.heard()
 
-    def _recover(self, opening: Opening) -> None:
+    def _recover(self, opening: RecoveryState) -> None:
         book, executor = self.book, self.executor
         executor.due.reset()
         executor.expiring.reset()
@@ -344,7 +344,7 @@ class Core:
         else:
             self._again(task, "the core was rebuilt while it ran")
 
-    def _recall(self, _: ev.Recall) -> None:
+    def _recall(self, _: ev.RequeueRunning) -> None:
         self.runs.sifting.resting = True
         for task in [task for task in self.book.tasks.values() if task.state == State.RUNNING]:
             if self.book.cancel_attempt(task):
@@ -373,7 +373,7 @@ class Core:
         self._reports.take(event.reports)
         self.book.reply(event.token)
 
-    def _handler_known(self, event: ev.HandlerKnown) -> None:
+    def _handler_known(self, event: ev.HandlerRegistered) -> None:
         self.executor.handler(event.spec)
         if self._pursuit is not None:
             self._pursuit.stir()
@@ -388,7 +388,7 @@ class Core:
             self._stops = stops
             self.book.commit.facts.append((*_STOPS, stops or None))
 
-    def _only(self, event: ev.Only) -> None:
+    def _only(self, event: ev.RestrictToBatch) -> None:
         self.cycle.only = event.batch
         self.cycle.wake("only")
         free_keys(self.book)

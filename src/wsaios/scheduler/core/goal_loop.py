@@ -9,17 +9,17 @@ import msgspec
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.states import State
 from wsaios.kernel.task import NewTask
-from wsaios.ports.components import Hub, OpenGoal
+from wsaios.ports.components import CoreComponents, OpenGoal
 from wsaios.ports.events import Closed, Submit
-from wsaios.scheduler.core.state.task_table import Book
-from wsaios.scheduler.core.tasks.admission import Intake
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.admission import Admission
 
 _PLAN: Final = "plan"
 _BOUND: Final = "bindings"
 _MISSING: Final = object()
 
 
-class Plan(msgspec.Struct):
+class GoalPlan(msgspec.Struct):
     """One strategy being followed for a goal: `at` is the action that runs, `task` its task."""
 
     goal: str
@@ -32,19 +32,19 @@ class Plan(msgspec.Struct):
     bound: dict[str, Any] = {}
 
 
-class Pursuit:
+class GoalLoop:
     """Pursues goals. One plan per goal is in flight.
 
     It survives the owner, for it is a fact with the task it waits for.
     """
 
-    def __init__(self, book: Book, intake: Intake, hub: Hub) -> None:
+    def __init__(self, book: TaskTable, intake: Admission, hub: CoreComponents) -> None:
         self._book = book
         self._intake = intake
         self._faculties = hub.faculties
         self._changes = hub.changes
-        self._plans: dict[str, Plan] = {}
-        self._by_task: dict[int, Plan] = {}
+        self._plans: dict[str, GoalPlan] = {}
+        self._by_task: dict[int, GoalPlan] = {}
         self._due: dict[str, int] = {}
         self._heard = -1
 
@@ -52,7 +52,7 @@ class Pursuit:
         """Go on with the plans that a dead owner left."""
         for component, goal, value in facts:
             if component == _PLAN:
-                plan = msgspec.convert(value, Plan)
+                plan = msgspec.convert(value, GoalPlan)
                 self._plans[goal] = self._by_task[plan.task] = plan
 
     def run(self) -> list[tuple[str, str, Any]]:
@@ -96,7 +96,7 @@ class Pursuit:
         strategy = faculties.optimizer.optimize(facts, state, advice, feasible=self._feasible)
         if strategy is None:
             return False
-        plan = Plan(goal.id, goal.tenant, goal.priority, list(strategy["params"]["actions"]), self._book.now_us)
+        plan = GoalPlan(goal.id, goal.tenant, goal.priority, list(strategy["params"]["actions"]), self._book.now_us)
         self._plans[goal.id] = plan
         self._act(plan, _MISSING)
         return True
@@ -112,7 +112,7 @@ class Pursuit:
                 return False
         return True
 
-    def _act(self, plan: Plan, before: object) -> None:
+    def _act(self, plan: GoalPlan, before: object) -> None:
         """Submit the action at hand; `before` is the result of the one before it."""
         action = plan.actions[plan.at]
         spec = self._book.executor.handlers.get(action)
@@ -148,7 +148,7 @@ class Pursuit:
             # Not every name of a handler can be part of a key.
             return _MISSING
 
-    def _carry_on(self, plan: Plan, closed: Closed) -> None:
+    def _carry_on(self, plan: GoalPlan, closed: Closed) -> None:
         if closed.outcome.state != State.SUCCEEDED:
             self._end(plan, ok=False)
             return
@@ -163,7 +163,7 @@ class Pursuit:
         else:
             self._end(plan, ok=True)
 
-    def _end(self, plan: Plan, *, ok: bool) -> None:
+    def _end(self, plan: GoalPlan, *, ok: bool) -> None:
         book = self._book
         duration_s = (book.now_us - plan.begun_us) / 1e6
         self._faculties.optimizer.tell(plan.actions, ok=ok, duration_s=duration_s)

@@ -3,19 +3,19 @@
 from collections.abc import Iterable, Sequence
 
 from wsaios.components.executor.executor import Executor
-from wsaios.components.executor.preemption import Evictions
-from wsaios.components.executor.values import RESTS
+from wsaios.components.executor.preemption import Preemption
+from wsaios.components.executor.values import SUSPENDED
 from wsaios.components.executor.yields import Yields
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Task
-from wsaios.ports.engine import AttemptRef, Ended, Freed, Report, Resumed, Unbegun, Work, WorkerLost
+from wsaios.ports.engine import AttemptRef, Ended, Freed, Report, Resumed, Returned, Work, WorkerLost
 from wsaios.ports.events import Effects
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.state.task_table import TaskTable
 
 Ref = tuple[int, int]
 
 
-class Heritage:
+class Handover:
     """The owner lives on, and so do its workers: what they run goes on, under the fence that it has.
 
     `alive` are attempts of which the engine has said nothing final that was committed; `never` are those that were
@@ -27,11 +27,11 @@ class Heritage:
         self.never: set[Ref] = set()
         self.sizes: dict[AttemptRef, int] = {}
         self.resumed: list[Ref] = []
-        self.calls: tuple[Yields, Evictions] | None = None
+        self.calls: tuple[Yields, Preemption] | None = None
 
     def take(
         self,
-        before: "Heritage",
+        before: "Handover",
         executor: Executor,
         lost: Sequence[Effects],
         unsent: Iterable[Work],
@@ -58,14 +58,14 @@ class Heritage:
         """Whether what a task ran with still runs, or its end is still to be heard of."""
         return (task.id, task.fence) in self.alive
 
-    def settle(self, book: Book) -> None:
+    def settle(self, book: TaskTable) -> None:
         """Once the tasks are known: what nobody waits for any more ends, and what rests stands in line again."""
         executor, effects = book.executor, book.effects
         for ref in [*executor.slots]:
             task, seat = book.tasks.get(ref[0]), executor.slots.seat(ref)
             if task is None or task.state != State.RUNNING or task.fence != ref[1]:
                 effects.cancels.append(AttemptRef(*ref))
-                if seat is not None and seat.away & RESTS and not book.served(ref):
+                if seat is not None and seat.away & SUSPENDED and not book.served(ref):
                     self.resumed.append(seat.refs[0])
         for ref in dict.fromkeys(self.resumed):
             effects.resumes.append(Resumed(AttemptRef(*ref), executor.yields.goes_on(ref, book.now_us)))
@@ -85,4 +85,4 @@ def _over(report: Report) -> list[Ref]:
     """The attempts that a report ends."""
     if isinstance(report, WorkerLost):
         return [*report.held]
-    return [(report.task, report.fence)] if isinstance(report, Ended | Freed | Unbegun) else []
+    return [(report.task, report.fence)] if isinstance(report, Ended | Freed | Returned) else []

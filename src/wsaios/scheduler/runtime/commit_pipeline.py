@@ -18,7 +18,7 @@ _FULL: Final = 128
 _IN_THE_AIR: Final = 2
 
 
-class Flight:
+class PendingCommit:
     """What was taken in and decided since the last launch; `told` is the ledger's answer.
 
     None: there is nothing that the ledger should write. `room_bytes` is how much more of results it takes.
@@ -41,7 +41,7 @@ class Flight:
         return self.told is None or self.told.done()
 
 
-class Airway:
+class CommitPipeline:
     """At most two flights of one core at a time. After one that failed, those behind it do not take place."""
 
     def __init__(self, ledger: str, thread: CallThread, landed: Callable[[], None]) -> None:
@@ -49,22 +49,22 @@ class Airway:
         self._ledger = ledger
         self._thread = thread
         self._landed = landed
-        self._flights: deque[Flight] = deque()
+        self._flights: deque[PendingCommit] = deque()
         self._broken = False
 
-    def launch(self, flight: Flight, write: Callable[[], Committed] | None) -> None:
+    def launch(self, flight: PendingCommit, write: Callable[[], Committed] | None) -> None:
         """Send it on its way; None: it writes nothing and has landed when those before it have."""
         self._flights.append(flight)
         if write is not None:
             flight.told = self._thread.call(self._fly, write)
             flight.told.add_done_callback(self._came_back)
 
-    def landed(self) -> Flight | None:
+    def landed(self) -> PendingCommit | None:
         """The first one, when it came back; it stays until `leave`."""
         first = self._flights[0] if self._flights else None
         return first if first is not None and first.over else None
 
-    def leave(self) -> Flight | None:
+    def leave(self) -> PendingCommit | None:
         """Take out the first one; None: there is none."""
         return self._flights.popleft() if self._flights else None
 

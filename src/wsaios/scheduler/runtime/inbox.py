@@ -5,8 +5,8 @@ from itertools import takewhile
 from typing import Final
 
 from wsaios.ports.engine import Ended, Report
-from wsaios.ports.events import Event, Reported, Submit, TakeIn
-from wsaios.scheduler.runtime.commit_pipeline import Flight, reports_in
+from wsaios.ports.events import AdmitTasks, Event, Reported, Submit
+from wsaios.scheduler.runtime.commit_pipeline import PendingCommit, reports_in
 
 _SPLIT: Final = 64
 _CROWD: Final = 256
@@ -50,7 +50,7 @@ class Inbox:
         events, self._events = self._events, []
         return events
 
-    def take_some(self, flight: Flight, running: int, backlog: Callable[[], bool]) -> list[Event]:
+    def take_some(self, flight: PendingCommit, running: int, backlog: Callable[[], bool]) -> list[Event]:
         """All of it; but when nearly everything that ran is over at once and more waits for its slots, only half.
 
         Then that half is committed, and the next tasks run, while the other half is stepped; otherwise handlers and
@@ -83,7 +83,7 @@ class Inbox:
 
     def _submissions(self) -> list[Event]:
         """Take out new work that stands behind nothing but reports: it need not wait for gigabytes of results."""
-        front = list(takewhile(lambda event: isinstance(event, Reported | Submit | TakeIn), self._events))
+        front = list(takewhile(lambda event: isinstance(event, Reported | Submit | AdmitTasks), self._events))
         self._events[: len(front)] = [event for event in front if isinstance(event, Reported)]
         return [event for event in front if not isinstance(event, Reported)]
 
@@ -94,7 +94,7 @@ class Inbox:
         return counted
 
 
-def _board(flight: Flight, reports: list[Report]) -> int:
+def _board(flight: PendingCommit, reports: list[Report]) -> int:
     """Take room in a flight for results; for how many of these reports there was some."""
     for count, report in enumerate(reports):
         if flight.room_bytes <= 0:

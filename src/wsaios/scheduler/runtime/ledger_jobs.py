@@ -9,7 +9,7 @@ from wsaios.scheduler.runtime.call_thread import CallThread
 T = TypeVar("T")
 
 
-class Chores:
+class LedgerJobs:
     """They run on the ledger's own thread, in the order given, each answered by itself."""
 
     def __init__(self, thread: CallThread) -> None:

@@ -5,8 +5,8 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from wsaios.ports.engine import Engine
-from wsaios.ports.events import Barrier, Event, Hold, Recall
-from wsaios.ports.ledger import Opening
+from wsaios.ports.events import Barrier, Event, Hold, RequeueRunning
+from wsaios.ports.ledger import RecoveryState
 from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.prune import Pruning
@@ -30,7 +30,7 @@ class Lifecycle:
         self._stopped = self.drained = False
         self.waits = False
 
-    async def start(self, who: str, first: Sequence[Event] = ()) -> Opening:
+    async def start(self, who: str, first: Sequence[Event] = ()) -> RecoveryState:
         """Own the ledger and begin.
 
         Raises:
@@ -90,7 +90,7 @@ class Lifecycle:
             if self._loop.running():
                 # What no worker has begun is not lost, even where a second run is not allowed.
                 self._engine.recall(whole=True)
-                self._loop.post(Recall())
+                self._loop.post(RequeueRunning())
                 if done:
                     await self._pruning.make_up()
         closing()

@@ -6,8 +6,8 @@ from typing import Final
 
 from wsaios.kernel.task import Flag
 from wsaios.ports.events import Event, Reported
-from wsaios.scheduler.core.state.task_table import Book
-from wsaios.scheduler.runtime.waiters import Watch
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.runtime.waiters import Waiters
 
 LONGEST_S: Final = 0.001
 _MOST: Final = 64
@@ -20,7 +20,7 @@ class Linger:
     task before.
     """
 
-    def __init__(self, watch: Watch, wake: Callable[[], None]) -> None:
+    def __init__(self, watch: Waiters, wake: Callable[[], None]) -> None:
         """`wake` is called when it may wait no longer."""
         self._watch = watch
         self._wake = wake
@@ -28,7 +28,7 @@ class Linger:
         self._over = False
         watch.noticed = self._noticed
 
-    def holds(self, events: Sequence[Event], book: Book) -> bool:
+    def holds(self, events: Sequence[Event], book: TaskTable) -> bool:
         """Whether the commit that these events led to waits; asked again after every wake."""
         if self._over or not self._may(events, book):
             self.end()
@@ -43,7 +43,7 @@ class Linger:
         if timer is not None:
             timer.cancel()
 
-    def _may(self, events: Sequence[Event], book: Book) -> bool:
+    def _may(self, events: Sequence[Event], book: TaskTable) -> bool:
         ended = book.commit.ended
         if not 0 < len(ended) <= _MOST or any(type(event) is not Reported for event in events):
             return False

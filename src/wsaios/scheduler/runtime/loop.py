@@ -10,18 +10,28 @@ from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import Fenced, LedgerUnavailable, NotRunning, Unacknowledged, WsaiosError
 from wsaios.kernel.task import Failure
 from wsaios.ports.engine import Ended, Engine, Receipt, Report, Verdict, Work, Yielded
-from wsaios.ports.events import Barrier, Effects, Event, HandlerKnown, Hold, LaneKnown, Only, Reported, Token
+from wsaios.ports.events import (
+    Barrier,
+    Effects,
+    Event,
+    HandlerRegistered,
+    Hold,
+    LaneRegistered,
+    Reported,
+    RestrictToBatch,
+    Token,
+)
 from wsaios.ports.failpoints import Failpoint, nothing
-from wsaios.ports.ledger import Committed, Ledger, Opening
+from wsaios.ports.ledger import Committed, Ledger, RecoveryState
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.call_thread import CallThread
-from wsaios.scheduler.runtime.commit_pipeline import Airway, Flight, reports_in
+from wsaios.scheduler.runtime.commit_pipeline import CommitPipeline, PendingCommit, reports_in
 from wsaios.scheduler.runtime.inbox import Inbox
 from wsaios.scheduler.runtime.lease import Lease
-from wsaios.scheduler.runtime.ledger_jobs import Chores
+from wsaios.scheduler.runtime.ledger_jobs import LedgerJobs
 from wsaios.scheduler.runtime.linger import Linger
-from wsaios.scheduler.runtime.state_watchers import Notices
-from wsaios.scheduler.runtime.waiters import Watch
+from wsaios.scheduler.runtime.state_watchers import StateWatchers
+from wsaios.scheduler.runtime.waiters import Waiters
 
 _REBUILD_WAITS_S: Final = (0.0, 0.1, 0.5, 1.0, 2.0, 5.0)
 _LONGEST_WAIT_S: Final = 0.5
@@ -29,7 +39,7 @@ _LONGEST_WAIT_S: Final = 0.5
 _TOLD_EVERY: Final = 120
 _MOST_FAILURES: Final = 5
 _FETCH: Final = -1
-_STANDING: Final = (HandlerKnown, LaneKnown, Hold, Only)
+_STANDING: Final = (HandlerRegistered, LaneRegistered, Hold, RestrictToBatch)
 
 T = TypeVar("T")
 
@@ -44,10 +54,10 @@ class Log(Protocol):
         """Something is wrong and needs a hand."""
 
 
-class Build(Protocol):
+class CoreFactory(Protocol):
     """Makes a core from what the ledger says; `died` as in `Core`."""
 
-    def __call__(self, opening: Opening, *, died: bool) -> Core:
+    def __call__(self, opening: RecoveryState, *, died: bool) -> Core:
         """Make it."""
 
 
@@ -62,11 +72,11 @@ class Loop:
         ledger: Ledger,
         engine: Engine,
         clock: Clock,
-        build: Build,
+        build: CoreFactory,
         *,
         log: Log,
         failpoint: Failpoint = nothing,
-        notices: Notices | None = None,
+        notices: StateWatchers | None = None,
     ) -> None:
         """`build(opening, died)` makes a core from what the ledger says."""
         self.name = ledger.name
@@ -87,7 +97,7 @@ class Loop:
         self._standing: dict[tuple[type, str], Event] = {}
         self._room: list[asyncio.Future[None]] = []
         self.core: Core | None = None
-        self.watch = Watch()
+        self.watch = Waiters()
         self.pending_rows = 0
         self.pending_bytes = 0
         self._deaf = False
@@ -99,14 +109,14 @@ class Loop:
         self._home: asyncio.AbstractEventLoop | None = None
         self._home_thread = 0
         self._failures = 0
-        self._airway = Airway(ledger.name, self._thread, self._wake)
-        self._next = self._landed = Flight()
+        self._airway = CommitPipeline(ledger.name, self._thread, self._wake)
+        self._next = self._landed = PendingCommit()
         self._linger = Linger(self.watch, self._wake)
-        self._chores = Chores(self._thread)
+        self._chores = LedgerJobs(self._thread)
         self.ended: BaseException | None = None
         self._over = asyncio.Event()
 
-    async def start(self, who: str, *, first: Sequence[Event] = ()) -> Opening:
+    async def start(self, who: str, *, first: Sequence[Event] = ()) -> RecoveryState:
         """Own the ledger, recover, and begin; `first` are events of the very first step. Also again after `stop`.
 
         Raises:
@@ -284,7 +294,7 @@ class Loop:
             await self._let_go(landed)
         return await self._wait()
 
-    def _land(self) -> Flight | None:
+    def _land(self) -> PendingCommit | None:
         """The commit that came back, if one did.
 
         Raises:
@@ -301,7 +311,7 @@ class Loop:
         self._settle(flight, told)
         return flight
 
-    def _settle(self, flight: Flight, told: Committed | None) -> None:
+    def _settle(self, flight: PendingCommit, told: Committed | None) -> None:
         assert self.core is not None
         if not flight.effects.again:
             self._failures = 0
@@ -313,7 +323,7 @@ class Loop:
             self._again = True
         self._unload(flight)
 
-    def _unload(self, flight: Flight) -> None:
+    def _unload(self, flight: PendingCommit) -> None:
         """Its rows count no longer: they are committed, or refused."""
         self.pending_rows -= flight.rows
         self.pending_bytes -= flight.size_bytes
@@ -388,10 +398,10 @@ class Loop:
         if commit.writes() or commit.questions or commit.fetch:
             write = self._ledger.prepare(commit)
         core.handed(effects)
-        self._next = Flight()
+        self._next = PendingCommit()
         self._airway.launch(flight, write)
 
-    async def _let_go(self, flight: Flight) -> None:
+    async def _let_go(self, flight: PendingCommit) -> None:
         effects = flight.effects
         for reply in effects.replies:
             _answer(reply.token, reply.value, reply.error)
@@ -447,7 +457,7 @@ class Loop:
             Fenced, Exception: there is no going on.
         """
         self._begin_less()
-        lost: list[Flight] = []
+        lost: list[PendingCommit] = []
         while (flight := self._airway.leave()) is not None:
             try:
                 told = None if flight.told is None else await flight.told
@@ -460,7 +470,7 @@ class Loop:
                 await self._let_go(flight)
         await self._rebuild([*lost, self._next], error)
 
-    async def _rebuild(self, lost: list[Flight], error: Exception) -> None:
+    async def _rebuild(self, lost: list[PendingCommit], error: Exception) -> None:
         """Throw the core away and make another from what the ledger says; what the engine runs goes on.
 
         Those who waited are told that nobody knows.
@@ -495,9 +505,9 @@ class Loop:
     def _forget(self) -> None:
         """What belonged to the core before belongs to nobody now."""
         self._unsent, self._answers, self._again, self._wake_us, self._lost = [], [], True, None, None
-        self._airway, self._next = Airway(self._ledger.name, self._thread, self._wake), Flight()
+        self._airway, self._next = CommitPipeline(self._ledger.name, self._thread, self._wake), PendingCommit()
 
-    async def _reopened(self) -> Opening:
+    async def _reopened(self) -> RecoveryState:
         """The ledger read again; a server that is away, or a full disk, is waited for as long as it takes."""
         last: LedgerUnavailable | None = None
         # A ledger that opens and then takes no commit is given longer and longer, too.
@@ -519,7 +529,7 @@ class Loop:
         """What was said once and holds on: a core that is built anew must be told again."""
         for event in events:
             if isinstance(event, _STANDING):
-                name = event.spec.name if isinstance(event, HandlerKnown | LaneKnown) else ""
+                name = event.spec.name if isinstance(event, HandlerRegistered | LaneRegistered) else ""
                 self._standing[type(event), name] = event
 
     def _refuse(self, events: Sequence[Event], error: WsaiosError) -> None:

@@ -8,7 +8,7 @@ from wsaios.scheduler.runtime.call_thread import CallThread
 Call = tuple[Callable[..., Any], tuple[Any, ...]]
 
 
-class Notices:
+class StateWatchers:
     """Collects calls of watchers; each watcher has a thread of its own, so one that hangs delays nobody else."""
 
     def __init__(self, failed: Callable[[BaseException], None]) -> None:

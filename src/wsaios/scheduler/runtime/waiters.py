@@ -12,7 +12,7 @@ Whole = Batch | Run
 Listener = Callable[[list[Closed]], None]
 
 
-class Watch:
+class Waiters:
     """Futures by task, batch and run, and listeners to everything that ends; told after the commit.
 
     A future that is done with None, and a listener that is told nothing, missed something: ask the ledger again.

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from typing import Final
 
 from wsaios.ports.events import Closed
-from wsaios.scheduler.service.id_set import Places
+from wsaios.scheduler.service.id_set import IdSet
 
 _BACKLOG: Final = 100_000
 
 
-class Fresh:
+class CompletionBuffer:
     """What ended since someone last looked; beyond a bound it is read from the ledger instead."""
 
     def __init__(self) -> None:
@@ -19,7 +19,7 @@ class Fresh:
         self._ended: deque[tuple[int, int]] = deque()
         self._missed = True
 
-    def hear(self, closed: list[Closed], places: Places) -> None:
+    def hear(self, closed: list[Closed], places: IdSet) -> None:
         """Take in what belongs to the places, and mark it there."""
         self._missed = self._missed or not closed or len(self._ended) >= _BACKLOG
         for each in closed if len(self._ended) < _BACKLOG else ():

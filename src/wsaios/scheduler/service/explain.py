@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.kernel.ids import encode
-from wsaios.kernel.limit import TOO_MUCH, Held
+from wsaios.kernel.limit import TOO_MUCH, LimitBlock
 from wsaios.kernel.states import State
 from wsaios.kernel.task import CALLBACK_HANDLER, GRADES, Shard, Task, keyed
 from wsaios.kernel.views import amount, moment
@@ -270,7 +270,7 @@ def put_aside(core: Core | None, view: TaskView, task: Task, lane: str) -> str:
     return core.executor.queues.never(task, shard, lane) or enough
 
 
-def limit(core: Core, view: TaskView, now_us: int) -> Held | None:
+def limit(core: Core, view: TaskView, now_us: int) -> LimitBlock | None:
     """The limit that a task's shard waits for."""
     window = core.executor.windows.get(view.shard.id)
     return None if window is None else core.executor.queues.why(window, max(now_us, core.book.now_us))

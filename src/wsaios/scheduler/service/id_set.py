@@ -9,7 +9,7 @@ from wsaios.kernel.ids import SEQUENCE_BITS, SLOTS, IdRange
 _SLOT: Final = SLOTS - 1
 
 
-class Places:
+class IdSet:
     """The rows of several id ranges that do not overlap; `left` counts those that are not marked yet."""
 
     def __init__(self, ranges: Iterable[tuple[int, int]]) -> None:

@@ -13,7 +13,7 @@ from wsaios.ports.ledger import Reads
 _AT_ONCE: Final = 2000
 
 
-class Ends:
+class ResultLoader:
     """Looks for many ends in one call of `Reads.ends`."""
 
     def __init__(self, reads: Reads, read: Callable[..., Awaitable[Any]]) -> None:

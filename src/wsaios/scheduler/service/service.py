@@ -35,10 +35,10 @@ from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.run import RunState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, HandlerSpec, NewTask, Outcome
-from wsaios.kernel.trigger import Languages
+from wsaios.kernel.trigger import TriggerParsers
 from wsaios.kernel.views import BatchView
 from wsaios.planning.callbacks import for_the_whole, refuse_unsigned
-from wsaios.planning.calls import Calls, reason_of, with_defaults
+from wsaios.planning.calls import TaskBuilder, reason_of, with_defaults
 from wsaios.planning.lanes import check_kind
 from wsaios.ports.events import (
     AbortBatch,
@@ -55,15 +55,15 @@ from wsaios.ports.events import (
 from wsaios.ports.ledger import Reads, Totals
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.waiters import Whole
-from wsaios.scheduler.service.completion_buffer import Fresh
-from wsaios.scheduler.service.id_set import Places
+from wsaios.scheduler.service.completion_buffer import CompletionBuffer
+from wsaios.scheduler.service.id_set import IdSet
 from wsaios.scheduler.service.inspect import Inspector, Read, batch_view
 from wsaios.scheduler.service.read_retry import patiently
-from wsaios.scheduler.service.result_loader import Ends
-from wsaios.scheduler.service.settings import Steering
+from wsaios.scheduler.service.result_loader import ResultLoader
+from wsaios.scheduler.service.settings import SettingsService
 from wsaios.scheduler.service.timeouts import in_time
 from wsaios.scheduler.service.triggers import TriggerService
-from wsaios.scheduler.service.workflows import FROM_HERE, Sent, Workflows
+from wsaios.scheduler.service.workflows import FROM_HERE, ClientToken, WorkflowService
 
 T = TypeVar("T")
 Keyed = Callable[[NewTask], Awaitable[list[int]]]
@@ -88,11 +88,17 @@ class Limits(msgspec.Struct, frozen=True):
     payload_bytes: int = 1 << 20
 
 
-class Submissions(Steering):
+class Submissions(SettingsService):
     """How work comes in."""
 
     def __init__(
-        self, loop: Loop, reads: Reads, read: Read, clock: Clock, limits: Limits, languages: Languages | None = None
+        self,
+        loop: Loop,
+        reads: Reads,
+        read: Read,
+        clock: Clock,
+        limits: Limits,
+        languages: TriggerParsers | None = None,
     ) -> None:
         """`read` runs a call of `reads` off the loop; `languages` are those of triggers.
 
@@ -105,19 +111,23 @@ class Submissions(Steering):
         self._read = read
         self._clock = clock
         self._limits = limits
-        self._calls = Calls(limits.payload_bytes)
+        self._calls = TaskBuilder(limits.payload_bytes)
         self.specs: Mapping[str, HandlerSpec] = {}
         self.keyed: Keyed | None = None
         self.elsewhere: Callable[[Verb, Scope, str], Awaitable[int]] | None = None
         self._keyed_rows = self._keyed_bytes = 0
-        self._ends = Ends(reads, read)
+        self._ends = ResultLoader(reads, read)
         self.inspector = Inspector(reads, read, lambda: loop.core, clock)
-        self.workflows = Workflows(loop, reads, read, self._post, clock)
+        self.workflows = WorkflowService(loop, reads, read, self._post, clock)
         check = self.workflows.versions.check_start
         self.triggers = TriggerService(self._post, limits.payload_bytes, languages, check, self._spec)
 
     async def submit(
-        self, handler: str, arguments: Mapping[str, object] | None, options: Mapping[str, Any], sent: Sent = FROM_HERE
+        self,
+        handler: str,
+        arguments: Mapping[str, object] | None,
+        options: Mapping[str, Any],
+        sent: ClientToken = FROM_HERE,
     ) -> int:
         """Accept one task; it is durable when this returns its id.
 
@@ -130,7 +140,11 @@ class Submissions(Steering):
         return ids[0]
 
     def submitted(
-        self, handler: str, arguments: Mapping[str, object] | None, options: Mapping[str, Any], sent: Sent = FROM_HERE
+        self,
+        handler: str,
+        arguments: Mapping[str, object] | None,
+        options: Mapping[str, Any],
+        sent: ClientToken = FROM_HERE,
     ) -> "asyncio.Future[list[int]]":
         """The same without a coroutine: what is refused at once is raised here, the rest by the future."""
         new = self._calls.build(handler, arguments, options, self._spec(handler), self._clock.now_us())
@@ -147,7 +161,7 @@ class Submissions(Steering):
             return asyncio.ensure_future(self._after(new, sent, size, self.keyed))
         return self._post(lambda token: Submit(token, [new], sent.token, again=sent.again), 1, size)
 
-    async def _after(self, new: NewTask, sent: Sent, size: int, keyed: Keyed) -> list[int]:
+    async def _after(self, new: NewTask, sent: ClientToken, size: int, keyed: Keyed) -> list[int]:
         """Accept a task that depends on others, which may have been left elsewhere and not be known here yet."""
         try:
             ids: list[int] = await self._post(lambda token: Submit(token, [new], sent.token, again=sent.again), 1, size)
@@ -239,7 +253,7 @@ class Submissions(Steering):
     ) -> int:
         """Write rows as they are read; how many there were."""
         sent: deque[asyncio.Future[Any]] = deque()
-        gathered = Gathered(self._calls, self._spec(template.handler))
+        gathered = RowBuffer(self._calls, self._spec(template.handler))
         clock = asyncio.get_running_loop().time
         until_s = clock() + _TURN_S
         if isinstance(rows, AsyncIterable):
@@ -305,10 +319,10 @@ class Submissions(Steering):
         return self.specs.get(handler)
 
 
-class Gathered:
+class RowBuffer:
     """Rows of a batch, encoded and gathered until they are worth a commit."""
 
-    def __init__(self, calls: Calls, spec: HandlerSpec | None) -> None:
+    def __init__(self, calls: TaskBuilder, spec: HandlerSpec | None) -> None:
         self._encode = calls.encode
         self._spec = spec
         self.count = 0
@@ -462,7 +476,7 @@ class Service(Submissions):
             UnknownTask: one of them (of a range the first that has not ended) is not in the ledger, or no longer.
         """
         parts = [IdRange(*part) for part in ranges]
-        places, fresh, told = Places(ranges), Fresh(), False
+        places, fresh, told = IdSet(ranges), CompletionBuffer(), False
         stop = self._loop.watch.listen(lambda closed: fresh.hear(closed, places))
         try:
             while places.left or fresh.more():
@@ -483,7 +497,7 @@ class Service(Submissions):
         finally:
             stop()
 
-    async def _refuse_missing(self, places: Places) -> None:
+    async def _refuse_missing(self, places: IdSet) -> None:
         """What is neither live nor ended would be waited for without end."""
         asked = list(places.first_left())
         for place in range(0, len(asked), _PAGE):

@@ -14,7 +14,7 @@ from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
 
 
-class Steering:
+class SettingsService:
     """Asks the core, and answers once what it decided is durable."""
 
     def __init__(self, loop: Loop) -> None:

@@ -9,11 +9,11 @@ import msgspec
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import HandlerSpec
-from wsaios.kernel.trigger import Languages, StartWorkflow, TriggerSpec, TriggerVerb, TriggerView
+from wsaios.kernel.trigger import StartWorkflow, TriggerParsers, TriggerSpec, TriggerVerb, TriggerView
 from wsaios.planning.calls import name as text
 from wsaios.planning.triggers.targets import check_call
 from wsaios.planning.triggers.validate import armed
-from wsaios.ports.events import ActOnTrigger, AskTriggers, Emit, Event, PutTrigger
+from wsaios.ports.events import ActOnTrigger, Emit, Event, PutTrigger, QueryTriggers
 
 Post = Callable[[Callable[[Any], Event]], "asyncio.Future[Any]"]
 Check = Callable[[TriggerSpec], Awaitable[None]]
@@ -26,7 +26,7 @@ class TriggerService:
         self,
         post: Post,
         max_data_bytes: int,
-        languages: Languages | None,
+        languages: TriggerParsers | None,
         check: Check,
         handler: Callable[[str], HandlerSpec | None],
     ) -> None:
@@ -89,7 +89,7 @@ class TriggerService:
         Raises:
             UnknownTrigger: there is none of that name.
         """
-        found: list[TriggerView] = await self._post(lambda token: AskTriggers(token, name))
+        found: list[TriggerView] = await self._post(lambda token: QueryTriggers(token, name))
         return found
 
     async def emit(self, name: str, data: object, token: str = "", *, again: bool = False) -> int:

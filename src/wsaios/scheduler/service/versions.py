@@ -15,7 +15,7 @@ from wsaios.planning.calls import whole
 from wsaios.planning.triggers.targets import known_of
 from wsaios.planning.workflow.inputs import check_given
 from wsaios.planning.workflow.inputs import chosen as with_options
-from wsaios.planning.workflow.plan import Plan
+from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.ports.events import Event, Publish, Route
 from wsaios.ports.ledger import FactOf, IdempotencyOf, Reads, RunsById
 from wsaios.scheduler.core.tasks.admission import CLIENT, RUN
@@ -31,7 +31,7 @@ class Post(Protocol):
         """The reply."""
 
 
-class Versions:
+class VersionService:
     """Names, and what they stand for."""
 
     def __init__(
@@ -40,8 +40,8 @@ class Versions:
         read: Read,
         post: Post,
         clock: Clock,
-        plan: Callable[[str], Awaitable[Plan]],
-        ready: Callable[[Plan], None],
+        plan: Callable[[str], Awaitable[WorkflowPlan]],
+        ready: Callable[[WorkflowPlan], None],
     ) -> None:
         """`plan` gives the plan of a version; `ready` raises for one of which no run could begin here."""
         self._ready = ready
@@ -51,7 +51,7 @@ class Versions:
         self._clock = clock
         self._plan = plan
 
-    async def publish(self, plan: Plan, note: str, who: str) -> int:
+    async def publish(self, plan: WorkflowPlan, note: str, who: str) -> int:
         """A plan is that of its name from now on: all new runs by that name get it. Returns its number there."""
         self._ready(plan)
         stored = StoredDefinition(plan.version, plan.name, 0, plan.content)
@@ -100,7 +100,7 @@ class Versions:
             if found is not None and given is not None:
                 check_given((await self._plan(found.version)).definition, given)
 
-    async def chosen(self, called: str, options: Mapping[str, Any], sent: str = "") -> Plan:
+    async def chosen(self, called: str, options: Mapping[str, Any], sent: str = "") -> WorkflowPlan:
         """The plan that a run of a name gets: by its route, or that of the run which these options ask for again.
 
         `sent` is what a client called a submission that may have come before.

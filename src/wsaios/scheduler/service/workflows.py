@@ -16,7 +16,7 @@ from wsaios.kernel.codec.json_value import JsonValue, checked
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerUnavailable, RunFailed, UnknownRun
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.ids import encode
-from wsaios.kernel.run import EARLY, WHOLE, Early, NewRun, Run, RunState, StepRow, StepState
+from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, NewRun, Run, RunState, StepRow, StepState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, Outcome, Task
 from wsaios.kernel.views import RunView, StepView, moment
@@ -25,7 +25,7 @@ from wsaios.planning.calls import name
 from wsaios.planning.workflow.check import check_text
 from wsaios.planning.workflow.definition import Step
 from wsaios.planning.workflow.inputs import bound, chosen
-from wsaios.planning.workflow.plan import Plan, plan_of
+from wsaios.planning.workflow.plan import WorkflowPlan, plan_of
 from wsaios.ports.events import Signal, StartRun
 from wsaios.ports.ledger import ById, DefinitionOf, Reads, ResultsOf, RunsBefore, RunsById, StepsOf
 from wsaios.scheduler.core.workflows.recovery import state_of
@@ -33,7 +33,7 @@ from wsaios.scheduler.core.workflows.steps import NoLanguage
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.read_retry import patiently
 from wsaios.scheduler.service.timeouts import in_time
-from wsaios.scheduler.service.versions import Post, Versions
+from wsaios.scheduler.service.versions import Post, VersionService
 
 Read = Callable[..., Awaitable[Any]]
 _PAGE: Final = 5000
@@ -43,17 +43,17 @@ _SORTED: Final = msgspec.json.Encoder(order="sorted")
 _ENDED: Final = int(StepState.SUCCEEDED)
 
 
-class Sent(NamedTuple):
+class ClientToken(NamedTuple):
     """What a client called a submission, so that the same one, sent `again`, is the same task; empty: nothing."""
 
     token: str = ""
     again: bool = False
 
 
-FROM_HERE: Final = Sent()
+FROM_HERE: Final = ClientToken()
 
 
-class Workflows:
+class WorkflowService:
     """Everything about runs; the verbs that tasks have too are those of the service."""
 
     def __init__(self, loop: Loop, reads: Reads, read: Read, post: Post, clock: Clock) -> None:
@@ -61,15 +61,19 @@ class Workflows:
         self._reads = reads
         self._read = read
         self._post = post
-        self.versions = Versions(reads, read, post, clock, self.plan, lambda plan: self.ready(plan))  # noqa: PLW0108  # it is set later
+        self.versions = VersionService(reads, read, post, clock, self.plan, lambda plan: self.ready(plan))  # noqa: PLW0108  # it is set later
         self.language: Expressions = NoLanguage()
         self.signs = True
         """Whether callbacks can be signed, by this scheduler or one that comes later."""
-        self.ready: Callable[[Plan], None] = lambda _: None
+        self.ready: Callable[[WorkflowPlan], None] = lambda _: None
         """Makes known whatever a plan calls, or raises; who runs work sets it."""
 
     async def start(
-        self, plan: Plan, given: Mapping[str, object] | None, options: Mapping[str, Any], sent: Sent = FROM_HERE
+        self,
+        plan: WorkflowPlan,
+        given: Mapping[str, object] | None,
+        options: Mapping[str, Any],
+        sent: ClientToken = FROM_HERE,
     ) -> int:
         """Begin a run of a checked plan; it is durable when this returns its id.
 
@@ -91,7 +95,7 @@ class Workflows:
         return int(await self._post(lambda token: StartRun(token, new, sent.token, again=sent.again), 1, size))
 
     async def start_named(
-        self, called: str, given: Mapping[str, object] | None, options: Mapping[str, Any], sent: Sent = FROM_HERE
+        self, called: str, given: Mapping[str, object] | None, options: Mapping[str, Any], sent: ClientToken = FROM_HERE
     ) -> int:
         """Begin a run of whatever version new runs of a name get. Raises as `start`, and UnknownWorkflow."""
 
@@ -113,7 +117,7 @@ class Workflows:
         run = await self._run(number)
         self.ready(await self.plan(run.version))
 
-    def check(self, content: bytes) -> Plan:
+    def check(self, content: bytes) -> WorkflowPlan:
         """The plan of a definition that came from elsewhere, checked anew; may take seconds for a very large one.
 
         Raises:
@@ -122,7 +126,7 @@ class Workflows:
         return check_text(content, source="definition", form="json", language=self.language)
 
     async def signal(
-        self, event: str, data: object = None, *, run: int = 0, step: str = "", sent: Sent = FROM_HERE
+        self, event: str, data: object = None, *, run: int = 0, step: str = "", sent: ClientToken = FROM_HERE
     ) -> int:
         """Tell an event to the steps that wait for it, or to one of a `run`; returns how many took it.
 
@@ -216,7 +220,7 @@ class Workflows:
             rows.setdefault(row.number, []).append(row)
         tasks = await self._tasks([row.task for each in rows.values() for row in each if row.task])
         over = RunState(run.state).ended
-        early = [msgspec.json.decode(row.data or "", type=Early) for row in rows.get(EARLY, ())]
+        early = [msgspec.json.decode(row.data or "", type=BufferedEvent) for row in rows.get(EARLY, ())]
         kept = Counter((each.step, "" if each.step else each.event) for each in early)
         views: dict[str, StepView] = {}
         for at in plan.order:
@@ -225,7 +229,7 @@ class Workflows:
             views[step.id] = _hearing(step, view, kept)
         return list(views.values())
 
-    async def plan(self, version: str) -> Plan:
+    async def plan(self, version: str) -> WorkflowPlan:
         """The plan of a version that some run has.
 
         Raises:
@@ -286,7 +290,7 @@ class Workflows:
             found.update((row.id, row) for row in (*answer.tasks, *answer.outcomes))
         return found
 
-    async def _values(self, plan: Plan, rows: list[StepRow]) -> dict[int, JsonValue]:
+    async def _values(self, plan: WorkflowPlan, rows: list[StepRow]) -> dict[int, JsonValue]:
         """The results of the last steps, by number."""
         ids = [row.task for row in rows if row.task]
         told: dict[int, bytes] = {}

@@ -2,16 +2,16 @@
 
 from wsaios.bootstrap import ledger_url
 from wsaios.kernel.errors import InvalidInput, MissingExtra
-from wsaios.ledger.copying import WHO, Copied, Listener
+from wsaios.ledger.copying import WHO, Copied, CopyListener
 from wsaios.ledger.copying import copy as copied
 from wsaios.ledger.location import files_of, locate
 from wsaios.ledger.postgres.driver.address import address_of
-from wsaios.ledger.sqlite.copy import SqliteSide
-from wsaios.ledger.transfer import Side
+from wsaios.ledger.sqlite.copy import SqliteCopyEndpoint
+from wsaios.ledger.transfer import CopyEndpoint
 from wsaios.ports.failpoints import Failpoint, nothing
 
 
-def copy(source: str, target: str, listener: Listener, failpoint: Failpoint = nothing) -> Copied:
+def copy(source: str, target: str, listener: CopyListener, failpoint: Failpoint = nothing) -> Copied:
     """Copy a ledger to one that is not there yet, or is empty, or holds an unfinished copy of the same.
 
     Both are owned while it lasts: no scheduler may live on either.
@@ -29,18 +29,18 @@ def copy(source: str, target: str, listener: Listener, failpoint: Failpoint = no
     return copied(*ends, listener, failpoint)
 
 
-def _side(url: str, failpoint: Failpoint) -> Side:
+def _side(url: str, failpoint: Failpoint) -> CopyEndpoint:
     place = locate(url)
     if not place.remote:
         if place.path is None:
             raise InvalidInput("ledger", "one in memory is inside its process; name a file")
-        return SqliteSide(place, WHO, failpoint)
+        return SqliteCopyEndpoint(place, WHO, failpoint)
     try:
         # Its driver is an extra, and takes 0.1 s to import.
-        from wsaios.ledger.postgres.copy import PostgresSide  # noqa: PLC0415  # see above
+        from wsaios.ledger.postgres.copy import PostgresCopyEndpoint  # noqa: PLC0415  # see above
     except ModuleNotFoundError as error:
         raise MissingExtra("asyncpg, the driver of PostgreSQL,", "postgres") from error
-    return PostgresSide(url, WHO, failpoint)
+    return PostgresCopyEndpoint(url, WHO, failpoint)
 
 
 def _place(url: str) -> object:

@@ -116,10 +116,10 @@ def _prune_a_while(url: str, clock: SystemClock, age_s: float | None) -> tuple[i
 
 def _refuse_left(url: str, name: str) -> None:
     """Refuse while work waits in the intake: what it depends on must not go."""
-    from wsaios.ledger.postgres.connection import Link  # noqa: PLC0415  # its driver is an extra
+    from wsaios.ledger.postgres.connection import SharedConnection  # noqa: PLC0415  # its driver is an extra
 
     async def ask() -> int:
-        link = Link(url)
+        link = SharedConnection(url)
         try:
             ((left,),) = await link.rows("intake_total")
         finally:

@@ -3,21 +3,21 @@
 from collections.abc import Iterator
 from typing import Final
 
-from wsaios.bootstrap import Parts
+from wsaios.bootstrap import Wiring
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import IdRange, decode, encode
 from wsaios.kernel.limit import EACH, Limit
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
 from wsaios.kernel.views import rate_words
-from wsaios.sdk.batch.plan import Plan
+from wsaios.sdk.batch.plan import BatchPlan
 
 _NAMED: Final = 10
 _WAITING: Final = (State.PENDING, State.READY, State.PAUSED)
 _PASSING: Final = frozenset({"slot", "order", "nothing"})
 
 
-async def refuse_paused(parts: Parts, url: str, plan: Plan, batch: Batch) -> None:
+async def refuse_paused(parts: Wiring, url: str, plan: BatchPlan, batch: Batch) -> None:
     """Nobody could resume it: a run lets no clients in.
 
     Raises:
@@ -37,7 +37,7 @@ async def refuse_paused(parts: Parts, url: str, plan: Plan, batch: Batch) -> Non
         raise NotPossible("run", name, "held up by rows that are paused", hint)
 
 
-async def limits_told(parts: Parts, plan: Plan, batch: Batch) -> list[str]:
+async def limits_told(parts: Wiring, plan: BatchPlan, batch: Batch) -> list[str]:
     """The limits of the ledger that hold for the rows, and the options of this run that they go before."""
     known = {view.limit.on: view.limit for view in await parts.service.limit(())}
     own = {f"handler:{spec.name}": spec.limit for spec in plan.specs if spec.limit is not None}
@@ -53,7 +53,7 @@ async def limits_told(parts: Parts, plan: Plan, batch: Batch) -> list[str]:
     return told
 
 
-async def why_still(parts: Parts, batch: Batch) -> str:
+async def why_still(parts: Wiring, batch: Batch) -> str:
     """Why no row has ended for a while; "": they run, and are slow."""
     core = parts.loop.core
     if core is None:
@@ -75,7 +75,7 @@ async def why_still(parts: Parts, batch: Batch) -> str:
     return f"nothing runs: {why.id} is {why.state}: {why.detail}; to change that, stop this run first"
 
 
-async def _rows(parts: Parts, batch: Batch, states: tuple[State, ...], most: int) -> list[str]:
+async def _rows(parts: Wiring, batch: Batch, states: tuple[State, ...], most: int) -> list[str]:
     """The first rows of a batch in one of the states."""
     found: list[str] = []
     for part in (IdRange(*each) for each in batch.ranges):

@@ -8,7 +8,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import Batch
 from wsaios.kernel.views import BatchView
 from wsaios.ledger.location import files_of
-from wsaios.sdk.batch.plan import Plan
+from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import errors_beside
 
 _HINT: Final = "name another --out, or add --fresh to run anew and replace it"
@@ -26,7 +26,7 @@ _TOLD: Final = (
 )
 
 
-def refuse_foreign(plan: Plan, batches: Iterable[BatchView]) -> None:
+def refuse_foreign(plan: BatchPlan, batches: Iterable[BatchView]) -> None:
     """Make sure that the files of the plan are its own to write; `batches` are those of the ledger, latest first.
 
     Raises:
@@ -44,7 +44,7 @@ def refuse_foreign(plan: Plan, batches: Iterable[BatchView]) -> None:
             return
 
 
-def refuse_ledger(plan: Plan, ledger: Path | None) -> None:
+def refuse_ledger(plan: BatchPlan, ledger: Path | None) -> None:
     """Make sure that no file of the plan is one of the ledger's, which not even ``--fresh`` may replace.
 
     Raises:
@@ -57,7 +57,7 @@ def refuse_ledger(plan: Plan, ledger: Path | None) -> None:
             raise InvalidInput("--out", f"{path} is a file of the ledger; name another --out, or another --ledger")
 
 
-def refuse_unknown(plan: Plan, existing: Iterable[Path]) -> None:
+def refuse_unknown(plan: BatchPlan, existing: Iterable[Path]) -> None:
     """Refuse files that stand where those of the plan would, when no batch of the ledger is known to have written them.
 
     Raises:
@@ -69,7 +69,7 @@ def refuse_unknown(plan: Plan, existing: Iterable[Path]) -> None:
             raise InvalidInput("--out", f"{reason}; {_HINT}")
 
 
-def given_up(plan: Plan, batches: Iterable[BatchView], current: str) -> list[str]:
+def given_up(plan: BatchPlan, batches: Iterable[BatchView], current: str) -> list[str]:
     """The ids of those that the current batch replaces and that are not finished."""
     mine = {"key": plan.key, "out": str(plan.paths.results)}
     return [
@@ -82,7 +82,7 @@ def given_up(plan: Plan, batches: Iterable[BatchView], current: str) -> list[str
     ]
 
 
-def owns_out(plan: Plan, batch: Batch | None) -> bool:
+def owns_out(plan: BatchPlan, batch: Batch | None) -> bool:
     """Whether the batch was run for the very files of the plan."""
     return batch is not None and batch.meta.get("out") == str(plan.paths.results)
 
@@ -92,7 +92,7 @@ def _files(batch: BatchView) -> set[str]:
     return {out, str(errors_beside(Path(out)))} if isinstance(out, str) and out else set()
 
 
-def _other(writer: BatchView, plan: Plan) -> str:
+def _other(writer: BatchView, plan: BatchPlan) -> str:
     mine, theirs = plan.meta(), writer.meta
     differences = [told for name, told in _TOLD if theirs.get(name) != mine[name]]
     source = Path(str(theirs.get("input", "another file")))

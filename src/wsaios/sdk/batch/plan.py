@@ -15,9 +15,8 @@ from wsaios.kernel.stage import BUFFER, MOST_WAITING, OVERFLOWS
 from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
 from wsaios.planning.calls import retries, stages_of, whole
 from wsaios.planning.inputs.batch_key import batch_key
-from wsaios.planning.inputs.mapping import Mapping as Columns
-from wsaios.planning.inputs.mapping import row_id
-from wsaios.planning.inputs.reader import Checked, Intake, check, entries, kind_of, read_rows
+from wsaios.planning.inputs.mapping import ColumnMapping, row_id
+from wsaios.planning.inputs.reader import CheckedInput, RowSelection, check, entries, kind_of, read_rows
 from wsaios.planning.limits import of_handler, rate_of
 from wsaios.sdk.batch.input_file import InputFile, OnBytes
 from wsaios.sdk.batch.result_files import Paths, RowId
@@ -26,7 +25,7 @@ from wsaios.sdk.handler_import import import_function
 MAX_WAIT_S = 0.01
 
 
-class Request(msgspec.Struct, frozen=True, kw_only=True):
+class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
     """What a person asks for; exactly one of `handler` and `model`."""
 
     source: str
@@ -64,16 +63,16 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         return way or None
 
 
-class Plan(msgspec.Struct, frozen=True):
+class BatchPlan(msgspec.Struct, frozen=True):
     """A batch that can run. `key` is equal for equal input, mapping, handlers and options.
 
     `specs` are the handlers that a row goes through; `folder` is where it was asked for.
     """
 
-    request: Request
+    request: BatchRequest
     file: InputFile
-    intake: Intake
-    checked: Checked
+    intake: RowSelection
+    checked: CheckedInput
     paths: Paths
     handlers: Handlers
     specs: tuple[HandlerSpec, ...]
@@ -127,7 +126,7 @@ class Plan(msgspec.Struct, frozen=True):
         chunks.prove()
 
 
-def prepare(request: Request, folder: Path, on_size: Callable[[int], None], on_bytes: OnBytes) -> Plan:
+def prepare(request: BatchRequest, folder: Path, on_size: Callable[[int], None], on_bytes: OnBytes) -> BatchPlan:
     """Check all of it; creates nothing.
 
     `folder` is where modules of handlers are looked for first. `on_size` is told before how many bytes are to be read,
@@ -141,7 +140,7 @@ def prepare(request: Request, folder: Path, on_size: Callable[[int], None], on_b
         raise InvalidInput("--handler", "give either --handler module:function or --model NAME")
     if request.resume and request.fresh:
         raise InvalidInput("--fresh", "it runs anew, and --resume goes on; give one of them")
-    columns = Columns.parse(request.mapping)
+    columns = ColumnMapping.parse(request.mapping)
     file = InputFile(request.source)
     kind = kind_of(request.source)
     paths = Paths.of(request.out)
@@ -160,14 +159,14 @@ def prepare(request: Request, folder: Path, on_size: Callable[[int], None], on_b
         spec_of(each, check_lane(each, lanes), rows, MAX_WAIT_S, tries) for each, rows in ((handler, size), *behind)
     )
     specs = (msgspec.structs.replace(specs[0], limit=_limit(request)), *specs[1:])
-    intake = Intake(file.source, kind, columns, request.id_column, request.limit, required, accepted)
+    intake = RowSelection(file.source, kind, columns, request.id_column, request.limit, required, accepted)
     on_size(file.size_bytes)
     checked = check(lambda: file.chunks(on_bytes), intake)
-    return Plan(request, file, intake, checked, paths, handlers, specs, _key(request, columns, checked), folder)
+    return BatchPlan(request, file, intake, checked, paths, handlers, specs, _key(request, columns, checked), folder)
 
 
 def _callee(
-    request: Request, handlers: Handlers, folder: Path
+    request: BatchRequest, handlers: Handlers, folder: Path
 ) -> tuple[Handler, int, frozenset[str], frozenset[str] | None]:
     """The handler with its batch size, and the arguments that a row must and may give."""
     size = request.batch_size
@@ -183,7 +182,7 @@ def _callee(
     return handler, size or 1, frozenset(handler.required if not handler.batched else ()), handler.accepts
 
 
-def _limit(request: Request) -> Limit | None:
+def _limit(request: BatchRequest) -> Limit | None:
     """What bounds the calls of the first handler; not in the key of the batch, so that its next run may change it."""
     rates = None if request.rate is None else {REQUESTS: rate_of("--rate", request.rate)}
     return of_handler(request.callee, request.running, rates, request.learn)
@@ -197,7 +196,7 @@ def _behind(stage: str, handlers: Handlers, folder: Path) -> tuple[Handler, int]
     return handlers.add(stage, model.function, lane=model.lane, batched=True), model.batch_size
 
 
-def _key(request: Request, columns: Columns, checked: Checked) -> str:
+def _key(request: BatchRequest, columns: ColumnMapping, checked: CheckedInput) -> str:
     return batch_key(
         content_digest=checked.digest,
         mapping=columns,

@@ -5,18 +5,18 @@ import time
 from collections.abc import Iterator, Mapping
 from typing import Final, Literal, Protocol
 
-from wsaios.bootstrap import GRACE_S, Parts, Settings
+from wsaios.bootstrap import GRACE_S, Settings, Wiring
 from wsaios.kernel.errors import Interrupted, LedgerBroken, LedgerUnavailable, Unacknowledged
 from wsaios.kernel.ids import IdRange, decode, encode, walk
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState
 from wsaios.kernel.views import BatchView
 from wsaios.ledger.location import locate
-from wsaios.ports.events import Hold, Only, Scope
+from wsaios.ports.events import Hold, RestrictToBatch, Scope
 from wsaios.scheduler.service.read_retry import patiently
 from wsaios.sdk.batch.blockers import limits_told, refuse_paused, why_still
 from wsaios.sdk.batch.conflicts import given_up, owns_out, refuse_foreign, refuse_ledger, refuse_unknown
-from wsaios.sdk.batch.plan import Plan
+from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import result_files
 from wsaios.sdk.batch.summary import Summary, summary_of
 from wsaios.sdk.working_dir import lanes_from, ledger_from
@@ -29,7 +29,7 @@ _BATCHES_KNOWN: Final = 10_000
 _GIVEN_UP: Final = "replaced by a fresh run"
 
 
-class Listener(Protocol):
+class BatchListener(Protocol):
     """Who wants to know how far a batch has come."""
 
     def phase(self, phase: Phase, total: int) -> None:
@@ -45,7 +45,9 @@ class Listener(Protocol):
 class BatchRun:
     """One run of one plan; `go` once."""
 
-    def __init__(self, plan: Plan, listener: Listener, *, ledger: str | None = None, grace_s: float = GRACE_S) -> None:
+    def __init__(
+        self, plan: BatchPlan, listener: BatchListener, *, ledger: str | None = None, grace_s: float = GRACE_S
+    ) -> None:
         self._plan = plan
         self._listener = listener
         self._url = ledger_from(plan.folder, ledger)
@@ -54,7 +56,7 @@ class BatchRun:
         self._stopping = False
         self._batch: Batch | None = None
         self._before = 0
-        self._parts: Parts
+        self._parts: Wiring
         self._grace_s = grace_s
 
     async def go(self) -> Summary:
@@ -70,7 +72,7 @@ class BatchRun:
         if not location.remote and (location.path is None or not location.path.exists()):
             refuse_unknown(plan, plan.paths.existing())
         settings = Settings(lanes_from(plan.folder), grace_s=self._grace_s, serves=False)
-        self._parts = Parts(self._url, settings, plan.handlers, {spec.name: spec for spec in plan.specs})
+        self._parts = Wiring(self._url, settings, plan.handlers, {spec.name: spec for spec in plan.specs})
         # Nothing of what the ledger holds may start before this batch is known.
         self._parts.loop.post(Hold(held=True))
         await self._parts.start(f"batch run of {plan.file.path.name}")
@@ -164,7 +166,7 @@ class BatchRun:
             listener.note(told)
         finished = asyncio.ensure_future(parts.service.batch_end(batch.id))
         listener.phase("run", batch.rows)
-        parts.loop.post(Only(batch.id))
+        parts.loop.post(RestrictToBatch(batch.id))
         parts.loop.post(Hold(held=False))
         try:
             await self._tell_progress(batch, finished)

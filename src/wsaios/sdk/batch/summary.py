@@ -7,7 +7,7 @@ import msgspec
 from wsaios.kernel.ids import encode
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
-from wsaios.sdk.batch.plan import Plan
+from wsaios.sdk.batch.plan import BatchPlan
 
 _ENDS: Final = (State.SUCCEEDED, State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST)
 
@@ -49,7 +49,9 @@ class Summary(msgspec.Struct, frozen=True):
         return self.failed + self.cancelled + self.expired + self.lost
 
 
-def summary_of(plan: Plan, batch: Batch | None, before: int, *, whole: bool, seconds: float, ledger: str) -> Summary:
+def summary_of(
+    plan: BatchPlan, batch: Batch | None, before: int, *, whole: bool, seconds: float, ledger: str
+) -> Summary:
     """What came of a plan. `before` rows had ended when the run began, `whole`: it was not stopped."""
     ended = {} if batch is None else batch.ended
     done, succeeded = sum(ended.values()), ended.get(State.SUCCEEDED, 0)

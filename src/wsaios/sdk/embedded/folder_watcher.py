@@ -18,7 +18,7 @@ from wsaios.kernel.errors import (
     WsaiosError,
 )
 from wsaios.kernel.run import Published
-from wsaios.planning.workflow.plan import Plan
+from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.runtime.loop import Log
 from wsaios.sdk.definitions import SUFFIXES
 from wsaios.sdk.identifiers import user
@@ -30,10 +30,10 @@ _AGAIN_S: Final = 1.0
 _SAME_S: Final = 2.0
 
 
-class Publishes(Protocol):
+class Publisher(Protocol):
     """A scheduler or a client, as far as names of workflows go."""
 
-    async def publish(self, definition: Plan, /, *, note: str = "", who: str = "") -> int:
+    async def publish(self, definition: WorkflowPlan, /, *, note: str = "", who: str = "") -> int:
         """Have new runs get this."""
 
     async def published(self, name: str) -> Published:
@@ -68,7 +68,7 @@ class Folder:
     somebody chose outlives a restart.
     """
 
-    def __init__(self, folder: str | Path, verbs: Publishes) -> None:
+    def __init__(self, folder: str | Path, verbs: Publisher) -> None:
         """Be ready to look.
 
         Raises:
@@ -163,7 +163,7 @@ class Folder:
                 del self._seen[file]
         return WatchedFile(file, *self._good.get(file, ("", 0)), flaw=flaw)
 
-    async def _published(self, file: str, plan: Plan) -> WatchedFile:
+    async def _published(self, file: str, plan: WorkflowPlan) -> WatchedFile:
         for other, (name, _) in self._good.items():
             if name == plan.name and other != file:
                 raise InvalidInput("name", f"{name!r} is defined in {other} already")
@@ -175,7 +175,7 @@ class Folder:
         self._good[file], self._versions[plan.name] = (plan.name, number), plan.version
         return WatchedFile(file, plan.name, number, fresh)
 
-    async def _number(self, plan: Plan) -> int:
+    async def _number(self, plan: WorkflowPlan) -> int:
         """Which version of its name it is already; 0: none."""
         try:
             versions = (await self._verbs.published(plan.name)).versions
@@ -255,10 +255,10 @@ class _Watch:
         return True
 
 
-class Folders:
+class FolderWatcher:
     """The folders that a scheduler watches until it stops; what is wrong in them is logged."""
 
-    def __init__(self, verbs: Publishes, log: Log) -> None:
+    def __init__(self, verbs: Publisher, log: Log) -> None:
         self._verbs = verbs
         self._log = log
         self._tasks: list[asyncio.Task[None]] = []

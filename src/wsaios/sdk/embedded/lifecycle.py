@@ -9,26 +9,26 @@ from types import TracebackType
 from typing import Any, Final, Self
 from weakref import WeakSet
 
-from wsaios.bootstrap import Parts
+from wsaios.bootstrap import Wiring
 from wsaios.engines.local.slot_release import CALL
-from wsaios.sdk.embedded.loop_binding import Home
+from wsaios.sdk.embedded.loop_binding import LoopBinding
 from wsaios.sdk.embedded.signals import Signals, end_by_sigterm
 from wsaios.sdk.embedded.standby import Standby
-from wsaios.sdk.embedded.startup import Starts
+from wsaios.sdk.embedded.startup import Startup
 
 _BLOCKS: Final[ContextVar[tuple[Signals, ...]]] = ContextVar("wsaios_blocks", default=())
 """The signals of the blocks that this code is in, or was begun in."""
-STARTED: Final["WeakSet[Serves]"] = WeakSet()
+STARTED: Final["WeakSet[LifecycleMixin]"] = WeakSet()
 """Every scheduler of this process that was started."""
 
 
-class Serves(ABC):
+class LifecycleMixin(ABC):
     """`run` and ``async with``. Mixed into `Scheduler`."""
 
-    home: Home
+    home: LoopBinding
     standby: Standby | None
-    _parts: Parts
-    _starts: Starts
+    _parts: Wiring
+    _starts: Startup
 
     def __init__(self) -> None:
         self._runs: set[asyncio.Event] = set()
@@ -137,7 +137,7 @@ class Serves(ABC):
             await self._leave()
             if signals is not None and signals.heard:
                 others = [each for each in list(STARTED) if each.home.here()]
-                await asyncio.gather(*map(Serves._leave, others), return_exceptions=True)
+                await asyncio.gather(*map(LifecycleMixin._leave, others), return_exceptions=True)
         finally:
             if signals is not None:
                 signals.close()

@@ -11,11 +11,11 @@ from wsaios.kernel.errors import NotPossible
 
 T = TypeVar("T")
 P = ParamSpec("P")
-S = TypeVar("S", bound="Settled")
+S = TypeVar("S", bound="HasLoopBinding")
 _AT_ONCE: Final = 1000
 
 
-class Home:
+class LoopBinding:
     """The loop and thread a scheduler lives on; before `settle` every thread is at home."""
 
     def __init__(self) -> None:
@@ -77,11 +77,11 @@ class Home:
         return None if loop is asyncio.get_running_loop() else loop
 
 
-class Settled(Protocol):
+class HasLoopBinding(Protocol):
     """What has a home."""
 
     @property
-    def home(self) -> Home:
+    def home(self) -> LoopBinding:
         """Where it lives."""
 
 
@@ -137,10 +137,10 @@ async def fetched(items: AsyncIterator[T], loop: asyncio.AbstractEventLoop) -> A
             loop.call_soon_threadsafe(ahead.cancel)
 
 
-class AtHome(Generic[T]):
+class LoopBoundProxy(Generic[T]):
     """Stands for an object whose methods must run on the loop's thread."""
 
-    def __init__(self, home: Home, real: T) -> None:
+    def __init__(self, home: LoopBinding, real: T) -> None:
         self._home = home
         self._real = real
 

@@ -4,9 +4,9 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from wsaios.bootstrap import Parts
+from wsaios.bootstrap import Wiring
 from wsaios.scheduler.runtime.prune import retention_of
-from wsaios.sdk.definitions import Recalls, recall_triggers
+from wsaios.sdk.definitions import HandlerResolver, recall_triggers
 from wsaios.sdk.triggers import Declarations
 from wsaios.transport.connect import door_of
 
@@ -16,7 +16,7 @@ _LOOKS: Final = 3
 class Ownership:
     """Begins and ends all that only an owner does."""
 
-    def __init__(self, url: str, parts: Parts, recalls: Recalls, declarations: Declarations) -> None:
+    def __init__(self, url: str, parts: Wiring, recalls: HandlerResolver, declarations: Declarations) -> None:
         self._url = url
         self._parts = parts
         self._recalls = recalls

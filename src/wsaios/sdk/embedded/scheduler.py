@@ -11,9 +11,9 @@ import msgspec
 from wsaios.bootstrap import (
     CALLBACK_LANE,
     GRACE_S,
-    Api,
-    Parts,
+    HttpHandler,
     Settings,
+    Wiring,
     allows_private,
     check_lane,
     check_preemptible,
@@ -40,12 +40,12 @@ from wsaios.ledger.location import locate
 from wsaios.planning.calls import ASKS, CALL_DEFAULTS, TRIES, retries, seconds, whole
 from wsaios.planning.calls import name as text
 from wsaios.planning.limits import limits_of, of_handler
-from wsaios.planning.workflow.plan import Plan
+from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.ports.events import Closed, Verb
 from wsaios.scheduler.service.service import Limits
 from wsaios.sdk.definitions import (
     Definition,
-    Recalls,
+    HandlerResolver,
     check_lanes,
     make_known,
     make_ready,
@@ -54,13 +54,13 @@ from wsaios.sdk.definitions import (
     recall_handlers,
 )
 from wsaios.sdk.embedded.actions import Actions
-from wsaios.sdk.embedded.folder_watcher import Folders
+from wsaios.sdk.embedded.folder_watcher import FolderWatcher
 from wsaios.sdk.embedded.lanes import lanes_of
-from wsaios.sdk.embedded.lifecycle import STARTED, Serves
-from wsaios.sdk.embedded.loop_binding import AtHome, Home, at_home, fetched
+from wsaios.sdk.embedded.lifecycle import STARTED, LifecycleMixin
+from wsaios.sdk.embedded.loop_binding import LoopBinding, LoopBoundProxy, at_home, fetched
 from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.embedded.standby import Standby, or_handed_in, or_heard_of
-from wsaios.sdk.embedded.startup import Starts, no_second_start
+from wsaios.sdk.embedded.startup import Startup, no_second_start
 from wsaios.sdk.embedded.triggers import Declares
 from wsaios.sdk.embedded.workflows import Flows
 from wsaios.sdk.handles import Batch, Run, Task
@@ -73,7 +73,7 @@ _MOMENT_S: Final = 1.0
 _HANDLER_OPTIONS: Final = (*TRIES, *ASKS, *CALL_DEFAULTS, "preemptible", "running", "rates", "learn")
 
 
-class Scheduler(Serves, Declares, Flows):
+class Scheduler(LifecycleMixin, Declares, Flows):
     """Accepts work durably, runs it here, never loses it.
 
     Use it as ``async with Scheduler("sqlite:///work.db") as scheduler:`` or with `start` and `stop`. One
@@ -118,17 +118,17 @@ class Scheduler(Serves, Declares, Flows):
         )
         self._handlers = Handlers()
         self._specs: dict[str, HandlerSpec] = {}
-        self._parts = Parts(self.url, chosen, self._handlers, self._specs)
+        self._parts = Wiring(self.url, chosen, self._handlers, self._specs)
         self._service = self._parts.service
         self._keep_triggers(self._service, self._parts.log)
         self._stands_by = chosen.serves and locate(self.url).remote
         self._started = False
         self._stopping: asyncio.Future[None] | None = None
-        self.home = Home()
+        self.home = LoopBinding()
         self.standby: Standby | None = None
         self._counting: set[str] = set()
         self._stats = {"ok": 0, "fail": 0}
-        self._api = Api(allow_private=allows_private(chosen))
+        self._api = HttpHandler(allow_private=allows_private(chosen))
         self.add_handler(API_HANDLER, self._api)
         self.count(API_HANDLER)
         self._callback = Callback(self._parts.callback_keys, allow_private=allows_private(chosen))
@@ -137,17 +137,17 @@ class Scheduler(Serves, Declares, Flows):
         self._service.workflows.ready = self._ready
         self._service.triggers.importing = lambda name: make_known(self, self._specs, (name,))
         recall = partial(recall_handlers, self, self._specs, self._service.workflows, self._parts.log)
-        self._recalls = Recalls(recall)
-        self._starts = Starts(self._parts.lifecycle)
+        self._recalls = HandlerResolver(recall)
+        self._starts = Startup(self._parts.lifecycle)
         self._ownership = Ownership(self.url, self._parts, self._recalls, self._declarations)
-        self._folders = Folders(self, self._parts.log)
+        self._folders = FolderWatcher(self, self._parts.log)
         self._parts.loop.watch.begun = self._recalls.begun
         components = self._parts.components
-        self.goals: GoalQueue = cast("Any", AtHome(self.home, components.goals))
-        self.state: StateStore = cast("Any", AtHome(self.home, components.state))
-        self.relations: RelationStore = cast("Any", AtHome(self.home, components.relations))
-        self.rules: RuleEngine = cast("Any", AtHome(self.home, components.rules))
-        self.optimizer: ParamOptimizer = cast("Any", AtHome(self.home, components.optimizer))
+        self.goals: GoalQueue = cast("Any", LoopBoundProxy(self.home, components.goals))
+        self.state: StateStore = cast("Any", LoopBoundProxy(self.home, components.state))
+        self.relations: RelationStore = cast("Any", LoopBoundProxy(self.home, components.relations))
+        self.rules: RuleEngine = cast("Any", LoopBoundProxy(self.home, components.rules))
+        self.optimizer: ParamOptimizer = cast("Any", LoopBoundProxy(self.home, components.optimizer))
         self.executor = Actions(self)
 
     def handler(
@@ -328,7 +328,7 @@ class Scheduler(Serves, Declares, Flows):
             raise
         self.standby, self._started = standby, True
 
-    def _ready(self, plan: Plan) -> None:
+    def _ready(self, plan: WorkflowPlan) -> None:
         """Refuse a run that could not go on here, and make known what it calls."""
         check_lanes(plan, self._parts.lanes)
         make_ready(self, self._specs, plan)

@@ -10,7 +10,7 @@ import msgspec
 
 from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable, NotRunning, WsaiosError
 from wsaios.scheduler.runtime.loop import Log
-from wsaios.scheduler.service.id_set import Places
+from wsaios.scheduler.service.id_set import IdSet
 from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.handles import Batch, Task
 from wsaios.sdk.identifiers import ranges_of
@@ -36,13 +36,13 @@ class Standby:
 
     def __init__(self, url: str, ownership: Ownership, log: Log, lease_s: float) -> None:
         # The driver is an extra; whoever stands by has imported it.
-        from wsaios.ledger.postgres.connection import Link  # noqa: PLC0415  # see above
+        from wsaios.ledger.postgres.connection import SharedConnection  # noqa: PLC0415  # see above
         from wsaios.ledger.postgres.ownership import claim_of  # noqa: PLC0415  # see above
 
         self.client = AsyncClient(url)
         self.client._expect_owner()  # noqa: SLF001  # no verb for users: a client of their own gives up
         self.waiting = self.taking_over = self.drained = False
-        self._link = Link(url)
+        self._link = SharedConnection(url)
         self._claim = claim_of
         self._ownership = ownership
         self._log = log
@@ -227,7 +227,7 @@ def or_handed_in(
 
 async def or_heard_of(standby: Standby, tasks: Batch | list[Task], ends: AsyncIterator[int]) -> AsyncIterator[int]:
     """The ids that `ends` brings; from when this scheduler is on standby the others, as any client hears of them."""
-    places = Places(ranges_of(tasks))
+    places = IdSet(ranges_of(tasks))
     if not standby.waiting:
         try:
             async for number in ends:

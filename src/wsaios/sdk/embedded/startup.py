@@ -14,7 +14,7 @@ def no_second_start(state: str) -> NotPossible:
     return NotPossible("start", "this scheduler", state, "make a new Scheduler on the same ledger")
 
 
-class Starts:
+class Startup:
     """A start goes on to its end when who awaits it is cancelled, and so does what is to follow it."""
 
     def __init__(self, lifecycle: Lifecycle) -> None:

@@ -5,7 +5,7 @@ from datetime import datetime
 from typing import Any, overload
 
 from wsaios.api import requests as ask
-from wsaios.api.dispatcher import Desk
+from wsaios.api.dispatcher import Dispatcher
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.kernel.ids import encode
 from wsaios.kernel.trigger import When
@@ -13,7 +13,7 @@ from wsaios.planning.triggers import declare
 from wsaios.planning.triggers.declare import Arguments
 from wsaios.scheduler.runtime.loop import Log
 from wsaios.scheduler.service.service import Service
-from wsaios.sdk.embedded.loop_binding import Home, at_home
+from wsaios.sdk.embedded.loop_binding import LoopBinding, at_home
 from wsaios.sdk.embedded.standby import Standby, or_handed_in
 from wsaios.sdk.triggers import Declarations, F, Triggers
 
@@ -25,12 +25,12 @@ class Declares:
     from where it stood, with whatever changed. One that the code no longer declares stays until `triggers.remove`.
     """
 
-    home: Home
+    home: LoopBinding
     standby: Standby | None
     triggers: Triggers
     _declarations: Declarations
     _handlers: Handlers
-    _desk: Desk
+    _desk: Dispatcher
 
     @overload
     def cron(
@@ -159,7 +159,7 @@ class Declares:
 
     def _keep_triggers(self, service: Service, log: Log) -> None:
         """Be ready to declare."""
-        self._desk = Desk(service)
+        self._desk = Dispatcher(service)
         self._declarations = Declarations(
             service.triggers.declare,
             lambda name, error: log.error("a trigger could not be declared", trigger=name, reason=str(error)),
@@ -167,7 +167,7 @@ class Declares:
         self.triggers = Triggers(self._asked)
 
     @at_home
-    async def _asked(self, question: ask.Ask[ask.A], /) -> ask.A:
+    async def _asked(self, question: ask.Request[ask.A], /) -> ask.A:
         if isinstance(question, ask.TriggerAct) and question.verb == "remove":
             self._declarations.discard(question.name)
         standby = self.standby

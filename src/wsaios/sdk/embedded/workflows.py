@@ -11,8 +11,8 @@ from wsaios.planning.calls import whole
 from wsaios.ports.events import Scope
 from wsaios.scheduler.service.service import Service
 from wsaios.sdk.definitions import Definition, plan_from
-from wsaios.sdk.embedded.folder_watcher import Folders, WatchedFile
-from wsaios.sdk.embedded.loop_binding import Home, at_home
+from wsaios.sdk.embedded.folder_watcher import FolderWatcher, WatchedFile
+from wsaios.sdk.embedded.loop_binding import LoopBinding, at_home
 from wsaios.sdk.embedded.standby import Standby, or_handed_in
 from wsaios.sdk.handles import Run
 from wsaios.sdk.identifiers import number_of
@@ -21,10 +21,10 @@ from wsaios.sdk.identifiers import number_of
 class Flows:
     """Runs of workflows. Mixed into `Scheduler`."""
 
-    home: Home
+    home: LoopBinding
     standby: Standby | None
     _service: Service
-    _folders: Folders
+    _folders: FolderWatcher
 
     @at_home
     @or_handed_in

@@ -20,7 +20,7 @@ from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.run import Published
 from wsaios.kernel.states import by_word
 from wsaios.kernel.views import UNOWNED, BatchView, Overview, RunView, Status, StepView, Transition, Why
-from wsaios.planning.calls import Calls
+from wsaios.planning.calls import TaskBuilder
 from wsaios.planning.calls import name as checked_name
 from wsaios.ports.events import Scope, Verb
 from wsaios.scheduler.service.timeouts import in_time
@@ -31,9 +31,9 @@ from wsaios.sdk.remote.blocking import Blocking, BlockingBatch, BlockingRun, Blo
 from wsaios.sdk.remote.encoding import chunked, chunked_async, plain
 from wsaios.sdk.remote.owner_lookup import live_owner
 from wsaios.sdk.triggers import Triggers
-from wsaios.transport.connect import Going, going, line_of
+from wsaios.transport.connect import OpenUpload, going, line_of
 from wsaios.transport.retry import RETRY_S
-from wsaios.transport.unix.client import Line
+from wsaios.transport.unix.client import SocketClient
 from wsaios.transport.unix.frames import MAX_FRAME_BYTES
 
 _MARGIN_BYTES: Final = 1 << 16
@@ -59,7 +59,7 @@ class AsyncClient:
         self._lines = {os.getpid(): line_of(self.url, retry_s)}
         self._loops: dict[int, asyncio.AbstractEventLoop] = {}
         self._tokens = count(1)
-        self._calls = Calls(MAX_FRAME_BYTES - _MARGIN_BYTES)
+        self._calls = TaskBuilder(MAX_FRAME_BYTES - _MARGIN_BYTES)
         self.triggers = Triggers(self.asked)
 
     async def __aenter__(self) -> Self:
@@ -71,14 +71,14 @@ class AsyncClient:
         await self.aclose()
 
     @property
-    def _line(self) -> Line:
+    def _line(self) -> SocketClient:
         process, loop = os.getpid(), asyncio.get_running_loop()
         if self._loops.setdefault(process, loop) is not loop:
             hint = "make one in each asyncio.run(…), or use wsaios.Client, which serves every thread"
             raise NotPossible("use", "this client", "in use on another event loop", hint)
         return self._line_of(process)
 
-    def _line_of(self, process: int) -> Line:
+    def _line_of(self, process: int) -> SocketClient:
         # Two processes on one connection, or under one name, would get each other's answers. The line of the process
         # that forked this one is kept as it is: to end it here would disturb it there.
         found = self._lines.get(process)
@@ -142,7 +142,7 @@ class AsyncClient:
             await outgoing.abort()
             raise
 
-    async def outgoing(self, handler: str, *, keep: bool, name: str | None, options: Mapping[str, Any]) -> Going:
+    async def outgoing(self, handler: str, *, keep: bool, name: str | None, options: Mapping[str, Any]) -> OpenUpload:
         """A batch that is open for rows."""
         meta = {"name": name} if name else {}
         called = checked_name("handler", handler)
@@ -350,7 +350,7 @@ class AsyncClient:
         question = ask.EmitEvent(checked_name("event", name), checked(data, "data"), self._token())
         return encode(await self._line.ask(question), "event")
 
-    async def asked(self, question: ask.Ask[ask.A], /) -> ask.A:
+    async def asked(self, question: ask.Request[ask.A], /) -> ask.A:
         """The answer to a question as it is sent."""
         return await self._line.ask(question)
 

@@ -11,7 +11,7 @@ CHUNK_BYTES: Final = 1 << 18
 Encode = Callable[[Mapping[str, object]], bytes]
 
 
-class Chunks:
+class RowChunker:
     """Gathers rows until there are enough for a message."""
 
     def __init__(self, encode: Encode) -> None:
@@ -43,7 +43,7 @@ class Chunks:
 
 def chunked(rows: Iterable[Mapping[str, object]], encode: Encode) -> Iterable[list[bytes]]:
     """The rows in chunks, none of them empty."""
-    chunks = Chunks(encode)
+    chunks = RowChunker(encode)
     for row in rows:
         if chunks.add(row):
             yield chunks.take()
@@ -53,7 +53,7 @@ def chunked(rows: Iterable[Mapping[str, object]], encode: Encode) -> Iterable[li
 
 async def chunked_async(rows: AsyncIterable[Mapping[str, object]], encode: Encode) -> AsyncIterator[list[bytes]]:
     """The same for rows that come one by one."""
-    chunks = Chunks(encode)
+    chunks = RowChunker(encode)
     async for row in rows:
         if chunks.add(row):
             yield chunks.take()

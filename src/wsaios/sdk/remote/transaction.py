@@ -12,7 +12,7 @@ from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerTooNew
 from wsaios.kernel.ids import encode
 from wsaios.ledger.postgres.driver.address import SCHEMA, channel_of, checked_schema
 from wsaios.ledger.statements import migrations
-from wsaios.planning.calls import Calls
+from wsaios.planning.calls import TaskBuilder
 from wsaios.planning.calls import name as text
 from wsaios.planning.intake import leave
 from wsaios.scheduler.service.service import Limits
@@ -105,7 +105,7 @@ def submit_in(
 async def _submit(
     connection: Any, handler: str, arguments: Mapping[str, object] | None, schema: str, options: dict[str, Any]
 ) -> str:
-    calls = Calls(Limits().payload_bytes)
+    calls = TaskBuilder(Limits().payload_bytes)
     left = leave(calls, handler, calls.encode(arguments, None, keyed="idempotency_key" in options), plain(options))
     task = left.task
     given = [

@@ -9,19 +9,21 @@ import msgspec
 
 from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged, WsaiosError
 from wsaios.kernel.ids import IdRange
-from wsaios.kernel.intake import Kind, Left, LeftBatch, LeftRows
+from wsaios.kernel.intake import IntakeBatch, IntakeKind, IntakeRows, IntakeTask
 from wsaios.kernel.task import Batch, BatchState
-from wsaios.transport.postgres.intake_writer import Entry, Outbox
+from wsaios.transport.postgres.intake_writer import IntakeEntry, IntakeWriter
 
 Made = Callable[[Callable[[], Awaitable[None]]], Awaitable[None]]
 _FIRST_RUN: Final = 4096
 _LONGEST_RUN: Final = 1 << 20
 
 
-class Parcel:
+class PostgresBatchUpload:
     """Rows go out chunk by chunk, one under way while the next is gathered; `seal` makes all of them exist, or none."""
 
-    def __init__(self, outbox: Outbox, name: str, like: Left, made: Made, *, keep: bool, meta: dict[str, Any]) -> None:
+    def __init__(
+        self, outbox: IntakeWriter, name: str, like: IntakeTask, made: Made, *, keep: bool, meta: dict[str, Any]
+    ) -> None:
         """`name` is what messages call the ledger; `like` is every row but for its arguments.
 
         `made` does its first work, and makes a ledger for it when there is none.
@@ -42,7 +44,7 @@ class Parcel:
     async def _start(self) -> None:
         ids = await self._outbox.ids(1)
         self._batch = ids.first
-        await self._outbox.add([Entry(Kind.BATCH, ids, self._batch, ready=False, body=self._head())])
+        await self._outbox.add([IntakeEntry(IntakeKind.BATCH, ids, self._batch, ready=False, body=self._head())])
 
     async def add(self, rows: list[bytes]) -> None:
         """Return when there is room for the next chunk.
@@ -52,7 +54,7 @@ class Parcel:
         """
         await self._begun()
         entries = [
-            Entry(Kind.ROWS, ids, self._batch, ready=False, body=self._encode(LeftRows(self._like, part)))
+            IntakeEntry(IntakeKind.ROWS, ids, self._batch, ready=False, body=self._encode(IntakeRows(self._like, part)))
             for ids, part in await self._placed(rows)
         ]
         await self._settle()
@@ -131,7 +133,7 @@ class Parcel:
             raise Interrupted(self._name, self._rows) from error
 
     def _head(self) -> bytes:
-        return self._encode(LeftBatch(self._like, self._keep, self._meta, self._rows, self._ranges()))
+        return self._encode(IntakeBatch(self._like, self._keep, self._meta, self._rows, self._ranges()))
 
     def _ranges(self) -> list[tuple[int, int]]:
         ranges = [(run.first, run.length) for run in self._runs]

@@ -13,12 +13,12 @@ from typing import Any, Final, TypeVar, cast
 
 import msgspec
 
-from wsaios.api.dispatcher import Desk
+from wsaios.api.dispatcher import Dispatcher
 from wsaios.api.errors import error_of
 from wsaios.api.requests import (
     A,
     ActOn,
-    Ask,
+    AnyRequest,
     BatchOpen,
     DeclareTrigger,
     Done,
@@ -33,8 +33,8 @@ from wsaios.api.requests import (
     OrderBy,
     OverviewOf,
     PublishOn,
-    Question,
     Ranges,
+    Request,
     ResultOf,
     RouteOn,
     RunStart,
@@ -48,26 +48,26 @@ from wsaios.api.requests import (
     sent_again,
     written,
 )
-from wsaios.bootstrap import Parts, SystemClock
+from wsaios.bootstrap import SystemClock, Wiring
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, LedgerUnavailable, NoOwner, NotRunning, WsaiosError
 from wsaios.ledger.location import locate
-from wsaios.ledger.postgres.async_reads import LinkReads
-from wsaios.ledger.postgres.connection import Link
+from wsaios.ledger.postgres.async_reads import AsyncReads
+from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.planning.callbacks import for_the_whole
-from wsaios.planning.calls import Calls
+from wsaios.planning.calls import TaskBuilder
 from wsaios.planning.intake import leave, leave_rows
-from wsaios.scheduler.runtime.waiters import Watch
-from wsaios.scheduler.service.id_set import Places
+from wsaios.scheduler.runtime.waiters import Waiters
+from wsaios.scheduler.service.id_set import IdSet
 from wsaios.scheduler.service.service import Limits, Service, result_of
-from wsaios.transport.offline import Alone
-from wsaios.transport.postgres.batch_upload import Parcel
-from wsaios.transport.postgres.completions import Ends
-from wsaios.transport.postgres.intake_reader import Taking
-from wsaios.transport.postgres.intake_writer import Outbox
-from wsaios.transport.postgres.notify import Bell
+from wsaios.transport.offline import OfflineAccess
+from wsaios.transport.postgres.batch_upload import PostgresBatchUpload
+from wsaios.transport.postgres.completions import CompletionListener
+from wsaios.transport.postgres.intake_reader import IntakeReader
+from wsaios.transport.postgres.intake_writer import IntakeWriter
+from wsaios.transport.postgres.notify import Notifier
 from wsaios.transport.postgres.results import Results
-from wsaios.transport.retry import Lost, Trouble, reached
+from wsaios.transport.retry import ConnectionLost, RetryState, reached
 
 T = TypeVar("T")
 _PAGE: Final = 2000
@@ -81,7 +81,7 @@ _ASKED: Final = (
 _KNOWN_BETTER: Final = (StatusOf, WhyOf)
 
 
-class Afar:
+class RemoteLoop:
     """Stands for the loop of a scheduler in another process: what ends is heard, and nothing can be posted.
 
     Whatever is asked inside of ``with afar`` ends with InvalidInput when the client is closed.
@@ -90,7 +90,7 @@ class Afar:
     core = None
     ended = None
 
-    def __init__(self, watch: Watch) -> None:
+    def __init__(self, watch: Waiters) -> None:
         self.watch = watch
         self._open = True
 
@@ -124,7 +124,7 @@ class Afar:
         return False
 
 
-class Mail:
+class PostgresClient:
     """One client of one ledger on a server.
 
     `expects_owner`: whoever waits goes on when no owner lives, for one will come.
@@ -141,24 +141,24 @@ class Mail:
         self.retry_s = retry_s
         self.session = token_hex(8)
         self.expects_owner = False
-        limits, self._clock, watch = Limits(), SystemClock(), Watch()
-        self._ends = Ends(url, watch, retry_s)
+        limits, self._clock, watch = Limits(), SystemClock(), Waiters()
+        self._ends = CompletionListener(url, watch, retry_s)
         self._link = link = self._ends.link
-        reads: Any = LinkReads(link)
-        self._afar = Afar(watch)
-        self._desk = Desk(Service(cast("Any", self._afar), reads, _awaited, self._clock, limits))
-        self._calls = Calls(limits.payload_bytes)
+        reads: Any = AsyncReads(link)
+        self._afar = RemoteLoop(watch)
+        self._desk = Dispatcher(Service(cast("Any", self._afar), reads, _awaited, self._clock, limits))
+        self._calls = TaskBuilder(limits.payload_bytes)
         self._results = Results(link, watch)
-        self._bell = Bell(lambda: link.ring("in"))
-        self._outbox = Outbox(link, retry_s, self._bell.press)
+        self._bell = Notifier(lambda: link.ring("in"))
+        self._outbox = IntakeWriter(link, retry_s, self._bell.press)
         self._withdrawing: set[asyncio.Task[None]] = set()
         self._making = asyncio.Lock()
         self._visited = False
         self._url = url
-        self.alone = Alone(url, self.name, lambda: self.name, self._take_in)
+        self.alone = OfflineAccess(url, self.name, lambda: self.name, self._take_in)
         self._replies: msgspec.msgpack.Decoder[Done | Failed] = msgspec.msgpack.Decoder(Done | Failed)
 
-    async def ask(self, ask: Ask[A], *, patient: bool = False) -> A:
+    async def ask(self, ask: Request[A], *, patient: bool = False) -> A:
         """The answer; `patient`: wait for an owner as long as it takes.
 
         Raises:
@@ -172,13 +172,13 @@ class Mail:
             if isinstance(ask, SubmitOne):
                 return cast("A", await self._submit(ask))
             if isinstance(ask, _ASKED):
-                return cast("A", await self._asked(cast("Ask[Any]", ask)))
+                return cast("A", await self._asked(cast("Request[Any]", ask)))
             if isinstance(ask, OverviewOf):
                 # It counts everything, which takes long on a large ledger.
                 found = await self._known_better(ask, self.retry_s)
                 return cast("A", msgspec.structs.replace(found, owned=await self._ends.owner() is not None))
             if isinstance(ask, _KNOWN_BETTER):
-                return cast("A", await self._known_better(cast("Ask[Any]", ask), _LOOK_S))
+                return cast("A", await self._known_better(cast("Request[Any]", ask), _LOOK_S))
             if ask.waits:
                 return await self._await(ask, patient=patient)
             return await self._read(ask)
@@ -190,7 +190,7 @@ class Mail:
             NoOwner: nobody lives, and not all have ended.
             InvalidInput: the client is closed, or was meanwhile.
         """
-        places, desk = Places(ranges), self._desk
+        places, desk = IdSet(ranges), self._desk
         with self._afar:
             async with self._insisting(self._ends.heard):
                 handle = await desk.ask(FollowOpen(ranges))
@@ -209,7 +209,7 @@ class Mail:
                 finally:
                     await desk.ask(FollowEnd(handle))
 
-    async def outgoing(self, opening: BatchOpen) -> Parcel:
+    async def outgoing(self, opening: BatchOpen) -> PostgresBatchUpload:
         """A batch that is open for rows.
 
         Raises:
@@ -217,7 +217,9 @@ class Mail:
         """
         meta: Any = checked(opening.meta, "meta")
         like = leave_rows(self._calls, opening.handler, opening.options)
-        return Parcel(self._outbox, self.name, like, self._made, keep=opening.keep, meta=for_the_whole(like.task, meta))
+        return PostgresBatchUpload(
+            self._outbox, self.name, like, self._made, keep=opening.keep, meta=for_the_whole(like.task, meta)
+        )
 
     async def flush(self) -> None:
         """Return when everything that the owner was told before is durable."""
@@ -243,12 +245,12 @@ class Mail:
         left = leave(self._calls, ask.handler, ask.arguments, ask.options)
         return await self._made(lambda: self._outbox.leave(left))
 
-    async def _asked(self, ask: Ask[Any]) -> Any:
+    async def _asked(self, ask: Request[Any]) -> Any:
         if isinstance(ask, DeclareTrigger | EmitEvent) or (isinstance(ask, LimitBy) and ask.bounds):
             return await self._made(lambda: self._over_restarts(ask))
         return await self._over_restarts(ask)
 
-    async def _await(self, ask: Ask[A], *, patient: bool) -> A:
+    async def _await(self, ask: Request[A], *, patient: bool) -> A:
         if isinstance(ask, ResultOf):
             # It may have ended long ago.
             closed = await self._insist(lambda: self._results.ended(ask.task))
@@ -265,7 +267,7 @@ class Mail:
                 return cast("A", await work())
             return cast("A", await self._attended(work, lambda: "not everything that was asked for has ended"))
 
-    async def _read(self, ask: Ask[A]) -> A:
+    async def _read(self, ask: Request[A]) -> A:
         """An answer out of the ledger itself."""
         return await self._insist(lambda: self._desk.ask(ask))
 
@@ -286,29 +288,29 @@ class Mail:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
 
-    async def _known_better(self, ask: Ask[A], within_s: float) -> A:
+    async def _known_better(self, ask: Request[A], within_s: float) -> A:
         """The owner's answer when it comes in time, for it knows more than the ledger; else the ledger's."""
-        with suppress(Lost, NotRunning, LedgerOwned, LedgerUnavailable):
+        with suppress(ConnectionLost, NotRunning, LedgerOwned, LedgerUnavailable):
             if await self._ends.owner(now=True) is not None:
                 return await self._talk(ask, within_s)
         return await self._read(ask)
 
-    async def _over_restarts(self, ask: Ask[A]) -> A:
+    async def _over_restarts(self, ask: Request[A]) -> A:
         """The owner's answer, or that of whoever holds the ledger while there is none."""
-        trouble = Trouble(self.name, self.retry_s, writes=ask.writes)
+        trouble = RetryState(self.name, self.retry_s, writes=ask.writes)
         while True:
             try:
                 if await self._insist(partial(self._ends.owner, now=True)) is None:
                     return await self._without_owner(ask)
                 return await self._insist(partial(self._talk, ask, self.retry_s, patient=True))
-            except (Lost, WsaiosError) as error:
+            except (ConnectionLost, WsaiosError) as error:
                 wanted = reached(ask, error) if trouble.lost else None
                 if wanted is not None:
                     return cast("A", wanted)
                 await trouble.meet(error, again=repeats(ask))
                 ask = sent_again(ask)
 
-    async def _without_owner(self, ask: Ask[A]) -> A:
+    async def _without_owner(self, ask: Request[A]) -> A:
         """The answer of whoever holds the ledger for it.
 
         Raises:
@@ -322,7 +324,7 @@ class Mail:
                 raise NotRunning from error
             raise
 
-    async def _talk(self, ask: Ask[A], within_s: float, *, patient: bool = False) -> A:
+    async def _talk(self, ask: Request[A], within_s: float, *, patient: bool = False) -> A:
         """The owner's answer; `patient`: an owner that lives and has the question may take longer.
 
         Raises:
@@ -332,16 +334,16 @@ class Mail:
         async with self._ends.heard():
             return await self._answered(ask, within_s, patient=patient)
 
-    async def _answered(self, ask: Ask[A], within_s: float, *, patient: bool) -> A:
+    async def _answered(self, ask: Request[A], within_s: float, *, patient: bool) -> A:
         """The same; the question is withdrawn when its caller gives up, be it on its way still."""
         number = (await self._outbox.lease(1)).first
-        asked = asyncio.ensure_future(self._link.change("ask", question=number, body=written(cast("Question", ask))))
+        asked = asyncio.ensure_future(self._link.change("ask", question=number, body=written(cast("AnyRequest", ask))))
         try:
             await asyncio.shield(asked)
             reply = self._replies.decode(await self._told(number, within_s, patient=patient))
         except LedgerUnavailable as error:
             await self._retract(number)
-            raise Lost(str(error)) from error
+            raise ConnectionLost(str(error)) from error
         except BaseException:
             withdrawing = asyncio.get_running_loop().create_task(self._withdraw(number, asked), name="wsaios-withdraw")
             self._withdrawing.add(withdrawing)
@@ -372,7 +374,7 @@ class Mail:
                     if patient and looks < _LOOKS:
                         # The answer may just have come.
                         continue
-                    raise Lost("the scheduler took the question and gave no answer")
+                    raise ConnectionLost("the scheduler took the question and gave no answer")
                 if owner is None:
                     raise NotRunning
                 raise LedgerOwned(self.name, owner.described(), "it gives no answers; see whether it stands still")
@@ -428,14 +430,14 @@ class Mail:
                     self._visited = True
             return await work()
 
-    async def _take_in(self, parts: Parts) -> None:
+    async def _take_in(self, parts: Wiring) -> None:
         """What changes tasks must know those that were left before.
 
         Nobody here knows their handlers, whose defaults they then miss.
         """
-        link = Link(self._url)
+        link = SharedConnection(self._url)
         try:
-            taking = Taking(link, parts.loop, parts.settings.limits.payload_bytes)
+            taking = IntakeReader(link, parts.loop, parts.settings.limits.payload_bytes)
             while await taking.some():
                 pass
         finally:

@@ -10,12 +10,12 @@ from wsaios.kernel.errors import LedgerUnavailable, WsaiosError
 from wsaios.kernel.task import Body, Outcome
 from wsaios.ledger.ownership import Holder
 from wsaios.ledger.postgres import records
-from wsaios.ledger.postgres.connection import Link
+from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.ownership import claim_of
 from wsaios.ports.events import Closed
-from wsaios.scheduler.runtime.waiters import Watch
-from wsaios.transport.postgres.notify import Alarm
-from wsaios.transport.retry import Lost
+from wsaios.scheduler.runtime.waiters import Waiters
+from wsaios.transport.postgres.notify import Wakeup
+from wsaios.transport.retry import ConnectionLost
 
 _LOOK_S: Final = 1.0
 _PAGE: Final = 5000
@@ -23,13 +23,13 @@ _FEW: Final = 2000
 _NOTHING: Final = Body(0)
 
 
-class Ends:
-    """Feeds a `Watch` while somebody waits, and knows whether an owner lives."""
+class CompletionListener:
+    """Feeds a `Waiters` while somebody waits, and knows whether an owner lives."""
 
-    def __init__(self, url: str, watch: Watch, retry_s: float) -> None:
+    def __init__(self, url: str, watch: Waiters, retry_s: float) -> None:
         """`retry_s` is how long an owner that went away may take to come back."""
-        self._alarm = Alarm()
-        self.link = Link(url, heard=self._alarm.ring)
+        self._alarm = Wakeup()
+        self.link = SharedConnection(url, heard=self._alarm.ring)
         self._watch = watch
         self._retry_s = retry_s
         # Since when each of them waits.
@@ -100,7 +100,7 @@ class Ends:
         """No answer will come any more: whoever waits for one hears that it is lost."""
         for told in self.answers.values():
             if not told.done():
-                told.set_exception(Lost("the client was closed"))
+                told.set_exception(ConnectionLost("the client was closed"))
                 told.exception()
 
     async def close(self) -> None:

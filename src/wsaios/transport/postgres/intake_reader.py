@@ -8,13 +8,13 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput, NotRunning
 from wsaios.kernel.ids import IdRange
-from wsaios.kernel.intake import LANE_OF, Kind, Leaving
+from wsaios.kernel.intake import LANE_OF, IntakeKind, IntakeRecord
 from wsaios.kernel.task import Batch, NewTask, lane_of
-from wsaios.ledger.postgres.connection import Link
+from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.intake import batch_of, calls_of, leavings_of, tasks_like
 from wsaios.planning.intake import arrive
 from wsaios.planning.lanes import check_kind
-from wsaios.ports.events import Barrier, Scope, TakeBatch, TakeIn
+from wsaios.ports.events import AdmitBatch, AdmitTasks, Barrier, Scope
 from wsaios.scheduler.runtime.loop import Loop
 
 _ROWS: Final = 512
@@ -24,7 +24,7 @@ _TURN_ROWS: Final = 4
 _OUT_OF_TURN: Final = 4
 
 
-class Taking:
+class IntakeReader:
     """Reads rows of the intake in their order; the commit that accepts one takes it out.
 
     Where there are many, tasks of their own and the first rows of batches go before the rest, and later batches take
@@ -34,7 +34,7 @@ class Taking:
     `unread` are places of rows that this version cannot read, and why: they stay for one that can.
     """
 
-    def __init__(self, link: Link, loop: Loop, max_payload_bytes: int) -> None:
+    def __init__(self, link: SharedConnection, loop: Loop, max_payload_bytes: int) -> None:
         self._link = link
         self._loop = loop
         self._max_payload_bytes = max_payload_bytes
@@ -101,23 +101,23 @@ class Taking:
             found = await self._link.rows("intake_supply", batches=batches, **asked)
             await self._take(await self._with_parents([first for (first,) in found]))
 
-    async def _waiting(self, after: int = 0, *, single: bool = False) -> list[Leaving]:
+    async def _waiting(self, after: int = 0, *, single: bool = False) -> list[IntakeRecord]:
         unread = list(self.unread)
         found = await self._link.rows(
             "intake_waiting", rows=_ROWS, most=_TASKS, bytes=_BYTES, unread=unread, after=after, single=single
         )
         return leavings_of(found)
 
-    async def _with_parents(self, ids: list[int]) -> list[Leaving]:
+    async def _with_parents(self, ids: list[int]) -> list[IntakeRecord]:
         """What holds these ids, and all that it depends on and is there as well, in their order."""
-        found: dict[int, Leaving] = {}
+        found: dict[int, IntakeRecord] = {}
         while ids:
             rows = leavings_of(await self._link.rows("intake_ahead", ids=ids, unread=list(self.unread)))
             ids = list({parent for row in rows if row.place not in found for parent in _parents(row)})
             found.update((row.place, row) for row in rows)
-        return sorted(found.values(), key=lambda row: (row.kind != Kind.BATCH, row.place))
+        return sorted(found.values(), key=lambda row: (row.kind != IntakeKind.BATCH, row.place))
 
-    async def call_off(self, link: Link, scope: Scope, reason: str) -> int:
+    async def call_off(self, link: SharedConnection, scope: Scope, reason: str) -> int:
         """Have all that is there of a lane or a batch, or everything, be cancelled when it is taken in; how many tasks.
 
         Raises:
@@ -138,7 +138,7 @@ class Taking:
             if not {"all:*", f"batch:{row.batch}", scope.key}.intersection(before for before, _ in row.called_off[:-1])
         ]
         if core is None:
-            return sum(row.length for row in rows if row.kind != Kind.BATCH)
+            return sum(row.length for row in rows if row.kind != IntakeKind.BATCH)
         # Whoever takes them in may not know in which lane a handler was.
         for name, places in _by_handler(found, core.book.batches).items():
             if (spec := core.executor.handlers.get(name)) is not None and spec.lane == scope.name:
@@ -148,9 +148,9 @@ class Taking:
         count = 0
         for row in sorted(rows, key=lambda row: row.kind):
             tasks = tasks_like(row)
-            if row.kind == Kind.BATCH:
+            if row.kind == IntakeKind.BATCH:
                 lanes.update((row.batch, lane_of(task, core.executor.handlers)) for task in tasks)
-            elif row.kind == Kind.ROWS:
+            elif row.kind == IntakeKind.ROWS:
                 count += row.length * (lanes.get(row.batch) == scope.name)
             else:
                 count += sum(lane_of(task, core.executor.handlers) == scope.name for task in tasks)
@@ -166,7 +166,7 @@ class Taking:
                 return
         raise self._loop.not_running()
 
-    async def _free(self, rows: list[Leaving]) -> list[Leaving]:
+    async def _free(self, rows: list[IntakeRecord]) -> list[IntakeRecord]:
         """Those whose tasks depend on nothing that stays in the intake when these are taken in, in their order."""
         parents = {row.place: _parents(row) for row in rows}
         ids = list({parent for each in parents.values() for parent in each})
@@ -212,7 +212,7 @@ class Taking:
             elif not told.done():
                 told.set_result(None)
 
-    async def _take(self, rows: list[Leaving]) -> None:
+    async def _take(self, rows: list[IntakeRecord]) -> None:
         # What was not committed is still there at the next look, whatever the reason.
         told = await asyncio.gather(*(self._posted(leaving) for leaving in rows), return_exceptions=True)
         for each in told:
@@ -221,7 +221,7 @@ class Taking:
         if any(isinstance(each, BaseException) for each in told):
             await asyncio.sleep(0.05)
 
-    async def _posted(self, leaving: Leaving) -> None:
+    async def _posted(self, leaving: IntakeRecord) -> None:
         try:
             needs = {leaving.batch, *_parents(leaving)} if self._barred else ()
             if any(first <= number <= last for number in needs for first, last in self._barred):
@@ -233,23 +233,23 @@ class Taking:
         else:
             await token
 
-    def _pass_over(self, leaving: Leaving, reason: str) -> None:
+    def _pass_over(self, leaving: IntakeRecord, reason: str) -> None:
         self.unread[leaving.place] = reason
         self._barred.append((leaving.first, IdRange(leaving.first, leaving.length).last))
 
-    def _post(self, leaving: Leaving) -> "asyncio.Future[Any]":
+    def _post(self, leaving: IntakeRecord) -> "asyncio.Future[Any]":
         if not self._loop.running():
             raise NotRunning
         token: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        if leaving.kind == Kind.BATCH:
-            self._loop.post(TakeBatch(token, leaving.place, batch_of(leaving)))
+        if leaving.kind == IntakeKind.BATCH:
+            self._loop.post(AdmitBatch(token, leaving.place, batch_of(leaving)))
             return token
         tasks, refused = self._arrived(leaving)
-        event = TakeIn(token, leaving.place, tasks, leaving.at_us, leaving.batch, refused, leaving.called_off)
+        event = AdmitTasks(token, leaving.place, tasks, leaving.at_us, leaving.batch, refused, leaving.called_off)
         self._loop.post(event, len(tasks), sum(len(task.payload) for task in tasks))
         return token
 
-    def _arrived(self, leaving: Leaving) -> tuple[list[NewTask], dict[int, str]]:
+    def _arrived(self, leaving: IntakeRecord) -> tuple[list[NewTask], dict[int, str]]:
         core = self._loop.core
         handlers, lanes = ({}, {}) if core is None else (core.executor.handlers, core.executor.kinds)
         tasks, refused = [], {}
@@ -268,7 +268,7 @@ class Taking:
         return tasks, refused
 
 
-def _by_handler(rows: list[Leaving], batches: Mapping[int, Batch]) -> dict[str, list[int]]:
+def _by_handler(rows: list[IntakeRecord], batches: Mapping[int, Batch]) -> dict[str, list[int]]:
     """The places of rows that have tasks of each handler; `batches` are those whose heads were taken in."""
     of_batch = {number: {batch.handler} for number, batch in batches.items()}
     places: dict[str, list[int]] = {}
@@ -279,9 +279,9 @@ def _by_handler(rows: list[Leaving], batches: Mapping[int, Batch]) -> dict[str, 
     return places
 
 
-def _parents(leaving: Leaving) -> set[int]:
+def _parents(leaving: IntakeRecord) -> set[int]:
     """What the tasks of a row depend on."""
-    if leaving.kind != Kind.TASKS:
+    if leaving.kind != IntakeKind.TASKS:
         return set()
     try:
         return {parent for _, left in calls_of(leaving) for parent in left.task.depends_on}

@@ -17,8 +17,8 @@ from wsaios.kernel.errors import (
     WsaiosError,
 )
 from wsaios.kernel.ids import IdRange, encode
-from wsaios.kernel.intake import Kind, Left
-from wsaios.ledger.postgres.connection import Link
+from wsaios.kernel.intake import IntakeKind, IntakeTask
+from wsaios.ledger.postgres.connection import SharedConnection
 
 T = TypeVar("T")
 _CALLS: Final = 1000
@@ -30,20 +30,20 @@ _TAKEN: Final = 0
 _TAKEN_S: Final = (0.01, 0.25)
 
 
-class Entry(NamedTuple):
+class IntakeEntry(NamedTuple):
     """A row for the intake."""
 
-    kind: Kind
+    kind: IntakeKind
     ids: IdRange
     batch: int
     ready: bool
     body: bytes
 
 
-class Call(NamedTuple):
+class PendingSubmit(NamedTuple):
     """A call on its way; whoever left it waits for its id."""
 
-    left: Left
+    left: IntakeTask
     told: "asyncio.Future[int]"
 
     @property
@@ -52,21 +52,21 @@ class Call(NamedTuple):
         return bool(self.left.task.idempotency_key or self.left.task.depends_on)
 
 
-class Outbox:
+class IntakeWriter:
     """Writes to the intake; over a connection that broke nothing is written twice."""
 
-    def __init__(self, link: Link, retry_s: float, written: Callable[[], None]) -> None:
+    def __init__(self, link: SharedConnection, retry_s: float, written: Callable[[], None]) -> None:
         """`written` is called when something new is there to be taken in."""
         self.link = link
         self.retry_s = retry_s
         self.written = written
-        self._calls: deque[Call] = deque()
+        self._calls: deque[PendingSubmit] = deque()
         self._sender: asyncio.Task[None] | None = None
         self._ids = IdRange(0, 0)
         self._leased_s = float("-inf")
         self._encode = msgspec.msgpack.Encoder().encode
 
-    async def leave(self, left: Left) -> int:
+    async def leave(self, left: IntakeTask) -> int:
         """The id of a call that is durable now; those that are left together share a commit.
 
         While a transaction that is still open has its idempotency key, it waits for that and holds up no other; so it
@@ -105,7 +105,7 @@ class Outbox:
         self._ids = IdRange(self._ids.at(count), self._ids.length - count)
         return taken
 
-    async def add(self, entries: Sequence[Entry]) -> None:
+    async def add(self, entries: Sequence[IntakeEntry]) -> None:
         """Write rows, once. Raises as `leave`."""
         columns: dict[str, list[Any]] = {
             "kinds": [int(entry.kind) for entry in entries],
@@ -156,9 +156,9 @@ class Outbox:
         if self._sender is not None:
             await asyncio.wait((self._sender,))
 
-    def _sent(self, left: Left) -> "asyncio.Future[int]":
+    def _sent(self, left: IntakeTask) -> "asyncio.Future[int]":
         told: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self._calls.append(Call(left, told))
+        self._calls.append(PendingSubmit(left, told))
         if self._sender is None:
             self._sender = asyncio.get_running_loop().create_task(self._send(), name="wsaios-outbox")
         return told
@@ -173,7 +173,7 @@ class Outbox:
         finally:
             self._sender = None
 
-    async def _deliver(self, calls: list[Call]) -> None:
+    async def _deliver(self, calls: list[PendingSubmit]) -> None:
         try:
             ids = await self.lease(len(calls))
             told = await (self._leave_alone(calls, ids) if calls[0].alone else self._leave_all(calls, ids))
@@ -188,12 +188,12 @@ class Outbox:
             else:
                 call.told.set_exception(each)
 
-    async def _leave_all(self, calls: list[Call], ids: IdRange) -> list[int | Exception]:
+    async def _leave_all(self, calls: list[PendingSubmit], ids: IdRange) -> list[int | Exception]:
         body = self._encode([call.left for call in calls])
-        await self.add([Entry(Kind.TASKS, ids, 0, ready=True, body=body)])
+        await self.add([IntakeEntry(IntakeKind.TASKS, ids, 0, ready=True, body=body)])
         return list(ids.span(0, len(calls)))
 
-    async def _leave_alone(self, calls: list[Call], ids: IdRange) -> list[int | Exception]:
+    async def _leave_alone(self, calls: list[PendingSubmit], ids: IdRange) -> list[int | Exception]:
         numbers = ids.span(0, len(calls))
 
         async def write(*, again: bool) -> list[Any]:
@@ -208,8 +208,8 @@ class Outbox:
     async def _known(self, ids: Sequence[int]) -> set[int]:
         return {number for (number,) in await self.link.rows("intake_known", ids=list(ids))}
 
-    def _gathered(self) -> list[Call]:
-        calls: list[Call] = []
+    def _gathered(self) -> list[PendingSubmit]:
+        calls: list[PendingSubmit] = []
         size = 0
         while self._calls and len(calls) < _CALLS and size < _BYTES:
             calls.append(self._calls.popleft())
@@ -217,7 +217,7 @@ class Outbox:
         return calls
 
 
-def _columns(calls: Sequence[tuple[int, Left]], encode: Callable[[object], bytes]) -> dict[str, list[Any]]:
+def _columns(calls: Sequence[tuple[int, IntakeTask]], encode: Callable[[object], bytes]) -> dict[str, list[Any]]:
     tasks = [left.task for _, left in calls]
     return {
         "ids": [number for number, _ in calls],
@@ -230,7 +230,7 @@ def _columns(calls: Sequence[tuple[int, Left]], encode: Callable[[object], bytes
     }
 
 
-def _told(left: Left, number: int | None, known: str | None, missing: int | None) -> int | WsaiosError:
+def _told(left: IntakeTask, number: int | None, known: str | None, missing: int | None) -> int | WsaiosError:
     if missing is not None:
         return InvalidInput("depends_on", str(UnknownTask(encode(missing))))
     if number is None:

@@ -13,7 +13,7 @@ _ALERT_S: Final = 2 * GAP_S
 _AGAIN_S: Final = (0.004, 0.02)
 
 
-class Alarm:
+class Wakeup:
     """Wakes who waits when the bell rings; since that is seldom, it then wakes by itself for a while, and often.
 
     Who needs long for a look is woken less often, so that looking takes half of the time at most.
@@ -45,7 +45,7 @@ class Alarm:
             self._alert_s = self._woken_s + _ALERT_S
 
 
-class Bell:
+class Notifier:
     """Rings for everyone who pressed since it rang last."""
 
     def __init__(self, ring: Callable[[], Awaitable[None]], gap_s: float = GAP_S) -> None:

@@ -2,21 +2,21 @@
 
 from typing import Any
 
-from wsaios.ledger.postgres.async_reads import LinkReads
-from wsaios.ledger.postgres.connection import Link
+from wsaios.ledger.postgres.async_reads import AsyncReads
+from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ports.events import Closed
-from wsaios.scheduler.runtime.waiters import Watch
-from wsaios.scheduler.service.result_loader import Ends
+from wsaios.scheduler.runtime.waiters import Waiters
+from wsaios.scheduler.service.result_loader import ResultLoader
 from wsaios.scheduler.service.service import result_of
 
 
 class Results:
     """Looks into the ledger, and waits for what has not ended."""
 
-    def __init__(self, link: Link, watch: Watch) -> None:
-        reads: Any = LinkReads(link)
+    def __init__(self, link: SharedConnection, watch: Waiters) -> None:
+        reads: Any = AsyncReads(link)
         self._watch = watch
-        self._ends = Ends(reads, lambda read, *given: read(*given))
+        self._ends = ResultLoader(reads, lambda read, *given: read(*given))
 
     async def ended(self, number: int) -> Closed | None:
         """How a task ended; None when it has not.

@@ -8,21 +8,21 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.api.dispatcher import Desk
+from wsaios.api.dispatcher import Dispatcher
 from wsaios.api.errors import fault_of
-from wsaios.api.requests import Done, Failed, Question, StatusOf, WhyOf
-from wsaios.bootstrap import Parts
+from wsaios.api.requests import AnyRequest, Done, Failed, StatusOf, WhyOf
+from wsaios.bootstrap import Wiring
 from wsaios.kernel.errors import Fenced, LedgerUnavailable, NotPossible, NotRunning, WrongVersion, WsaiosError
 from wsaios.kernel.ids import encode
 from wsaios.kernel.states import State
 from wsaios.kernel.task import NewTask
 from wsaios.kernel.version import __version__
-from wsaios.ledger.postgres.connection import Link
+from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.planning.intake import leave_built
 from wsaios.ports.events import Closed, Scope, Verb
-from wsaios.transport.postgres.intake_reader import Taking
-from wsaios.transport.postgres.intake_writer import Outbox
-from wsaios.transport.postgres.notify import Alarm, Bell
+from wsaios.transport.postgres.intake_reader import IntakeReader
+from wsaios.transport.postgres.intake_writer import IntakeWriter
+from wsaios.transport.postgres.notify import Notifier, Wakeup
 from wsaios.transport.retry import RETRY_S
 
 _LOOK_S: Final = 1.5
@@ -34,21 +34,21 @@ _ABANDONED_US: Final = 24 * 3_600_000_000
 _HOUR_S: Final = 3600.0
 
 
-class Mailroom:
+class IntakeServer:
     """Woken by the server when something was left; now and then it looks by itself, for who died before waking it."""
 
-    def __init__(self, url: str, parts: Parts) -> None:
+    def __init__(self, url: str, parts: Wiring) -> None:
         self._loop = parts.loop
         self._clock = parts.clock
         self._log = parts.log
-        self._desk = Desk(parts.service)
-        self._alarm = Alarm()
-        self._link = Link(url, heard=self._alarm.ring, channel="in")
-        self._bell = Bell(lambda: self._link.ring("out"))
-        self._taking = Taking(self._link, parts.loop, parts.settings.limits.payload_bytes)
+        self._desk = Dispatcher(parts.service)
+        self._alarm = Wakeup()
+        self._link = SharedConnection(url, heard=self._alarm.ring, channel="in")
+        self._bell = Notifier(lambda: self._link.ring("out"))
+        self._taking = IntakeReader(self._link, parts.loop, parts.settings.limits.payload_bytes)
         # Not the link of the door, which must not wait for what is left here.
-        self._own = Link(url)
-        self._outbox = Outbox(self._own, RETRY_S, self._alarm.ring)
+        self._own = SharedConnection(url)
+        self._outbox = IntakeWriter(self._own, RETRY_S, self._alarm.ring)
         parts.service.keyed, parts.service.elsewhere = self._keyed, self._reach
         self._lifecycle = parts.lifecycle
         self._lifecycle.waits = True
@@ -59,7 +59,7 @@ class Mailroom:
         self._answering: set[asyncio.Task[None]] = set()
         self._in_hand: set[int] = set()
         self._turn = asyncio.Lock()
-        self._decoder: msgspec.msgpack.Decoder[Any] = msgspec.msgpack.Decoder(Question)
+        self._decoder: msgspec.msgpack.Decoder[Any] = msgspec.msgpack.Decoder(AnyRequest)
         self._encode = msgspec.msgpack.Encoder().encode
         self._deaf: Callable[[], object] = lambda: None
 
@@ -240,7 +240,7 @@ class Mailroom:
 
         async def note(*, again: bool) -> int:
             del again
-            # Not beside `Taking.some`, which may have read the rows already.
+            # Not beside `IntakeReader.some`, which may have read the rows already.
             async with self._turn:
                 if verb == "cancel":
                     return await self._taking.call_off(self._own, scope, reason)

@@ -35,7 +35,7 @@ def identity(ledger: Path) -> str:
     return _name_of(ledger, follow=True)
 
 
-class Address:
+class SocketAddress:
     """The place of one live owner's socket, from `bind` to `leave`. Only who holds the ledger's lock may use it."""
 
     def __init__(self, ledger: Path) -> None:

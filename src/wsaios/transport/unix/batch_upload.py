@@ -8,21 +8,21 @@ from typing import Final
 
 import msgspec
 
-from wsaios.api.requests import Asker, BatchAbort, BatchFind, BatchOpen, BatchRows, BatchSeal
+from wsaios.api.requests import BatchAbort, BatchFind, BatchOpen, BatchRows, BatchSeal, Responder
 from wsaios.kernel.errors import Interrupted, LedgerOwned, NotRunning, Unacknowledged
 from wsaios.kernel.task import Batch, BatchState
-from wsaios.transport.retry import Lost, Trouble
-from wsaios.transport.unix.client import Line
+from wsaios.transport.retry import ConnectionLost, RetryState
+from wsaios.transport.unix.client import SocketClient
 
 _IN_MEMORY_BYTES: Final = 8 << 20
 _ROWS: Final = msgspec.msgpack.Decoder(list[bytes])
 _PREFIX: Final = 4
 
 
-class Outgoing:
+class SocketBatchUpload:
     """Rows go out chunk by chunk, one under way while the next is gathered; `seal` makes all of them exist, or none."""
 
-    def __init__(self, line: Line, opening: BatchOpen) -> None:
+    def __init__(self, line: SocketClient, opening: BatchOpen) -> None:
         """`opening.key` is like no other."""
         self._line = line
         self._opening = opening
@@ -37,7 +37,7 @@ class Outgoing:
                 sending = _Sending(wire)
                 await sending.open(self._opening)
                 self._to = sending
-        except (Lost, NotRunning):
+        except (ConnectionLost, NotRunning):
             # Whoever is there when all rows have come gets them.
             return
 
@@ -54,7 +54,7 @@ class Outgoing:
             return
         try:
             await self._to.add(rows)
-        except (Lost, NotRunning, Unacknowledged) as error:
+        except (ConnectionLost, NotRunning, Unacknowledged) as error:
             raise Interrupted(self._line.name, self._rows) from error
 
     async def seal(self) -> Batch:
@@ -71,7 +71,7 @@ class Outgoing:
             return await self._to.seal()
         except NotRunning as error:
             raise Interrupted(self._line.name, self._rows) from error
-        except (Lost, Unacknowledged) as error:
+        except (ConnectionLost, Unacknowledged) as error:
             found = await self._found(error)
             if found is None:
                 raise Interrupted(self._line.name, self._rows) from error
@@ -82,11 +82,11 @@ class Outgoing:
         if isinstance(self._to, _Spool):
             self._to.close()
             return
-        with suppress(Lost, NotRunning):
+        with suppress(ConnectionLost, NotRunning):
             await self._to.abort()
 
     async def _deliver(self, spool: "_Spool") -> Batch:
-        trouble = Trouble(self._line.name, self._line.retry_s, writes=True)
+        trouble = RetryState(self._line.name, self._line.retry_s, writes=True)
         error: Exception = NotRunning()
         while True:
             try:
@@ -97,11 +97,11 @@ class Outgoing:
                 if wire is not None:
                     return await self._push(wire, spool)
                 return await self._line.alone.visit(lambda desk: self._push(desk, spool))
-            except (Lost, NotRunning, LedgerOwned, Unacknowledged) as again:
+            except (ConnectionLost, NotRunning, LedgerOwned, Unacknowledged) as again:
                 error = again
             await trouble.meet(error)
 
-    async def _push(self, asker: Asker, spool: "_Spool") -> Batch:
+    async def _push(self, asker: Responder, spool: "_Spool") -> Batch:
         sending = _Sending(asker)
         await sending.open(self._opening)
         try:
@@ -109,13 +109,13 @@ class Outgoing:
                 await sending.add(rows)
             return await sending.seal()
         except BaseException:
-            with suppress(Lost, NotRunning):
+            with suppress(ConnectionLost, NotRunning):
                 await sending.abort()
             raise
 
     async def _found(self, why: Exception) -> Batch | None:
         """The batch when it was sealed, None when it was not and never will be."""
-        trouble = Trouble(self._line.name, self._line.retry_s, writes=True)
+        trouble = RetryState(self._line.name, self._line.retry_s, writes=True)
         find = BatchFind(self._opening.key)
         while True:
             error = why
@@ -128,7 +128,7 @@ class Outgoing:
                 found = await wire.ask(find)
                 if found is None or found.state == BatchState.SEALED:
                     return found
-            except (Lost, NotRunning, LedgerOwned, Unacknowledged) as again:
+            except (ConnectionLost, NotRunning, LedgerOwned, Unacknowledged) as again:
                 error = again
             await trouble.meet(error)
 
@@ -136,7 +136,7 @@ class Outgoing:
 class _Sending:
     """Chunks to one who answers, in order."""
 
-    def __init__(self, asker: Asker) -> None:
+    def __init__(self, asker: Responder) -> None:
         self._asker = asker
         self._handle = 0
         self._last: asyncio.Task[None] | None = None

@@ -7,17 +7,17 @@ from contextlib import aclosing, suppress
 from secrets import token_hex
 from typing import Final
 
-from wsaios.api.dispatcher import Desk
+from wsaios.api.dispatcher import Dispatcher
 from wsaios.api.requests import (
     PROTOCOL,
     A,
-    Ask,
     Flush,
     FollowEnd,
     FollowNext,
     FollowOpen,
     Hello,
     Ranges,
+    Request,
     repeats,
     sent_again,
 )
@@ -30,16 +30,16 @@ from wsaios.kernel.errors import (
 )
 from wsaios.kernel.version import __version__
 from wsaios.ledger.location import locate
-from wsaios.scheduler.service.id_set import Places
-from wsaios.transport.offline import Alone
-from wsaios.transport.retry import RETRY_S, Lost, Trouble, reached
+from wsaios.scheduler.service.id_set import IdSet
+from wsaios.transport.offline import OfflineAccess
+from wsaios.transport.retry import RETRY_S, ConnectionLost, RetryState, reached
 from wsaios.transport.unix.address import identity, socket_of
-from wsaios.transport.unix.connection import Wire, standing_still
+from wsaios.transport.unix.connection import Connection, standing_still
 
 _PAGE: Final = 2000
 
 
-class Line:
+class SocketClient:
     """One client of one ledger; a new connection is made whenever the last one broke."""
 
     def __init__(self, url: str, retry_s: float = RETRY_S) -> None:
@@ -55,9 +55,9 @@ class Line:
         self.name = place.name
         self.retry_s = retry_s
         self.session = token_hex(8)
-        self.alone = Alone(url, place.name, lambda: identity(path))
+        self.alone = OfflineAccess(url, place.name, lambda: identity(path))
         self._path = path
-        self._wire: Wire | None = None
+        self._wire: Connection | None = None
         self._left_s = -math.inf
         self._gate = asyncio.Lock()
         self._unanswered = 0
@@ -68,7 +68,7 @@ class Line:
         """When there was an owner last, by the monotonic clock."""
         return self._left_s if self._wire is None or self._wire.alive else self._wire.gone_s
 
-    async def reach(self) -> Wire | None:
+    async def reach(self) -> Connection | None:
         """A connection to the owner, or None when nobody listens.
 
         Raises:
@@ -94,7 +94,7 @@ class Line:
                 self._check_open()
             return self._wire
 
-    async def ask(self, ask: Ask[A], *, patient: bool = False) -> A:
+    async def ask(self, ask: Request[A], *, patient: bool = False) -> A:
         """The answer, over a restart of the owner if need be; `patient`: wait for an owner as long as it takes.
 
         Raises:
@@ -102,15 +102,15 @@ class Line:
             NoOwner: nobody lives who could answer.
             LedgerOwned: a scheduler lives that lets no clients in.
         """
-        trouble: Trouble | None = None
+        trouble: RetryState | None = None
         while True:
             try:
                 wire = self._wire
                 if wire is None or not wire.alive:
                     wire = await self.reach()
                 return await (self.alone.ask(ask) if wire is None else wire.ask(ask))
-            except (Lost, WsaiosError) as error:
-                trouble = trouble or Trouble(
+            except (ConnectionLost, WsaiosError) as error:
+                trouble = trouble or RetryState(
                     self.name, self.retry_s, writes=ask.writes, waits=ask.waits, patient=patient, left_s=self._owned_s
                 )
                 wanted = reached(ask, error) if trouble.lost else None
@@ -125,8 +125,8 @@ class Line:
         Raises:
             NoOwner: nobody lives, and not all have ended.
         """
-        places = Places(ranges)
-        trouble = Trouble(self.name, self.retry_s, waits=True, left_s=self._owned_s)
+        places = IdSet(ranges)
+        trouble = RetryState(self.name, self.retry_s, waits=True, left_s=self._owned_s)
         while places.left:
             wire = None
             try:
@@ -138,7 +138,7 @@ class Line:
                             trouble.over()
                         if fresh:
                             yield fresh
-            except (Lost, NotRunning, LedgerUnavailable) as error:
+            except (ConnectionLost, NotRunning, LedgerUnavailable) as error:
                 alone = wire is None and isinstance(error, NotRunning)
                 await trouble.meet(NoOwner(self.name, f"{places.left} of the tasks have not ended") if alone else error)
 
@@ -163,22 +163,22 @@ class Line:
                 wire.close()
             raise InvalidInput("client", "it was closed; make a new one")
 
-    async def _pages(self, asker: Wire | Desk, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
+    async def _pages(self, asker: Connection | Dispatcher, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
         handle = await asker.ask(FollowOpen(ranges))
         try:
             while page := await asker.ask(FollowNext(handle, _PAGE)):
                 yield page
         finally:
-            with suppress(Lost):
+            with suppress(ConnectionLost):
                 await asker.ask(FollowEnd(handle))
 
-    async def _connect(self) -> Wire | None:
+    async def _connect(self) -> Connection | None:
         place = socket_of(self._path)
         if place is None:
             return None
         hello = Hello(PROTOCOL, __version__, identity(self._path), self.session)
         try:
-            return await Wire.open(place, hello, self.name)
+            return await Connection.open(place, hello, self.name)
         except PermissionError as error:
             reason = f"its scheduler belongs to another user, who alone may use {place}"
             raise LedgerUnavailable(self.name, reason) from error

@@ -14,10 +14,9 @@ from wsaios.api.compatibility import understood
 from wsaios.api.errors import error_of
 from wsaios.api.requests import (
     A,
-    Ask,
+    AnyRequest,
     BatchAbort,
     BatchOpen,
-    Call,
     Closing,
     Done,
     Drop,
@@ -26,16 +25,17 @@ from wsaios.api.requests import (
     FollowOpen,
     FromOwner,
     Hello,
-    Question,
     Refused,
+    Request,
+    RequestFrame,
     Welcome,
     answer_type,
     written,
 )
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, WrongVersion
 from wsaios.kernel.version import __version__
-from wsaios.transport.retry import Lost
-from wsaios.transport.unix.frames import BadFrame, Frames, Outbox
+from wsaios.transport.retry import ConnectionLost
+from wsaios.transport.unix.frames import BadFrame, FrameReader, FrameWriter
 
 _HELLO_S: Final = 10.0
 _LATE_S: Final = 5.0
@@ -53,14 +53,14 @@ def standing_still(ledger: str) -> LedgerUnavailable:
     return LedgerUnavailable(ledger, _STILL, still=True)
 
 
-class Wire(asyncio.Protocol):
+class Connection(asyncio.Protocol):
     """One connection. It never comes back: make another one."""
 
     def __init__(self, ledger: str, place: Path) -> None:
         """`ledger` is what messages call it, `place` where its owner listens."""
         self._ledger = ledger
         self._place = place
-        self._frames = Frames()
+        self._frames = FrameReader()
         self._loop = asyncio.get_running_loop()
         self._welcome: asyncio.Future[None] = self._loop.create_future()
         self._asked: dict[int, asyncio.Future[msgspec.Raw]] = {}
@@ -79,7 +79,7 @@ class Wire(asyncio.Protocol):
         self._watcher: asyncio.Task[None] | None = None
 
     @classmethod
-    async def open(cls, place: Path, hello: Hello, ledger: str) -> "Wire":
+    async def open(cls, place: Path, hello: Hello, ledger: str) -> "Connection":
         """A connection over which the owner has answered the hello.
 
         Raises:
@@ -116,7 +116,7 @@ class Wire(asyncio.Protocol):
         """Whether questions can be asked."""
         return not self._gone.done()
 
-    async def ask(self, ask: Ask[A]) -> A:
+    async def ask(self, ask: Request[A]) -> A:
         """The answer.
 
         Raises:
@@ -146,7 +146,7 @@ class Wire(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """The owner's socket took the connection."""
         self._transport = cast("asyncio.Transport", transport)
-        self._out = Outbox(self._transport)
+        self._out = FrameWriter(self._transport)
 
     def data_received(self, data: bytes) -> None:
         """Take in what came."""
@@ -174,12 +174,12 @@ class Wire(asyncio.Protocol):
         """Tell everyone who waits."""
         self._out.go_on()
         if not self._welcome.done():
-            self._welcome.set_exception(Lost(self._reason))
+            self._welcome.set_exception(ConnectionLost(self._reason))
             self._welcome.exception()
         asked, self._asked = self._asked, {}
         for future in asked.values():
             if not future.done():
-                future.set_exception(Lost(self._reason))
+                future.set_exception(ConnectionLost(self._reason))
         self._gone.set_result(None)
         self.gone_s = time.monotonic()
         if self._watcher is not None:
@@ -198,7 +198,7 @@ class Wire(asyncio.Protocol):
     async def _stands_still(self) -> bool:
         try:
             _, other = await self._loop.create_unix_connection(
-                lambda: Wire(self._ledger, self._place), str(self._place)
+                lambda: Connection(self._ledger, self._place), str(self._place)
             )
         except OSError:
             # It is gone, and this connection will hear of it.
@@ -209,13 +209,13 @@ class Wire(asyncio.Protocol):
         finally:
             other.close()
 
-    async def _ask(self, ask: Ask[A]) -> A:
+    async def _ask(self, ask: Request[A]) -> A:
         number = next(self._numbers)
-        body = written(Call(number, cast("Question", ask)))
+        body = written(RequestFrame(number, cast("AnyRequest", ask)))
         if self._out.paused and not isinstance(ask, _End):
             await self._out.room()
         if self._gone.done() or self._transport.is_closing():
-            raise Lost(self._reason)
+            raise ConnectionLost(self._reason)
         future: asyncio.Future[msgspec.Raw] = self._loop.create_future()
         try:
             self._out.put(body)
@@ -241,9 +241,9 @@ class Wire(asyncio.Protocol):
         """Nobody wants what was opened: it must not stay open."""
         if told.exception() is None and self.alive:
             handle = msgspec.msgpack.decode(told.result(), type=int)
-            self._out.put(self._encode(Call(next(self._numbers), end(handle))))
+            self._out.put(self._encode(RequestFrame(next(self._numbers), end(handle))))
 
-    def _decoder(self, kind: type[Ask[Any]]) -> "msgspec.msgpack.Decoder[Any]":
+    def _decoder(self, kind: type[Request[Any]]) -> "msgspec.msgpack.Decoder[Any]":
         found = self._decoders.get(kind)
         if found is None:
             found = self._decoders[kind] = msgspec.msgpack.Decoder(answer_type(kind))

@@ -23,7 +23,7 @@ def framed(body: bytes) -> bytes:
     return len(body).to_bytes(_PREFIX, "big") + body
 
 
-class Frames:
+class FrameReader:
     """Cuts a stream of bytes into frames."""
 
     def __init__(self, limit_bytes: int = MAX_FRAME_BYTES) -> None:
@@ -56,7 +56,7 @@ class Frames:
         return bytes(self._buffer[start : self._place])
 
 
-class Outbox:
+class FrameWriter:
     """Gathers frames and writes them once a turn of the loop; `room` waits while the other side does not read."""
 
     def __init__(self, transport: asyncio.WriteTransport) -> None:

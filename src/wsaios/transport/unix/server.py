@@ -5,20 +5,20 @@ from pathlib import Path
 from typing import Final
 
 from wsaios.api.compatibility import understood
-from wsaios.api.dispatcher import Desk
+from wsaios.api.dispatcher import Dispatcher
 from wsaios.api.requests import PROTOCOL, Hello, Welcome
 from wsaios.kernel.errors import LedgerUnavailable, WrongVersion
 from wsaios.kernel.version import __version__
 from wsaios.scheduler.runtime.loop import Log
 from wsaios.scheduler.service.service import Service
-from wsaios.transport.unix.address import Address, identity
-from wsaios.transport.unix.session import Host, Rules, Session
+from wsaios.transport.unix.address import SocketAddress, identity
+from wsaios.transport.unix.session import ClientSession, SessionHost, SessionLimits
 
 _BACKLOG: Final = 512
 _LAST_S: Final = 1.0
 
 
-class NoDoor:
+class NullServer:
     """The door of a scheduler that lets nobody in."""
 
     async def open(self) -> None:
@@ -31,14 +31,14 @@ class NoDoor:
         """Nothing."""
 
 
-class Door:
+class SocketServer:
     """Serves `service` on a Unix socket of mode 0600 beside the ledger."""
 
-    def __init__(self, ledger: Path, service: Service, log: Log, rules: Rules | None = None) -> None:
+    def __init__(self, ledger: Path, service: Service, log: Log, rules: SessionLimits | None = None) -> None:
         """`ledger` is the SQLite file that this process owns."""
         self._ledger = ledger
-        self._address = Address(ledger)
-        self._host = Host(lambda: Desk(service), self._admit, rules or Rules(), log)
+        self._address = SocketAddress(ledger)
+        self._host = SessionHost(lambda: Dispatcher(service), self._admit, rules or SessionLimits(), log)
         self._server: asyncio.Server | None = None
         self._identity = ""
 
@@ -52,7 +52,9 @@ class Door:
         loop = asyncio.get_running_loop()
         bound = self._address.bind()
         try:
-            self._server = await loop.create_unix_server(lambda: Session(self._host), sock=bound, backlog=_BACKLOG)
+            self._server = await loop.create_unix_server(
+                lambda: ClientSession(self._host), sock=bound, backlog=_BACKLOG
+            )
         except BaseException:
             bound.close()
             self._address.leave()

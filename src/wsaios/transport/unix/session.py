@@ -6,17 +6,17 @@ from typing import Any, Final, cast
 
 import msgspec
 
-from wsaios.api.dispatcher import Desk
-from wsaios.api.errors import Fault, fault_of
-from wsaios.api.requests import Ask, Call, Closing, Done, Drop, Failed, FromClient, Hello, Refused, Welcome
+from wsaios.api.dispatcher import Dispatcher
+from wsaios.api.errors import EncodedError, fault_of
+from wsaios.api.requests import Closing, Done, Drop, Failed, FromClient, Hello, Refused, Request, RequestFrame, Welcome
 from wsaios.kernel.errors import InvalidInput, NotRunning, WsaiosError
 from wsaios.scheduler.runtime.loop import Log
-from wsaios.transport.unix.frames import MAX_FRAME_BYTES, BadFrame, Frames, Outbox
+from wsaios.transport.unix.frames import MAX_FRAME_BYTES, BadFrame, FrameReader, FrameWriter
 
 _HELLO_BYTES: Final = 65_536
 
 
-class Rules(msgspec.Struct, frozen=True):
+class SessionLimits(msgspec.Struct, frozen=True):
     """How much the door takes: connections, and for each of them requests and waits at once.
 
     `hello_s` is how soon a client must say who it is, `stalled_s` for how long it may leave its answers unread.
@@ -30,24 +30,24 @@ class Rules(msgspec.Struct, frozen=True):
     frame_bytes: int = MAX_FRAME_BYTES
 
 
-class Host(msgspec.Struct):
+class SessionHost(msgspec.Struct):
     """What every session of a door needs: a new desk, who may come in, and the others that are in."""
 
-    desk: Callable[[], Desk]
+    desk: Callable[[], Dispatcher]
     admit: Callable[[Hello], Welcome]
-    rules: Rules
+    rules: SessionLimits
     log: Log
-    sessions: "set[Session]" = msgspec.field(default_factory=set)
+    sessions: "set[ClientSession]" = msgspec.field(default_factory=set)
 
 
-class Session(asyncio.Protocol):
+class ClientSession(asyncio.Protocol):
     """Answers each call by itself; reads no more while too many are unanswered or answers stay unread."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: SessionHost) -> None:
         self._host = host
         self._rules = host.rules
         self._desk = host.desk()
-        self._frames = Frames(_HELLO_BYTES)
+        self._frames = FrameReader(_HELLO_BYTES)
         self._open: dict[int, asyncio.Future[Any]] = {}
         self._unanswered: dict[int, bool] = {}
         self._waits = 0
@@ -61,7 +61,7 @@ class Session(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Let it in, or say that there is no room."""
         self._transport = cast("asyncio.Transport", transport)
-        self._out = Outbox(self._transport)
+        self._out = FrameWriter(self._transport)
         self._loop = asyncio.get_running_loop()
         self._gone: asyncio.Future[None] = self._loop.create_future()
         sessions = self._host.sessions
@@ -158,7 +158,7 @@ class Session(asyncio.Protocol):
         self._unanswered[call.id] = waits
         self._waits += waits
         try:
-            quick = self._desk.quick(cast("Ask[object]", call.ask))
+            quick = self._desk.quick(cast("Request[object]", call.ask))
         except Exception as error:  # noqa: BLE001  # as in `_serve`
             self._settle(call.id)
             self._out.put(self._encode(Failed(call.id, self._fault(call, error))))
@@ -188,11 +188,11 @@ class Session(asyncio.Protocol):
             if other is not self and other.name == self.name:
                 other.end("its client has a new connection")
 
-    def _begin(self, call: Call, work: Coroutine[Any, Any, None]) -> None:
+    def _begin(self, call: RequestFrame, work: Coroutine[Any, Any, None]) -> None:
         self._open[call.id] = task = self._loop.create_task(work)
         task.add_done_callback(lambda task: self._done(call, task))
 
-    def _told(self, call: Call, future: "asyncio.Future[Any]", answer: Callable[[Any], Any]) -> None:
+    def _told(self, call: RequestFrame, future: "asyncio.Future[Any]", answer: Callable[[Any], Any]) -> None:
         """The quick way has come to its end, which may be that another one must be gone."""
         if future.cancelled() or call.id not in self._unanswered or self._gone.done():
             self._done(call, future)
@@ -211,9 +211,9 @@ class Session(asyncio.Protocol):
                 self._out.put(body)
             self._done(call, future)
 
-    async def _serve(self, call: Call) -> None:
+    async def _serve(self, call: RequestFrame) -> None:
         try:
-            body = self._answer(call.id, await self._desk.ask(cast("Ask[object]", call.ask)))
+            body = self._answer(call.id, await self._desk.ask(cast("Request[object]", call.ask)))
         except Exception as error:  # noqa: BLE001  # whatever it is, this client is told and the others do not notice
             body = self._encode(Failed(call.id, self._fault(call, error)))
         await self._hand_out(call.id, body)
@@ -231,13 +231,13 @@ class Session(asyncio.Protocol):
             raise InvalidInput("answer", f"it has {len(body)} bytes, a message may have {MAX_FRAME_BYTES}")
         return body
 
-    def _fault(self, call: Call, error: Exception) -> Fault:
+    def _fault(self, call: RequestFrame, error: Exception) -> EncodedError:
         if not isinstance(error, WsaiosError):
             asked = type(call.ask).__name__
             self._host.log.error("a client's question failed", asked=asked, reason=f"{type(error).__name__}: {error}")
         return fault_of(error)
 
-    def _done(self, call: Call, task: "asyncio.Future[Any]") -> None:
+    def _done(self, call: RequestFrame, task: "asyncio.Future[Any]") -> None:
         del self._open[call.id]
         if self._settle(call.id) and task.cancelled() and not self._transport.is_closing():
             self._out.put(self._encode(Failed(call.id, fault_of(NotRunning("what would have answered")))))

@@ -3,10 +3,10 @@
 from msgspec.structs import replace
 
 from wsaios.cli.batch.run import told_of
-from wsaios.sdk.batch.plan import Request
+from wsaios.sdk.batch.plan import BatchRequest
 from wsaios.sdk.batch.summary import Summary
 
-IN = Request(source="in.csv", out="out.jsonl")
+IN = BatchRequest(source="in.csv", out="out.jsonl")
 DONE = Summary(
     id="batch_1",
     finished=True,

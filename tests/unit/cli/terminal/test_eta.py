@@ -4,25 +4,25 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wsaios.cli.terminal.eta import Pace, span, speed
+from wsaios.cli.terminal.eta import RateEstimator, span, speed
 
 
 def test_nobody_knows_before_two_looks() -> None:
-    pace = Pace(10)
+    pace = RateEstimator(10)
     assert (pace.rate, pace.left_s) == (0.0, None)
     pace.look(5, 1.0)
     assert (pace.rate, pace.left_s) == (0.0, None)
 
 
 def test_what_was_done_before_the_first_look_does_not_count() -> None:
-    pace = Pace(1000)
+    pace = RateEstimator(1000)
     pace.look(900, 10.0)
     pace.look(950, 15.0)
     assert (pace.rate, pace.left_s) == (10.0, 5.0)
 
 
 def test_only_the_last_half_minute_counts() -> None:
-    pace = Pace(10_000)
+    pace = RateEstimator(10_000)
     pace.look(0, 0.0)
     for second in range(1, 101):
         pace.look(min(second, 50) * 100, float(second))
@@ -32,7 +32,7 @@ def test_only_the_last_half_minute_counts() -> None:
 
 @given(st.lists(st.tuples(st.floats(0.01, 20), st.integers(0, 1000)), min_size=1, max_size=60))
 def test_a_rate_is_never_negative_nor_above_the_fastest_step(steps: list[tuple[float, int]]) -> None:
-    pace, now_s, done = Pace(10**9), 0.0, 0
+    pace, now_s, done = RateEstimator(10**9), 0.0, 0
     pace.look(done, now_s)
     for step_s, more in steps:
         now_s, done = now_s + step_s, done + more

@@ -4,7 +4,7 @@ import io
 
 import pytest
 
-from wsaios.cli.terminal.progress import Bar, Lines, Silent, progress_for
+from wsaios.cli.terminal.progress import BarProgress, LineProgress, SilentProgress, progress_for
 
 
 class Clock:
@@ -23,7 +23,7 @@ class Terminal(io.StringIO):
 def lines_of(total: int, steps: list[tuple[float, int]], phase: str = "run") -> list[str]:
     """What is written for (seconds, done)."""
     stream, clock = io.StringIO(), Clock()
-    lines = Lines(stream, clock)
+    lines = LineProgress(stream, clock)
     lines.phase(phase, total)
     for now_s, done in steps:
         clock.now_s = now_s
@@ -61,14 +61,14 @@ def test_other_parts_are_told_only_when_they_take_long() -> None:
 
 def test_failures_are_part_of_the_line() -> None:
     stream = io.StringIO()
-    lines = Lines(stream, Clock())
+    lines = LineProgress(stream, Clock())
     lines.phase("run", 2)
     lines.advance(2, 1)
     assert stream.getvalue() == "running: 100 %, 2/2 rows, 1 failed, 0.0 rows/s\n"
 
 
 def test_what_fits_is_chosen() -> None:
-    assert isinstance(progress_for(quiet=True, stream=Terminal()), Silent)
+    assert isinstance(progress_for(quiet=True, stream=Terminal()), SilentProgress)
     stream = io.StringIO()
     lines = progress_for(quiet=False, stream=stream)
     lines.note("this")
@@ -98,7 +98,7 @@ def test_what_cannot_be_written_silences_it_and_raises_nothing() -> None:
 
 def test_a_bar_shows_each_part_and_is_silent_about_brief_ones(capsys: pytest.CaptureFixture[str]) -> None:
     clock = Clock()
-    bar = Bar(clock)
+    bar = BarProgress(clock)
     bar.phase("accept", 10)
     bar.advance(10)
     bar.phase("run", 4)

@@ -1,10 +1,10 @@
 """How many calls may wait beyond the slots."""
 
-from wsaios.components.executor.prefetch import Lent
+from wsaios.components.executor.prefetch import PrefetchAllowance
 
 
 def test_the_last_word_counts_for_each_handler_of_each_lane() -> None:
-    lent = Lent()
+    lent = PrefetchAllowance()
     assert (lent.rows("a", "f"), lent.most("a")) == (0, 0)
     lent.lend("a", "f", 5)
     lent.lend("a", "g", 9)

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from wsaios.components.executor.limits import limiters
-from wsaios.components.executor.ordering.timings import Meter
+from wsaios.components.executor.ordering.timings import Timings
 from wsaios.components.executor.slots import Slots
 from wsaios.kernel.limit import Limit, Rate
 from wsaios.kernel.task import CALLBACK_HANDLER, Effective, Options, Shard, effective
@@ -19,7 +19,7 @@ def options(limit: int) -> Effective:
 
 
 def slots() -> Slots:
-    return Slots(Meter(lambda _: None))
+    return Slots(Timings(lambda _: None))
 
 
 class SlotsMachine(RuleBasedStateMachine):
@@ -115,7 +115,7 @@ TestSlots = SlotsMachine.TestCase
 
 
 def test_calls_at_hand_beyond_the_slots_count_with_their_part_of_them() -> None:
-    meter = Meter(lambda _: None)
+    meter = Timings(lambda _: None)
     one = Slots(meter)
     one.limit("thread", 1, {})
     shard = Shard(1, "thread", "t", "h", 0, "")
@@ -129,7 +129,7 @@ def test_calls_at_hand_beyond_the_slots_count_with_their_part_of_them() -> None:
 
 
 def test_a_long_call_that_had_a_slot_from_the_first_counts_wholly_beside_short_ones_at_hand() -> None:
-    meter = Meter(lambda _: None)
+    meter = Timings(lambda _: None)
     two = Slots(meter)
     two.limit("thread", 2, {})
     long, short = (Shard(number, "thread", "t", name, 0, "") for number, name in ((1, "long"), (2, "short")))
@@ -141,7 +141,7 @@ def test_a_long_call_that_had_a_slot_from_the_first_counts_wholly_beside_short_o
 
 
 def test_a_tenant_has_had_what_its_calls_ran_and_not_what_they_waited_behind_others() -> None:
-    meter = Meter(lambda _: None)
+    meter = Timings(lambda _: None)
     meter.uses = True
     one = Slots(meter)
     one.limit("thread", 1, {})
@@ -157,7 +157,7 @@ def test_a_tenant_has_had_what_its_calls_ran_and_not_what_they_waited_behind_oth
 
 
 def test_a_tenant_has_not_had_the_time_that_its_receivers_let_pass() -> None:
-    meter = Meter(lambda _: None)
+    meter = Timings(lambda _: None)
     meter.uses = True
     one = Slots(meter)
     one.limit("thread", 9, {})

@@ -3,8 +3,8 @@
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from wsaios.components.executor.suspended import Resting
-from wsaios.components.executor.values import Ref, Rest
+from wsaios.components.executor.suspended import SuspendedCalls
+from wsaios.components.executor.values import Ref, SuspendedCall
 
 LANES = ("default", "other")
 TENANTS = ("", "a", "b")
@@ -16,8 +16,8 @@ class RestingMachine(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.resting = Resting()
-        self.inside: dict[Ref, tuple[str, int, str, Rest]] = {}
+        self.resting = SuspendedCalls()
+        self.inside: dict[Ref, tuple[str, int, str, SuspendedCall]] = {}
 
     @rule(
         number=st.integers(1, 6),
@@ -31,7 +31,7 @@ class RestingMachine(RuleBasedStateMachine):
         known = self.inside.get(ref)
         # A call keeps its lane and its class; whether tenants share may change.
         lane, grade = (lane, grade) if known is None else known[:2]
-        rest = Rest(key, number, ref)
+        rest = SuspendedCall(key, number, ref)
         self.resting.add(lane, grade, tenant, rest)
         self.inside[ref] = lane, grade, tenant, rest
 
@@ -67,5 +67,5 @@ TestResting = RestingMachine.TestCase
 
 
 def test_a_lane_in_which_nobody_rested_has_nobody() -> None:
-    assert Resting().best("default") is None
-    assert Resting().lanes() == []
+    assert SuspendedCalls().best("default") is None
+    assert SuspendedCalls().lanes() == []

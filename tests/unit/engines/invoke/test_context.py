@@ -13,7 +13,7 @@ from tests.unit.engines.local.running import running
 from wsaios.engines.local import Context
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import encode
-from wsaios.ports.engine import Ended, Noted, Verdict
+from wsaios.ports.engine import Ended, ProgressReport, Verdict
 
 
 async def test_it_tells_what_the_attempt_is() -> None:
@@ -70,11 +70,11 @@ async def test_progress_is_reported_while_the_handler_goes_on() -> None:
     async with running() as served:
         served.handlers.add("wait", wait)
         (ref,) = await served.submit(served.work("wait"))
-        await served.until(lambda: bool(served.of(Noted, ref)))
+        await served.until(lambda: bool(served.of(ProgressReport, ref)))
         assert not served.of(Ended, ref)
         go_on.set()
         await served.until(lambda: bool(served.of(Ended, ref)))
-        assert [note.fraction for note in served.of(Noted, ref)] == [0.25, 0.75]
+        assert [note.fraction for note in served.of(ProgressReport, ref)] == [0.25, 0.75]
 
 
 async def test_progress_comes_from_threads_too() -> None:
@@ -88,10 +88,13 @@ async def test_progress_comes_from_threads_too() -> None:
     async with running() as served:
         served.handlers.add("wait", wait)
         (ref,) = await served.submit(served.work("wait"))
-        await served.until(lambda: bool(served.of(Noted, ref)))
+        await served.until(lambda: bool(served.of(ProgressReport, ref)))
         go_on.set()
         await served.until(lambda: bool(served.of(Ended, ref)))
-        assert [(note.fraction, note.note) for note in served.of(Noted, ref)] == [(0.5, "half"), (None, "over")]
+        assert [(note.fraction, note.note) for note in served.of(ProgressReport, ref)] == [
+            (0.5, "half"),
+            (None, "over"),
+        ]
 
 
 async def test_a_coroutine_may_hand_its_context_to_a_thread() -> None:
@@ -142,7 +145,7 @@ async def test_a_checkpoint_is_reported_before_the_end_and_read_back_at_once() -
         served.handlers.add("work", work)
         assert await served.value("work") == [None, {"row": 2}]
         kinds = [type(report) for report in served.reports]
-        assert kinds == [Noted, Ended]
+        assert kinds == [ProgressReport, Ended]
         assert served.notes()[0].saved == b'{"row":2}'
 
 

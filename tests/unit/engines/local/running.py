@@ -12,7 +12,7 @@ import msgspec
 
 from wsaios.engines.local import Handlers, LocalEngine
 from wsaios.kernel.task import LaneSpec
-from wsaios.ports.engine import AtHand, Attempt, AttemptRef, Ended, Noted, Receipt, Report, Work, WorkerLost
+from wsaios.ports.engine import Attempt, AttemptRef, Ended, Prefetch, ProgressReport, Receipt, Report, Work, WorkerLost
 
 R = TypeVar("R", bound=Report)
 LANES = {"default": LaneSpec("default", 4), "thread": LaneSpec("thread", 2, "thread")}
@@ -86,12 +86,12 @@ class Running:
             report
             for report in self.reports
             if isinstance(report, kind)
-            and not isinstance(report, (WorkerLost, AtHand))
+            and not isinstance(report, (WorkerLost, Prefetch))
             and (report.task, report.fence) == ref
         ]
 
-    def notes(self) -> list[Noted]:
-        return [report for report in self.reports if isinstance(report, Noted)]
+    def notes(self) -> list[ProgressReport]:
+        return [report for report in self.reports if isinstance(report, ProgressReport)]
 
 
 @asynccontextmanager

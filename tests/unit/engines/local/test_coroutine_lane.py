@@ -10,7 +10,7 @@ import pytest
 
 from tests.unit.engines.local.running import running
 from wsaios.engines.local.slot_release import standing_aside
-from wsaios.ports.engine import Aside, Verdict
+from wsaios.ports.engine import SlotReleased, Verdict
 
 VARIABLE: contextvars.ContextVar[str] = contextvars.ContextVar("VARIABLE", default="unset")
 
@@ -184,17 +184,17 @@ async def test_a_call_that_awaits_other_tasks_gives_its_slot_away_until_the_last
     async with running() as served:
         served.handlers.add("parent", parent)
         (ref,) = await served.submit(served.work("parent"))
-        await served.until(lambda: len(served.of(Aside, ref)) == 1)
+        await served.until(lambda: len(served.of(SlotReleased, ref)) == 1)
         assert served.engine.capacity()["default"] == 4
         first.set()
         await asyncio.sleep(0)
         assert served.engine.capacity()["default"] == 4
         second.set()
-        await served.until(lambda: len(served.of(Aside, ref)) == 2)
+        await served.until(lambda: len(served.of(SlotReleased, ref)) == 2)
         assert served.engine.capacity()["default"] == 3
         last.set()
         await served.until(lambda: served.engine.capacity()["default"] == 4)
-    assert [report.back for report in served.of(Aside, ref)] == [False, True]
+    assert [report.back for report in served.of(SlotReleased, ref)] == [False, True]
 
 
 async def test_an_await_that_outlives_its_call_changes_nothing() -> None:

@@ -7,7 +7,7 @@ import gc
 from collections.abc import Sequence
 
 from tests.unit.engines.local.running import LANES, running
-from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.local import Handlers, LocalEngine
 from wsaios.engines.local.tracker import REMEMBERED
 from wsaios.ports.engine import Attempt, AttemptRef, Ended, Receipt, Report, Verdict, Work
@@ -92,7 +92,7 @@ async def test_time_limits_that_were_not_needed_leave_nothing_behind() -> None:
             await served.submit(*[served.work("nothing", timeout_s=3_600.0) for _ in range(500)])
             assert await served.engine.drain(60)
         gc.collect()
-        kept = sum(isinstance(thing, Run) for thing in gc.get_objects())
+        kept = sum(isinstance(thing, Execution) for thing in gc.get_objects())
         assert kept < 2_000
 
 

@@ -1,52 +1,52 @@
 """How many calls may wait, from how long they take."""
 
-from wsaios.engines.local.prefetch import AHEAD_US, Pace
+from wsaios.engines.local.prefetch import AHEAD_US, PrefetchEstimator
 from wsaios.kernel.task import LaneSpec
-from wsaios.ports.engine import AtHand
+from wsaios.ports.engine import Prefetch
 
 LANE = LaneSpec("pool", 2, "process")
 
 
 def test_the_shorter_the_calls_the_more_wait() -> None:
-    assert Pace(LANE, 2).took("a", 1.0) == AtHand("pool", "a", 512)
-    assert Pace(LANE, 2).took("a", 1_000.0) == AtHand("pool", "a", 20)
-    assert Pace(LANE, 2).took("a", 9_000.0) == AtHand("pool", "a", 2)
-    assert Pace(LANE, 2).took("a", 11_000.0) is None
+    assert PrefetchEstimator(LANE, 2).took("a", 1.0) == Prefetch("pool", "a", 512)
+    assert PrefetchEstimator(LANE, 2).took("a", 1_000.0) == Prefetch("pool", "a", 20)
+    assert PrefetchEstimator(LANE, 2).took("a", 9_000.0) == Prefetch("pool", "a", 2)
+    assert PrefetchEstimator(LANE, 2).took("a", 11_000.0) is None
 
 
 def test_only_a_great_change_is_reported() -> None:
-    pace = Pace(LANE, 2)
+    pace = PrefetchEstimator(LANE, 2)
     pace.took("a", 1_000.0)
     assert [pace.took("a", 1_400.0) for _ in range(50)] == [None] * 50
-    assert pace.took("a", 1e6) == AtHand("pool", "a", 0)
+    assert pace.took("a", 1e6) == Prefetch("pool", "a", 0)
     reports = [report for _ in range(100) if (report := pace.took("a", 1_000.0)) is not None]
     assert [report.rows for report in reports] == sorted(report.rows for report in reports)
     assert reports[-1].rows >= 10
 
 
 def test_slots_beyond_the_workers_count_as_at_hand() -> None:
-    assert Pace(LaneSpec("pool", 12, "process"), 2).took("a", 1_000.0) == AtHand("pool", "a", 10)
-    assert Pace(LaneSpec("pool", 2_000, "process"), 2).took("a", 1.0) is None
+    assert PrefetchEstimator(LaneSpec("pool", 12, "process"), 2).took("a", 1_000.0) == Prefetch("pool", "a", 10)
+    assert PrefetchEstimator(LaneSpec("pool", 2_000, "process"), 2).took("a", 1.0) is None
 
 
 def test_where_nothing_moves_all_is_taken_back_until_a_call_ends() -> None:
-    pace = Pace(LANE, 2)
+    pace = PrefetchEstimator(LANE, 2)
     pace.took("a", 1_000.0)
     pace.took("b", 1e6)
-    assert pace.stands() == [AtHand("pool", "a", 0)]
+    assert pace.stands() == [Prefetch("pool", "a", 0)]
     assert pace.stands() == []
-    assert pace.took("a", 1_000.0) == AtHand("pool", "a", 20)
+    assert pace.took("a", 1_000.0) == Prefetch("pool", "a", 20)
 
 
 def test_what_is_on_its_way_may_be_a_little_more_than_what_may_wait() -> None:
-    pace = Pace(LANE, 2)
+    pace = PrefetchEstimator(LANE, 2)
     assert pace.too_many("a", 1)
     pace.took("a", 1_000.0)
     assert [pace.too_many("a", ahead) for ahead in (20, 40, 41)] == [False, False, True]
 
 
 def test_what_is_not_known_leaves_no_room_in_a_pipe() -> None:
-    pace = Pace(LANE, 2)
+    pace = PrefetchEstimator(LANE, 2)
     assert pace.usual_us("a") == AHEAD_US
     pace.took("a", 5.0)
     assert pace.usual_us("a") == 5.0

@@ -16,7 +16,7 @@ import pytest
 from tests.unit.engines.local.running import Running, running
 from wsaios.engines.local import thread_lane
 from wsaios.kernel.task import LaneSpec
-from wsaios.ports.engine import AtHand, Ended, Freed, Replaced, Unbegun, Verdict
+from wsaios.ports.engine import Ended, Freed, Prefetch, Replaced, Returned, Verdict
 
 VARIABLE: contextvars.ContextVar[str] = contextvars.ContextVar("VARIABLE", default="unset")
 ONE = {"one": LaneSpec("one", 1, "thread")}
@@ -284,26 +284,26 @@ async def test_short_calls_may_wait_beyond_the_slots_and_long_ones_may_not() -> 
     async with running(lanes=ONE) as served:
         gate = Gate(served, "one")
         # On a machine that is busy a call may take longer than what may wait.
-        while not any(isinstance(report, AtHand) and report.rows for report in served.reports):
+        while not any(isinstance(report, Prefetch) and report.rows for report in served.reports):
             await served.ends(served.work("free"))
-        assert {report.handler for report in served.reports if isinstance(report, AtHand)} == {"free"}
+        assert {report.handler for report in served.reports if isinstance(report, Prefetch)} == {"free"}
         work = gate.work(served, "long")
         threading.Timer(0.05, gate.open["long"].set).start()
         await served.ends(work)
-        assert not [report for report in served.reports if isinstance(report, AtHand) and report.handler == "gate"]
+        assert not [report for report in served.reports if isinstance(report, Prefetch) and report.handler == "gate"]
 
 
 async def test_what_waits_beyond_the_slots_is_given_back_when_no_call_ends() -> None:
     async with running(lanes=ONE) as served:
         gate = Gate(served, "one")
-        while not any(isinstance(report, AtHand) and report.rows for report in served.reports):
+        while not any(isinstance(report, Prefetch) and report.rows for report in served.reports):
             await served.ends(served.work("free"))
         (held, *behind) = await served.submit(gate.work(served, "held"), *(served.work("free") for _ in range(10)))
-        await served.until(lambda: all(served.of(Unbegun, ref) for ref in behind))
-        assert served.of(Unbegun, held) == []
-        told = [report for report in served.reports if isinstance(report, AtHand)]
-        assert told[-1] == AtHand("one", "free", 0)
-        assert served.reports.index(told[-1]) < served.reports.index(served.of(Unbegun, behind[0])[0])
+        await served.until(lambda: all(served.of(Returned, ref) for ref in behind))
+        assert served.of(Returned, held) == []
+        told = [report for report in served.reports if isinstance(report, Prefetch)]
+        assert told[-1] == Prefetch("one", "free", 0)
+        assert served.reports.index(told[-1]) < served.reports.index(served.of(Returned, behind[0])[0])
         gate.open["held"].set()
         await served.until(lambda: bool(served.of(Ended, held)))
         assert served.engine.capacity() == {"one": 1}
@@ -313,13 +313,13 @@ async def test_what_waits_beyond_the_slots_is_given_back_when_no_call_ends() -> 
 async def test_what_was_on_its_way_when_calls_turned_out_longer_is_given_back_at_once() -> None:
     async with running(lanes=ONE) as served:
         gate = Gate(served, "one")
-        while not any(isinstance(report, AtHand) and report.rows for report in served.reports):
+        while not any(isinstance(report, Prefetch) and report.rows for report in served.reports):
             await served.ends(served.work("free"))
         (held, *behind) = await served.submit(*(gate.work(served, str(number)) for number in range(10)))
-        await served.until(lambda: all(served.of(Unbegun, ref) for ref in behind))
+        await served.until(lambda: all(served.of(Returned, ref) for ref in behind))
         # Not only because no call ends: calls of a few milliseconds would all run before that is noticed.
-        assert [report for report in served.reports if isinstance(report, AtHand)][-1].rows
-        assert served.of(Unbegun, held) == []
+        assert [report for report in served.reports if isinstance(report, Prefetch)][-1].rows
+        assert served.of(Returned, held) == []
         gate.open["0"].set()
         await served.until(lambda: bool(served.of(Ended, held)))
 

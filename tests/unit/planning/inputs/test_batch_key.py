@@ -4,11 +4,11 @@ from typing import Any
 import pytest
 
 from wsaios.planning.inputs.batch_key import batch_key
-from wsaios.planning.inputs.mapping import Mapping
+from wsaios.planning.inputs.mapping import ColumnMapping
 
 SAME: dict[str, Any] = {
     "content_digest": "ab",
-    "mapping": Mapping.parse(["a=x", "b=y"]),
+    "mapping": ColumnMapping.parse(["a=x", "b=y"]),
     "id_column": "id",
     "handler": "module:function",
     "options": {"max_attempts": 3, "lane": "thread"},
@@ -28,7 +28,7 @@ def test_the_key_is_a_stable_digest() -> None:
 @pytest.mark.parametrize(
     "changed",
     [
-        {"mapping": Mapping.parse(["b=y", "a=x"])},
+        {"mapping": ColumnMapping.parse(["b=y", "a=x"])},
         {"options": {"lane": "thread", "max_attempts": 3}},
         {"options": {"lane": "thread", "max_attempts": 3, "timeout_s": None}},
     ],
@@ -41,8 +41,8 @@ def test_order_and_absent_options_make_no_difference(changed: dict[str, Any]) ->
     "changed",
     [
         {"content_digest": "ac"},
-        {"mapping": Mapping.parse(["a=y", "b=x"])},
-        {"mapping": Mapping()},
+        {"mapping": ColumnMapping.parse(["a=y", "b=x"])},
+        {"mapping": ColumnMapping()},
         {"id_column": None},
         {"handler": "module:other"},
         {"options": {"max_attempts": 4, "lane": "thread"}},

@@ -3,7 +3,7 @@ from typing import Any
 import pytest
 
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.planning.inputs.mapping import Mapping, row_id
+from wsaios.planning.inputs.mapping import ColumnMapping, row_id
 from wsaios.planning.inputs.rows import Row
 
 
@@ -12,40 +12,40 @@ def row(**values: Any) -> Row:
 
 
 def test_columns_become_the_arguments_that_were_named() -> None:
-    mapping = Mapping.parse(["text=body", "label = a=b"])
+    mapping = ColumnMapping.parse(["text=body", "label = a=b"])
 
     assert mapping.apply(Row(1, 2, {"body": "x", " a=b": "y", "z": "w"}), source="f") == {"text": "x", "label": "y"}
 
 
 def test_one_column_may_serve_two_arguments() -> None:
-    assert Mapping.parse(["a=c", "b=c"]).apply(row(c=1), source="f") == {"a": 1, "b": 1}
+    assert ColumnMapping.parse(["a=c", "b=c"]).apply(row(c=1), source="f") == {"a": 1, "b": 1}
 
 
 def test_without_a_mapping_every_column_keeps_its_name() -> None:
-    assert Mapping.parse([]).apply(row(a=1, b=None), source="f") == {"a": 1, "b": None}
+    assert ColumnMapping.parse([]).apply(row(a=1, b=None), source="f") == {"a": 1, "b": None}
 
 
 @pytest.mark.parametrize("item", ["text", "=body", "text=", " =body", ""])
 def test_a_mapping_without_both_names_is_refused(item: str) -> None:
     with pytest.raises(InvalidInput, match="is not of the form argument=column"):
-        Mapping.parse([item])
+        ColumnMapping.parse([item])
 
 
 def test_an_argument_that_is_named_twice_is_refused() -> None:
     with pytest.raises(InvalidInput, match="argument 'a' is named twice: 'x' and 'y'"):
-        Mapping.parse(["a=x", "a=y"])
+        ColumnMapping.parse(["a=x", "a=y"])
 
 
 def test_a_missing_column_names_those_there_are() -> None:
     with pytest.raises(InputError) as caught:
-        Mapping.parse(["text=body"]).apply(row(id=1, text="a"), source="f.csv")
+        ColumnMapping.parse(["text=body"]).apply(row(id=1, text="a"), source="f.csv")
 
     assert str(caught.value) == "f.csv, row 3, line 5: no column 'body'; there are 'id', 'text'"
 
 
 def test_of_many_columns_only_the_first_are_named() -> None:
     with pytest.raises(InputError, match=r"'c0', .*'c19' and 80 more$"):
-        Mapping.parse(["text=body"]).apply(row(**{f"c{number}": 1 for number in range(100)}), source="f.csv")
+        ColumnMapping.parse(["text=body"]).apply(row(**{f"c{number}": 1 for number in range(100)}), source="f.csv")
 
 
 @pytest.mark.parametrize("found", ["a", "0", " x ", "1", 1, 0, -5, 2**70])

@@ -8,8 +8,8 @@ from tests.unit.planning.workflow.texts import CEL, plan
 from wsaios.kernel.errors import ExpressionFailed, InvalidInput
 from wsaios.kernel.task import Options
 from wsaios.planning.workflow.inputs import bound
-from wsaios.planning.workflow.plan import Plan, plan_of
-from wsaios.planning.workflow.prepared import Output, Prepared
+from wsaios.planning.workflow.plan import WorkflowPlan, plan_of
+from wsaios.planning.workflow.prepared import Output, PreparedStep
 
 FLOW = plan(
     """\
@@ -46,8 +46,8 @@ CONTEXT: dict[str, Any] = {
 }
 
 
-def step(name: str) -> Prepared:
-    return Prepared(FLOW.steps[FLOW.index[name]], CEL)
+def step(name: str) -> PreparedStep:
+    return PreparedStep(FLOW.steps[FLOW.index[name]], CEL)
 
 
 def test_a_step_knows_whose_results_it_reads() -> None:
@@ -80,9 +80,9 @@ def test_a_value_of_the_wrong_type_is_told_and_not_guessed() -> None:
     wrong = {**CONTEXT, "steps": {"list": {"result": {"a": {"size": 1}}, "state": "succeeded"}}}
     other = plan("name: n\nsteps:\n- {id: a, handler: f, when: run.id, foreach: input.x}\ninput: {x: {}}")
     with pytest.raises(ExpressionFailed, match="when needs true or false, not str"):
-        Prepared(other.steps[0], CEL).runs(CONTEXT)
+        PreparedStep(other.steps[0], CEL).runs(CONTEXT)
     with pytest.raises(ExpressionFailed, match="foreach needs a list, not dict"):
-        Prepared(other.steps[0], CEL).items({"input": {"x": {}}})
+        PreparedStep(other.steps[0], CEL).items({"input": {"x": {}}})
     with pytest.raises(ExpressionFailed):
         step("each").items(wrong)
 
@@ -125,7 +125,7 @@ def test_a_plan_is_its_content() -> None:
     assert again.ends == [3]
 
 
-def diamond() -> Plan:
+def diamond() -> WorkflowPlan:
     steps = "- {id: a, handler: f}\n- {id: b, handler: f, depends_on: [a]}\n- {id: c, handler: f, depends_on: [a]}\n"
     steps += "- {id: d, handler: f, depends_on: [c]}\n- {id: e, handler: f, depends_on: [b, d]}\n"
     return plan(f"name: n\nsteps:\n{steps}")
@@ -154,10 +154,10 @@ def test_steps_may_be_taken_by_the_longest_way_to_the_end() -> None:
 )
 def test_a_value_in_an_address_is_a_part_of_it_and_makes_no_other_one(url: str, name: str, called: str) -> None:
     flow = plan(f"name: f\ninput: {{name: {{}}}}\nsteps:\n  - {{id: a, http: {{url: '{url}'}}}}\n")
-    assert Prepared(flow.steps[0], CEL).arguments({"input": {"name": name}})["url"] == called
+    assert PreparedStep(flow.steps[0], CEL).arguments({"input": {"name": name}})["url"] == called
 
 
 def test_a_value_that_leads_to_another_folder_is_refused() -> None:
     flow = plan("name: f\ninput: {name: {}}\nsteps:\n  - {id: a, http: {url: 'https://a.org/of/${input.name}/b'}}\n")
     with pytest.raises(ExpressionFailed, match="lead to another address"):
-        Prepared(flow.steps[0], CEL).arguments({"input": {"name": ".."}})
+        PreparedStep(flow.steps[0], CEL).arguments({"input": {"name": ".."}})

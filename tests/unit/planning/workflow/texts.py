@@ -8,12 +8,12 @@ from wsaios.expressions import Cel
 from wsaios.kernel.errors import InvalidDefinition
 from wsaios.kernel.flaw import Flaw
 from wsaios.planning.workflow.check import Format, check_text
-from wsaios.planning.workflow.plan import Plan
+from wsaios.planning.workflow.plan import WorkflowPlan
 
 CEL = Cel()
 
 
-def plan(text: str | bytes, form: Format = "yaml", handlers: Any = None) -> Plan:
+def plan(text: str | bytes, form: Format = "yaml", handlers: Any = None) -> WorkflowPlan:
     data = text.encode() if isinstance(text, str) else text
     return check_text(data, source=f"flow.{form}", form=form, language=CEL, handlers=handlers)
 

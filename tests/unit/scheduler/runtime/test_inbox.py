@@ -2,7 +2,7 @@ import pytest
 
 from wsaios.ports.engine import Ended, Verdict
 from wsaios.ports.events import Reported, Submit
-from wsaios.scheduler.runtime.commit_pipeline import RESULT_BYTES, Flight, reports_in
+from wsaios.scheduler.runtime.commit_pipeline import RESULT_BYTES, PendingCommit, reports_in
 from wsaios.scheduler.runtime.inbox import Inbox
 
 
@@ -13,15 +13,15 @@ from wsaios.scheduler.runtime.inbox import Inbox
 def test_ends_that_come_all_at_once_are_taken_in_two_waves(ends: int, running: int, backlog: bool, first: int) -> None:
     inbox, told = Inbox(), Reported(None, [Ended(task, 1, Verdict.SUCCEEDED) for task in range(ends)])
     inbox.post(told, 0, 0)
-    assert reports_in(inbox.take_some(Flight(), running, lambda: backlog)) == told.reports[:first]
+    assert reports_in(inbox.take_some(PendingCommit(), running, lambda: backlog)) == told.reports[:first]
     assert inbox.reports() == told.reports[first:]
 
 
 def test_large_results_are_spread_over_commits_and_acknowledged_with_the_last() -> None:
-    inbox, flight, result = Inbox(), Flight(), bytes(RESULT_BYTES // 4)
+    inbox, flight, result = Inbox(), PendingCommit(), bytes(RESULT_BYTES // 4)
     told = Reported("token", [Ended(task, 1, Verdict.SUCCEEDED, result) for task in range(6)])
     inbox.post(told, 0, 0)
     inbox.post(Submit("later", []), 0, 0)
     assert inbox.take_some(flight, 6, bool) == [Reported(None, told.reports[:4]), Submit("later", [])]
     assert inbox.take_some(flight, 2, bool) == []
-    assert inbox.take_some(Flight(), 2, bool) == [Reported("token", told.reports[4:])]
+    assert inbox.take_some(PendingCommit(), 2, bool) == [Reported("token", told.reports[4:])]

@@ -9,7 +9,7 @@ from wsaios.kernel.task import NO_OPTIONS, HandlerSpec, Options
 from wsaios.ports.events import Effects, Event
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.linger import LONGEST_S, Linger
-from wsaios.scheduler.runtime.waiters import Watch
+from wsaios.scheduler.runtime.waiters import Waiters
 from wsaios.simulation.ledger import SimLedger
 
 
@@ -17,7 +17,7 @@ class Waiting:
     """A core that one task runs in, and what decides over the commit of its end."""
 
     def __init__(self, options: Options = NO_OPTIONS) -> None:
-        self.watch, self.wakes = Watch(), asyncio.Event()
+        self.watch, self.wakes = Waiters(), asyncio.Event()
         self.linger = Linger(self.watch, self.wakes.set)
         self.ledger = SimLedger()
         self.core: Core = new_core(self.ledger, HandlerSpec("echo", "default", options=options))

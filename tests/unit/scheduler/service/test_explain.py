@@ -7,7 +7,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import amounts
 from wsaios.kernel.stage import Stage
 from wsaios.kernel.task import GRADES, HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.ports.engine import AtHand, Ended, Verdict, Yielded
+from wsaios.ports.engine import Ended, Prefetch, Verdict, Yielded
 from wsaios.ports.events import Reported
 from wsaios.ports.ledger import LAST, TaskView
 from wsaios.scheduler.service.explain import in_time, parked, starts_in_s
@@ -106,7 +106,7 @@ def test_slots_that_are_kept_for_higher_classes_are_not_counted() -> None:
 
 def test_calls_at_hand_beyond_the_slots_do_not_make_those_behind_them_late() -> None:
     rig = hall(1)
-    rig.step(Reported(None, [AtHand("default", "echo", 9)]))
+    rig.step(Reported(None, [Prefetch("default", "echo", 9)]))
     rig.submit(*[NewTask("echo", b"{}")] * 20)
     assert rig.core.executor.slots.taken() == 10
     rig.now_us += 5 * SECOND_US

@@ -2,7 +2,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from wsaios.kernel.ids import IdRange, join
-from wsaios.scheduler.service.id_set import Places
+from wsaios.scheduler.service.id_set import IdSet
 
 ranges = st.lists(st.tuples(st.integers(0, 3), st.integers(0, 4095), st.integers(1, 9000)), min_size=1, max_size=6).map(
     lambda parts: [
@@ -15,7 +15,7 @@ ranges = st.lists(st.tuples(st.integers(0, 3), st.integers(0, 4095), st.integers
 
 @given(ranges)
 def test_every_id_has_its_place_in_the_order_of_the_ranges(parts: list[tuple[int, int]]) -> None:
-    places = Places(parts)
+    places = IdSet(parts)
     assert places.left == sum(length for _, length in parts)
     before = 0
     for first, length in parts:
@@ -28,7 +28,7 @@ def test_every_id_has_its_place_in_the_order_of_the_ranges(parts: list[tuple[int
 
 @given(ranges)
 def test_ids_outside_have_none(parts: list[tuple[int, int]]) -> None:
-    places = Places(parts)
+    places = IdSet(parts)
     known = {number for first, length in parts for number in (first, IdRange(first, length).last)}
     for first, length in parts:
         for number in (first - 1, IdRange(first, length + 1).last, 0, join(5000, 9, 0)):
@@ -37,7 +37,7 @@ def test_ids_outside_have_none(parts: list[tuple[int, int]]) -> None:
 
 
 def test_each_is_marked_once() -> None:
-    places = Places([(join(1, 1, 0), 3), (join(9, 1, 0), 1)])
+    places = IdSet([(join(1, 1, 0), 3), (join(9, 1, 0), 1)])
     order = [join(1, 1, 2), join(9, 1, 0), join(1, 1, 0), join(1, 1, 2), join(2, 1, 0), join(1, 1, 1)]
     assert [places.mark(number) for number in order] == [True, True, True, False, False, True]
     assert places.left == 0
@@ -45,7 +45,7 @@ def test_each_is_marked_once() -> None:
 
 @given(ranges, st.data())
 def test_the_first_that_is_left_of_each_range_is_found(parts: list[tuple[int, int]], data: st.DataObject) -> None:
-    places, expected = Places(parts), []
+    places, expected = IdSet(parts), []
     for first, length in parts:
         part, marked = IdRange(first, length), data.draw(st.integers(0, length))
         for place in range(marked):
@@ -58,5 +58,5 @@ def test_the_first_that_is_left_of_each_range_is_found(parts: list[tuple[int, in
 
 
 def test_nothing_has_no_places() -> None:
-    assert Places([]).left == 0
-    assert not Places([(join(1, 1, 0), 0)]).mark(join(1, 1, 0))
+    assert IdSet([]).left == 0
+    assert not IdSet([(join(1, 1, 0), 0)]).mark(join(1, 1, 0))

@@ -10,8 +10,8 @@ from tests.unit.scheduler.core.test_core import NOW_US, ended, new_core, submitt
 from wsaios.kernel.errors import LedgerUnavailable, UnknownTask
 from wsaios.kernel.task import HandlerSpec
 from wsaios.scheduler.runtime.call_thread import CallThread
-from wsaios.scheduler.runtime.commit_pipeline import Airway, Flight
-from wsaios.scheduler.service.result_loader import Ends
+from wsaios.scheduler.runtime.commit_pipeline import CommitPipeline, PendingCommit
+from wsaios.scheduler.service.result_loader import ResultLoader
 from wsaios.simulation.ledger import SimLedger
 
 
@@ -32,7 +32,7 @@ async def test_ends_asked_for_in_one_turn_share_a_look_and_each_hears_its_own() 
         await asyncio.sleep(0)
         return question(*given)
 
-    ends = Ends(ledger.reads(), read)
+    ends = ResultLoader(ledger.reads(), read)
     told = await asyncio.gather(*map(ends.of, (gone, live, 5, gone)), return_exceptions=True)
     assert looks == 1
     assert told[1] is None
@@ -51,7 +51,7 @@ async def test_a_ledger_that_cannot_be_read_is_told_to_everyone_and_asked_anew_n
             raise failure
         return [], []
 
-    ends = Ends(SimLedger().reads(), read)
+    ends = ResultLoader(SimLedger().reads(), read)
     told = await asyncio.gather(ends.of(1), ends.of(2), return_exceptions=True)
     assert [type(each) for each in told] == [LedgerUnavailable] * 2
     assert await ends.of(1) is None
@@ -59,7 +59,7 @@ async def test_a_ledger_that_cannot_be_read_is_told_to_everyone_and_asked_anew_n
 
 @pytest.mark.parametrize("number, expected", [(7, True), (8, False)])
 def test_an_end_is_on_its_way_from_launch_until_the_flight_has_left(number: int, *, expected: bool) -> None:
-    airway, flight = Airway("work.db", CallThread("never started"), lambda: None), Flight()
+    airway, flight = CommitPipeline("work.db", CallThread("never started"), lambda: None), PendingCommit()
     flight.effects.ended = {7: 6}
     assert not airway.ends(number)
     airway.launch(flight, None)

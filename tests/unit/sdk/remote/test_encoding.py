@@ -5,12 +5,12 @@ import msgspec
 import pytest
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.planning.calls import Calls
+from wsaios.planning.calls import TaskBuilder
 from wsaios.sdk.remote.encoding import CHUNK_BYTES, CHUNK_ROWS, chunked, chunked_async, plain
 
 
 def encode(row: Mapping[str, object]) -> bytes:
-    return Calls(1 << 20).encode(row, None)
+    return TaskBuilder(1 << 20).encode(row, None)
 
 
 def test_rows_keep_their_order_over_chunks() -> None:

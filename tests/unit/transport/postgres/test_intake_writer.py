@@ -5,12 +5,12 @@ from typing import Any, cast
 import pytest
 
 from wsaios.kernel.errors import LedgerUnavailable, Unacknowledged
-from wsaios.kernel.intake import Left
+from wsaios.kernel.intake import IntakeTask
 from wsaios.kernel.task import NewTask
-from wsaios.ledger.postgres.connection import Link
-from wsaios.transport.postgres.intake_writer import Outbox
+from wsaios.ledger.postgres.connection import SharedConnection
+from wsaios.transport.postgres.intake_writer import IntakeWriter
 
-LEFT = Left(NewTask("any", b"{}"))
+LEFT = IntakeTask(NewTask("any", b"{}"))
 
 
 class Wire:
@@ -41,8 +41,8 @@ class Wire:
         """Nothing that was sent is done still."""
 
 
-def outbox(wire: Wire, retry_s: float) -> Outbox:
-    return Outbox(cast("Link", wire), retry_s, lambda: None)
+def outbox(wire: Wire, retry_s: float) -> IntakeWriter:
+    return IntakeWriter(cast("SharedConnection", wire), retry_s, lambda: None)
 
 
 async def test_a_call_waits_for_a_server_that_restarts_before_its_id_is_given_and_after() -> None:

@@ -4,12 +4,12 @@ import asyncio
 
 import pytest
 
-from wsaios.transport.postgres.notify import Alarm
+from wsaios.transport.postgres.notify import Wakeup
 
 
 @pytest.mark.parametrize("turns", range(6))
 async def test_one_who_is_woken_and_told_to_stop_at_once_stops(turns: int) -> None:
-    alarm = Alarm()
+    alarm = Wakeup()
     waiting = asyncio.ensure_future(alarm.wait(30.0))
     for _ in range(5):
         await asyncio.sleep(0)
@@ -22,7 +22,7 @@ async def test_one_who_is_woken_and_told_to_stop_at_once_stops(turns: int) -> No
 
 
 async def test_one_who_hears_nothing_looks_by_itself() -> None:
-    alarm = Alarm()
+    alarm = Wakeup()
     looking = asyncio.ensure_future(alarm.wait(0.01))
     done, _ = await asyncio.wait((looking,), timeout=30)
     assert looking in done

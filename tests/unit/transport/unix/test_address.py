@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from wsaios.kernel.errors import LedgerUnavailable
-from wsaios.transport.unix.address import MAX_PATH_BYTES, Address, beside, identity, socket_of
+from wsaios.transport.unix.address import MAX_PATH_BYTES, SocketAddress, beside, identity, socket_of
 
 
 @pytest.fixture
@@ -27,7 +27,7 @@ def deep(tmp_path: Path) -> Path:
 
 
 @contextmanager
-def listening(address: Address) -> Iterator[None]:
+def listening(address: SocketAddress) -> Iterator[None]:
     with address.bind() as bound:
         bound.listen()
         yield
@@ -45,7 +45,7 @@ def connect(ledger: Path) -> None:
 def test_the_socket_lies_beside_the_ledger_for_its_user_alone(ledger: Path, umask: int) -> None:
     before = os.umask(umask)
     try:
-        with listening(Address(ledger)):
+        with listening(SocketAddress(ledger)):
             found = ledger.with_name("work.db.sock").lstat()
             assert stat.S_ISSOCK(found.st_mode)
             assert stat.S_IMODE(found.st_mode) == 0o600
@@ -61,28 +61,28 @@ def test_binding_leaves_the_umask_of_other_threads_alone(ledger: Path, monkeypat
         raise AssertionError(f"the umask of the whole process was set to {mask:o}")
 
     monkeypatch.setattr(os, "umask", changed)
-    with listening(Address(ledger)):
+    with listening(SocketAddress(ledger)):
         assert threading.active_count() >= 1
 
 
 def test_what_a_dead_owner_left_is_replaced(ledger: Path) -> None:
-    dead = Address(ledger)
+    dead = SocketAddress(ledger)
     dead.bind().close()
     with pytest.raises(ConnectionRefusedError):
         connect(ledger)
-    with listening(Address(ledger)):
+    with listening(SocketAddress(ledger)):
         connect(ledger)
 
 
 def test_what_is_no_socket_is_not_touched(ledger: Path) -> None:
     beside(ledger).write_text("mine")
     with pytest.raises(LedgerUnavailable, match="is in the way"):
-        Address(ledger).bind()
+        SocketAddress(ledger).bind()
     assert beside(ledger).read_text() == "mine"
 
 
 def test_leaving_takes_nothing_of_a_later_owner(ledger: Path) -> None:
-    early, late = Address(ledger), Address(ledger)
+    early, late = SocketAddress(ledger), SocketAddress(ledger)
     with early.bind(), listening(late):
         early.leave()
         assert beside(ledger).is_socket()
@@ -92,7 +92,7 @@ def test_leaving_takes_nothing_of_a_later_owner(ledger: Path) -> None:
 def test_a_path_too_long_for_a_socket_gets_a_link_to_a_private_place(deep: Path, tmp_path: Path) -> None:
     assert len(os.fsencode(beside(deep))) > MAX_PATH_BYTES
     assert socket_of(deep) is None
-    with listening(Address(deep)):
+    with listening(SocketAddress(deep)):
         assert beside(deep).is_symlink()
         place = socket_of(deep)
         assert place is not None
@@ -105,10 +105,10 @@ def test_a_path_too_long_for_a_socket_gets_a_link_to_a_private_place(deep: Path,
 
 
 def test_a_link_that_a_dead_owner_left_is_replaced(deep: Path) -> None:
-    Address(deep).bind().close()
+    SocketAddress(deep).bind().close()
     with pytest.raises(ConnectionRefusedError):
         connect(deep)
-    with listening(Address(deep)):
+    with listening(SocketAddress(deep)):
         connect(deep)
 
 
@@ -119,7 +119,7 @@ def test_a_folder_that_others_may_enter_is_not_used(
     open_to_all.mkdir()
     open_to_all.chmod(0o755)
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
-    with listening(Address(deep)):
+    with listening(SocketAddress(deep)):
         place = socket_of(deep)
         assert place is not None
         assert place.parent != open_to_all
@@ -129,7 +129,7 @@ def test_the_runtime_folder_comes_first(deep: Path, monkeypatch: pytest.MonkeyPa
     # A folder of pytest's may be too long for a socket already.
     with tempfile.TemporaryDirectory() as short:
         monkeypatch.setenv("XDG_RUNTIME_DIR", short)
-        with listening(Address(deep)):
+        with listening(SocketAddress(deep)):
             place = socket_of(deep)
             assert place is not None
             assert place.parent.parent == Path(short)
@@ -137,7 +137,7 @@ def test_the_runtime_folder_comes_first(deep: Path, monkeypatch: pytest.MonkeyPa
 
 def test_a_folder_that_cannot_be_written_is_named(tmp_path: Path) -> None:
     with pytest.raises(LedgerUnavailable, match="cannot serve clients at"):
-        Address(tmp_path / "nowhere" / "work.db").bind()
+        SocketAddress(tmp_path / "nowhere" / "work.db").bind()
 
 
 def test_a_file_is_told_from_another_of_the_same_name(ledger: Path) -> None:

@@ -5,14 +5,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wsaios.transport.unix.frames import MAX_FRAME_BYTES, BadFrame, Frames, Outbox, framed
+from wsaios.transport.unix.frames import MAX_FRAME_BYTES, BadFrame, FrameReader, FrameWriter, framed
 
 
 @given(bodies=st.lists(st.binary(max_size=50), max_size=8), cuts=st.lists(st.integers(0, 400), max_size=8))
 def test_frames_come_out_whole_however_the_stream_is_cut(bodies: list[bytes], cuts: list[int]) -> None:
     stream = b"".join(framed(body) for body in bodies)
     places = sorted({0, len(stream), *(cut for cut in cuts if cut < len(stream))})
-    frames = Frames()
+    frames = FrameReader()
     heard = []
     for start, end in pairwise(places):
         frames.feed(stream[start:end])
@@ -22,7 +22,7 @@ def test_frames_come_out_whole_however_the_stream_is_cut(bodies: list[bytes], cu
 
 
 def test_frames_may_be_taken_later_than_they_come() -> None:
-    frames = Frames()
+    frames = FrameReader()
     frames.feed(framed(b"one") + framed(b"two"))
     assert frames.take() == b"one"
     frames.feed(framed(b"three"))
@@ -30,7 +30,7 @@ def test_frames_may_be_taken_later_than_they_come() -> None:
 
 
 def test_a_frame_above_the_limit_is_refused_by_its_announcement() -> None:
-    frames = Frames(limit_bytes=10)
+    frames = FrameReader(limit_bytes=10)
     frames.feed(framed(b"x" * 10))
     assert frames.take() == b"x" * 10
     frames.feed((11).to_bytes(4, "big"))
@@ -57,7 +57,7 @@ class Sink(asyncio.WriteTransport):
 
 async def test_frames_of_one_turn_leave_together() -> None:
     sink = Sink()
-    outbox = Outbox(sink)
+    outbox = FrameWriter(sink)
     outbox.put(b"a")
     outbox.put(b"b")
     assert sink.written == []
@@ -66,7 +66,7 @@ async def test_frames_of_one_turn_leave_together() -> None:
 
 
 async def test_senders_wait_while_the_other_side_does_not_read() -> None:
-    outbox = Outbox(Sink())
+    outbox = FrameWriter(Sink())
     await outbox.room()
     outbox.pause()
     waiting = [asyncio.create_task(outbox.room()) for _ in range(3)]

@@ -6,7 +6,7 @@ _ROOM_LEFT = 2.0
 """A round that began with all that was allowed adds up to one, and what is allowed has a part that is not whole."""
 
 
-class Learner:
+class AdaptiveLimit:
     """Additive increase, multiplicative decrease, once for each round.
 
     A success adds 1/allowed while the limit is made use of, so that a whole round adds one. A refusal cuts it; others
@@ -40,7 +40,7 @@ class Learner:
             self._allowed = max(float(self.how.least), self._allowed * self.how.cut)
             self._cut_us = now_us
 
-    def inherit(self, old: "Learner") -> None:
+    def inherit(self, old: "AdaptiveLimit") -> None:
         """Go on with what another one has learned; that the service asked to wait holds whatever is changed."""
         self.closed_us = old.closed_us
         if old.how == self.how:

@@ -8,14 +8,14 @@ from operator import itemgetter
 from typing import Final
 
 from wsaios.components.executor.limits.backfill import RunUs, enough_for_both_us, given_back, lacked_until_us, shadow
-from wsaios.components.executor.limits.limiter import HOLD_US, Gate, Wait, cost_of, fits_after, gathered
-from wsaios.components.executor.limits.limiters import Gates
+from wsaios.components.executor.limits.limiter import HOLD_US, Limiter, LimitWait, cost_of, fits_after, gathered
+from wsaios.components.executor.limits.limiters import Limiters
 from wsaios.components.executor.limits.reasons import behind, too_much, words
-from wsaios.components.executor.limits.wait_list import LIMIT, Place, Waiting
+from wsaios.components.executor.limits.wait_list import LIMIT, Place, WaitList
 from wsaios.components.executor.ordering.fair_share import passes
 from wsaios.components.executor.ordering.window import ShardWindow
-from wsaios.components.executor.reservation import Seat
-from wsaios.kernel.limit import MANY, NEVER, REQUESTS, TASKS, Held
+from wsaios.components.executor.reservation import Reservation
+from wsaios.kernel.limit import MANY, NEVER, REQUESTS, TASKS, LimitBlock
 from wsaios.kernel.task import Effective, HandlerSpec, Shard, Task
 
 _UNKNOWN_US: Final = 60_000_000
@@ -28,7 +28,7 @@ _LOOKS: Final = 20
 _LOOKS_BEHIND: Final = 3
 
 
-class Queues:
+class LimitArbiter:
     """Windows that are parked for a limit hide nobody else. Of those under one limit the better goes first.
 
     A large one that lacks some of a resource is not passed for ever: when it began to wait, the time was worked out at
@@ -40,7 +40,7 @@ class Queues:
 
     def __init__(
         self,
-        gates: Gates,
+        gates: Limiters,
         windows: Mapping[int, ShardWindow],
         options: Callable[[Task, str], Effective],
         slot_us: Callable[[str, int, int], int],
@@ -49,11 +49,11 @@ class Queues:
         self.gates = gates
         self.moved = False
         self.heeds: Callable[[ShardWindow], bool] = lambda _: True
-        self.waiting = Waiting(gates, windows, options)
+        self.waiting = WaitList(gates, windows, options)
         self._windows = windows
         self._options = options
         self._slot_us = slot_us
-        self._at: Mapping[int, Gate] = self.waiting.at
+        self._at: Mapping[int, Limiter] = self.waiting.at
         self._times: list[tuple[int, str]] = []
         self._timed: dict[str, int] = {}
         self._woke: set[int] = set()
@@ -89,7 +89,9 @@ class Queues:
             found = min(found, rows)
         return found
 
-    def fits(self, shard: Shard, lane: str, options: Effective, now_us: int, *, after: Collection[Seat] = ()) -> bool:
+    def fits(
+        self, shard: Shard, lane: str, options: Effective, now_us: int, *, after: Collection[Reservation] = ()
+    ) -> bool:
         """Whether a task that stands in no window may start; if time lets it, that is when to look again.
 
         `after`: as soon as these calls have ended.
@@ -116,7 +118,7 @@ class Queues:
         """A process ends for the first task of this window: what that needs of limits is left to it from now on."""
         number = window.shard.id
         for gate in self.gates.of(window.shard, window.lane):
-            wait = gate.queue.setdefault(number, Wait(now_us))
+            wait = gate.queue.setdefault(number, LimitWait(now_us))
             wait.since_us = min(wait.since_us, now_us - HOLD_US)
             if self._at.get(number) is gate:
                 # Nothing is over before it starts.
@@ -213,7 +215,7 @@ class Queues:
                 return too_much(gate, options, unit)
         return ""
 
-    def lacks(self, window: ShardWindow, now_us: int) -> Gate | None:
+    def lacks(self, window: ShardWindow, now_us: int) -> Limiter | None:
         """The limit of which a window waits for something that calls give back when they end; None: for none."""
         gate, head = self._at.get(window.shard.id), window.head()
         if gate is None or head is None:
@@ -221,7 +223,7 @@ class Queues:
         lacks = gate.lacks(self._options(head, window.shard.handler), now_us)
         return gate if any(unit == TASKS or gate.capacity(unit) is not None for unit in lacks) else None
 
-    def why(self, window: ShardWindow, now_us: int) -> Held | None:
+    def why(self, window: ShardWindow, now_us: int) -> LimitBlock | None:
         """For which limit the first of a window waits; None: it does not."""
         gate, head = self._at.get(window.shard.id), window.head()
         if gate is None or head is None or window.parked != LIMIT:
@@ -229,9 +231,9 @@ class Queues:
         options = self._needs(gate, window, head)
         refs = [ref for seat in gate.seats for ref in seat.refs]
         detail = words(gate, options, now_us) or behind(gate, self._lack_of_better(gate, window, head, now_us))
-        return Held(gate.name, detail, tuple(dict.fromkeys(task for task, _ in refs)))
+        return LimitBlock(gate.name, detail, tuple(dict.fromkeys(task for task, _ in refs)))
 
-    def _lack_of_better(self, gate: Gate, window: ShardWindow, head: Task, now_us: int) -> str:
+    def _lack_of_better(self, gate: Limiter, window: ShardWindow, head: Task, now_us: int) -> str:
         """What the best of those waits for that go first under a limit."""
         found = [
             (best.key, best.id, other, best)
@@ -247,16 +249,16 @@ class Queues:
         lack = "" if at is None else words(at, self._needs(at, other, best), now_us)
         return lack or f"a slot of lane {other.lane!r}"
 
-    def _needs(self, gate: Gate, window: ShardWindow, head: Task) -> Effective:
+    def _needs(self, gate: Limiter, window: ShardWindow, head: Task) -> Effective:
         """What the next call of a window waits for under a limit."""
         wait, options = gate.queue.get(window.shard.id), self._options(head, window.shard.handler)
         return options if wait is None else gathered(gate, options, _together(window, options, wait.rows))
 
-    def _wait(self, gate: Gate, window: ShardWindow, head: Task, rows: int, now_us: int) -> None:
+    def _wait(self, gate: Limiter, window: ShardWindow, head: Task, rows: int, now_us: int) -> None:
         number = window.shard.id
         wait = gate.queue.get(number)
         if wait is None:
-            wait = gate.queue[number] = Wait(now_us)
+            wait = gate.queue[number] = LimitWait(now_us)
         self.waiting.add(gate, number)
         wait.rows = rows
         options = self._needs(gate, window, head)
@@ -277,12 +279,12 @@ class Queues:
         if number in self._woke and self._looks < looks:
             self.moved = self._again = True
 
-    def _look_again(self, gate: Gate, at_us: int | None) -> None:
+    def _look_again(self, gate: Limiter, at_us: int | None) -> None:
         if at_us is not None and at_us < self._timed.get(gate.name, at_us + 1):
             self._timed[gate.name] = at_us
             heappush(self._times, (at_us, gate.name))
 
-    def _woken(self, gate: Gate, now_us: int) -> list[Place]:
+    def _woken(self, gate: Limiter, now_us: int) -> list[Place]:
         """The best of each sort, as many as there is room for: what holds one sort back may let another pass."""
         if gate.running >= gate.most:
             # Nobody can start; what leaves stirs it again.
@@ -365,7 +367,7 @@ class Queues:
             return passes(theirs, had, mine, own)
         return not passes(mine, own, theirs, had)
 
-    def _firsts(self, gate: Gate, now_us: int) -> Iterator[Place]:
+    def _firsts(self, gate: Limiter, now_us: int) -> Iterator[Place]:
         """Of each sort that is parked for a limit as many as there is room for, or the one that holds it up."""
         self.waiting.tidy(gate)
         for line in self.waiting.lines(gate):
@@ -379,7 +381,7 @@ class Queues:
                 if count >= rows << self._looks and not passed:
                     break
 
-    def _better(self, gate: Gate, window: ShardWindow, head: Task) -> Iterator[tuple[ShardWindow, Task]]:
+    def _better(self, gate: Limiter, window: ShardWindow, head: Task) -> Iterator[tuple[ShardWindow, Task]]:
         """Those in the queue of a limit that go before this window, each with its first task."""
         # Where all need the same nobody lacks what this one finds.
         for line in self.waiting.lines(gate) if gate.varied else ():
@@ -395,7 +397,7 @@ class Queues:
             if other is not None and best is not None and self._goes_first(other, best, window, head):
                 yield other, best
 
-    def _beside(self, gate: Gate, window: ShardWindow, head: Task, rows: int, now_us: int, *, single: bool) -> int:
+    def _beside(self, gate: Limiter, window: ShardWindow, head: Task, rows: int, now_us: int, *, single: bool) -> int:
         """How many of `rows` may start beside what better ones that wait for this limit need of it."""
         mine, took_us = self._options(head, window.shard.handler), self.gates.run_us(window.shard.handler)
         for other, best in self._better(gate, window, head):
@@ -423,7 +425,9 @@ class Queues:
                 return 0
         return rows
 
-    def _back_in_time(self, gate: Gate, other: ShardWindow, theirs: Effective, took_us: int, now_us: int) -> set[str]:
+    def _back_in_time(
+        self, gate: Limiter, other: ShardWindow, theirs: Effective, took_us: int, now_us: int
+    ) -> set[str]:
         """What a call that takes so long has given back of a limit before a better task has all else that it needs."""
         wait, at = gate.queue[other.shard.id], self._at.get(other.shard.id)
         if other.parked == LIMIT and at is not None:
@@ -447,7 +451,7 @@ def _together(window: ShardWindow, options: Effective, most: int) -> int:
     return window.ready(most) if most > 1 and options.costs else 1
 
 
-def _passes(gate: Gate, mine: Effective, theirs: Effective, lacks: Iterable[str], run_us: RunUs | None) -> bool:
+def _passes(gate: Limiter, mine: Effective, theirs: Effective, lacks: Iterable[str], run_us: RunUs | None) -> bool:
     """Whether a worse task may take of what a better one lacks, by what it leaves.
 
     `run_us` None: it gives all of a resource back before the better one is expected to start.
@@ -468,7 +472,7 @@ def _passes(gate: Gate, mine: Effective, theirs: Effective, lacks: Iterable[str]
     return True
 
 
-def _room(gate: Gate, options: Effective | None, now_us: int) -> int:
+def _room(gate: Limiter, options: Effective | None, now_us: int) -> int:
     """How many such tasks to wake.
 
     One that is not loaded (None) or asks for more than there is must be looked at too, or it hides its shard.
@@ -476,7 +480,7 @@ def _room(gate: Gate, options: Effective | None, now_us: int) -> int:
     return gate.rows(options, now_us) if options is not None and gate.never(options) in {None, TASKS} else 1
 
 
-def _left(gate: Gate, mine: Effective, theirs: Effective, lacks: Iterable[str], now_us: int, *, single: bool) -> int:
+def _left(gate: Limiter, mine: Effective, theirs: Effective, lacks: Iterable[str], now_us: int, *, single: bool) -> int:
     """How many tasks may start, if a better one is left what it needs of all that it does not lack."""
     calls, rows = MANY if TASKS in lacks else gate.most - gate.running - 1, MANY
     asked = dict(theirs.resources)

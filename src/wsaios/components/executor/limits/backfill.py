@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from wsaios.components.executor.limits.limiter import Gate, Wait, cost_of
-from wsaios.components.executor.reservation import Seat
+from wsaios.components.executor.limits.limiter import Limiter, LimitWait, cost_of
+from wsaios.components.executor.reservation import Reservation
 from wsaios.kernel.limit import TASKS
 from wsaios.kernel.task import Effective
 
@@ -13,7 +13,7 @@ RunUs = Callable[[str], int]
 """How long calls of a handler have taken lately; 0: nobody knows."""
 
 
-def shadow(gate: Gate, theirs: Effective, run_us: RunUs) -> tuple[int | None, dict[str, int]]:
+def shadow(gate: Limiter, theirs: Effective, run_us: RunUs) -> tuple[int | None, dict[str, int]]:
     """When enough of what runs will have ended for such a task, and what is left beside it then, by unit.
 
     By how long the handlers of what runs have taken lately; None: of some nobody knows.
@@ -33,7 +33,7 @@ def shadow(gate: Gate, theirs: Effective, run_us: RunUs) -> tuple[int | None, di
     return (None if at_us >= _NEVER_US else at_us), left
 
 
-def lacked_until_us(gate: Gate, wait: Wait, theirs: Effective, now_us: int, run_us: RunUs) -> int:
+def lacked_until_us(gate: Limiter, wait: LimitWait, theirs: Effective, now_us: int, run_us: RunUs) -> int:
     """Until when at least such a task, which waits for this limit, lacks something of it."""
     until_us = now_us if gate.learner is None else max(now_us, gate.learner.closed_us)
     for unit in gate.lacks(theirs, now_us):
@@ -49,7 +49,7 @@ def lacked_until_us(gate: Gate, wait: Wait, theirs: Effective, now_us: int, run_
     return until_us
 
 
-def first_end_us(seats: Iterable[Seat], now_us: int, run_us: RunUs) -> int:
+def first_end_us(seats: Iterable[Reservation], now_us: int, run_us: RunUs) -> int:
     """When the first of these calls is expected to end; now, if there is none.
 
     One that takes longer than others of its handler, or was never seen, is taken to go on for as long as it has.
@@ -58,7 +58,7 @@ def first_end_us(seats: Iterable[Seat], now_us: int, run_us: RunUs) -> int:
     return min((end_us if end_us > now_us else 2 * now_us - since_us for end_us, since_us in ends), default=now_us)
 
 
-def enough_for_both_us(gate: Gate, mine: Effective, theirs: Effective, now_us: int) -> int | None:
+def enough_for_both_us(gate: Limiter, mine: Effective, theirs: Effective, now_us: int) -> int | None:
     """When the next rate that has too little for two such tasks has enough; None: none has too little.
 
     Of one that never has, a whole turn later: by then the other task may be expected to wait for as long again.
@@ -71,12 +71,12 @@ def enough_for_both_us(gate: Gate, mine: Effective, theirs: Effective, now_us: i
     return min((at_us for at_us in times if at_us > now_us), default=None)
 
 
-def given_back(gate: Gate, now_us: int, over_us: int, by_us: int) -> set[str]:
+def given_back(gate: Limiter, now_us: int, over_us: int, by_us: int) -> set[str]:
     """Of which units a call that starts now and is over then has nothing any more at a later time."""
     units = {unit for unit, rate in gate.rates.items() if rate.leaves_us(now_us) <= by_us}
     return units | {TASKS, *gate.capacities} if over_us <= by_us else units
 
 
-def _ends_us(seat: Seat, run_us: RunUs) -> int:
+def _ends_us(seat: Reservation, run_us: RunUs) -> int:
     took_us = run_us(seat.shard.handler)
     return seat.since_us + took_us if took_us else _NEVER_US

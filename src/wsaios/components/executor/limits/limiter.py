@@ -6,11 +6,11 @@ from typing import Final
 
 import msgspec
 
-from wsaios.components.executor.limits.adaptive import Learner
-from wsaios.components.executor.limits.sliding_window import Sliding, Used
-from wsaios.components.executor.limits.token_bucket import Bucket
-from wsaios.components.executor.reservation import Seat
-from wsaios.components.executor.values import AWAITS
+from wsaios.components.executor.limits.adaptive import AdaptiveLimit
+from wsaios.components.executor.limits.sliding_window import SlidingWindow, Used
+from wsaios.components.executor.limits.token_bucket import TokenBucket
+from wsaios.components.executor.reservation import Reservation
+from wsaios.components.executor.values import AWAITING
 from wsaios.kernel.limit import MANY, MILLION, REQUESTS, TASKS, Limit, Rate, millionths
 from wsaios.kernel.task import Effective
 
@@ -20,7 +20,7 @@ GATHER_US: Final = 5_000_000
 """A micro-batch waits for no more rows than a bucket gains enough for in this time."""
 
 
-class Wait:
+class LimitWait:
     """A queue that waits for a limit: since when, and by when what it lacks was expected to be free.
 
     `passed`: a worse one may have what it needs, for it is expected to be over in time. For each time that this was
@@ -37,7 +37,7 @@ class Wait:
         self.caution = self.rows = 1
 
 
-class Gate:
+class Limiter:
     """The one place where a limit is counted. Amounts are whole millionths, `running` counts calls.
 
     `queue` are the shards that wait for it, and those that did and have not started since: these are `loose`. `varied`:
@@ -49,10 +49,10 @@ class Gate:
         self.limit = Limit(name)
         self.running = 0
         self.used: dict[str, int] = {}
-        self.rates: dict[str, Sliding | Bucket] = {}
-        self.learner: Learner | None = None
-        self.seats: dict[Seat, None] = {}
-        self.queue: dict[int, Wait] = {}
+        self.rates: dict[str, SlidingWindow | TokenBucket] = {}
+        self.learner: AdaptiveLimit | None = None
+        self.seats: dict[Reservation, None] = {}
+        self.queue: dict[int, LimitWait] = {}
         self.loose: dict[int, None] = {}
         self.varied = self.returns = False
         self.capacities: dict[str, int] = {}
@@ -71,7 +71,7 @@ class Gate:
         for unit, rate in limit.rates.items():
             used = before[unit].used() if unit in before else stored(unit)
             self.rates[unit] = before[unit] if was.rates.get(unit) == rate else _counter(rate, used)
-        learner = None if limit.learn is None else Learner(limit.learn)
+        learner = None if limit.learn is None else AdaptiveLimit(limit.learn)
         if learner is not None and self.learner is not None:
             learner.inherit(self.learner)
         self.learner = learner
@@ -133,7 +133,7 @@ class Gate:
         known = [time for time in times if time is not None]
         return max(known) if known and len(known) == len(times) and max(known) > now_us else None
 
-    def sit(self, seat: Seat) -> None:
+    def sit(self, seat: Reservation) -> None:
         """A call holds its part from now on."""
         self.seats[seat] = None
         self.running += _counted(self, seat)
@@ -141,7 +141,7 @@ class Gate:
             if unit in self.capacities:
                 self.used[unit] = self.used.get(unit, 0) + amount
 
-    def pay(self, seat: Seat, now_us: int) -> None:
+    def pay(self, seat: Reservation, now_us: int) -> None:
         """A call starts: that is taken of the rates."""
         for unit, rate in self.rates.items():
             cost = cost_of(seat.options, unit)
@@ -149,7 +149,7 @@ class Gate:
                 seat.paid = seat.paid or {}
                 seat.paid[self.name, unit] = rate.take(cost, now_us), cost
 
-    def rise(self, seat: Seat) -> None:
+    def rise(self, seat: Reservation) -> None:
         """An attempt of a call left; with the last one all that the call held is free."""
         if seat.left or seat not in self.seats:
             return
@@ -159,7 +159,7 @@ class Gate:
             if unit in self.capacities:
                 self.used[unit] -= amount
 
-    def settle(self, seat: Seat, now_us: int | None) -> bool:
+    def settle(self, seat: Reservation, now_us: int | None) -> bool:
         """A call is over: what was taken of the rates for it is put right; True: the ledger must hear of it now.
 
         `now_us` None: it never began.
@@ -175,23 +175,27 @@ class Gate:
             changed |= spent != amount
         return changed
 
-    def stand(self, seat: Seat, *, aside: bool) -> None:
+    def stand(self, seat: Reservation, *, aside: bool) -> None:
         """A call awaits other tasks, or does no longer: it counts as little as its slot does, but keeps its key."""
         if seat in self.seats and not self.keyed:
             self.running += -1 if aside else 1
 
 
-def _counter(rate: Rate, used: Used | None) -> Sliding | Bucket:
+def _counter(rate: Rate, used: Used | None) -> SlidingWindow | TokenBucket:
     amount, per_us = millionths(rate.amount), round(rate.per_s * MILLION)
-    return Sliding(amount, per_us, used) if rate.burst is None else Bucket(millionths(rate.burst), amount, per_us, used)
+    return (
+        SlidingWindow(amount, per_us, used)
+        if rate.burst is None
+        else TokenBucket(millionths(rate.burst), amount, per_us, used)
+    )
 
 
-def _counted(gate: Gate, seat: Seat) -> int:
+def _counted(gate: Limiter, seat: Reservation) -> int:
     """1 for a call that counts as running."""
-    return 0 if seat.away & AWAITS and not gate.keyed else 1
+    return 0 if seat.away & AWAITING and not gate.keyed else 1
 
 
-def gathered(gate: Gate, options: Effective, rows: int) -> Effective:
+def gathered(gate: Limiter, options: Effective, rows: int) -> Effective:
     """What a micro-batch of so many such rows waits for: of buckets enough for all, within bounds.
 
     Else each row would start alone, as soon as its own cost has trickled in. The other rows may cost less, or be
@@ -203,7 +207,7 @@ def gathered(gate: Gate, options: Effective, rows: int) -> Effective:
     buckets = {
         unit: min(rate.limit - rate.held, rate.amount * GATHER_US // rate.per_us) // costs[unit]
         for unit, rate in gate.rates.items()
-        if isinstance(rate, Bucket) and costs.get(unit)
+        if isinstance(rate, TokenBucket) and costs.get(unit)
     }
     rows = max(1, min([rows, *buckets.values()]))
     return msgspec.structs.replace(
@@ -218,7 +222,7 @@ def cost_of(options: Effective, unit: str) -> int:
     return next((amount for name, amount in options.costs if name == unit), 0)
 
 
-def fits_after(gate: Gate, options: Effective, over: Collection[object]) -> bool:
+def fits_after(gate: Limiter, options: Effective, over: Collection[object]) -> bool:
     """Whether there is enough for such a task when these calls have ended."""
     stay, kept = [seat for seat in gate.seats if seat not in over], Counter[str]()
     for seat in stay:

@@ -3,9 +3,9 @@
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
-from wsaios.components.executor.limits.limiter import Gate, cost_of
+from wsaios.components.executor.limits.limiter import Limiter, cost_of
 from wsaios.components.executor.limits.usage import Usage
-from wsaios.components.executor.reservation import Seat
+from wsaios.components.executor.reservation import Reservation
 from wsaios.components.executor.values import Ref
 from wsaios.kernel.limit import EACH, MILLION, TASKS, Limit, LimitView
 from wsaios.kernel.task import CALLBACK_HANDLER, Shard
@@ -14,25 +14,25 @@ _KEPT: Final = 4096
 Under = tuple[str, str, str, str]
 
 
-class Gates:
+class Limiters:
     """Taking and giving back are exact: whatever is counted can be counted anew from those who sit.
 
     `any`: there is a limit. `learns`: one finds out how many may run. `stirred` are
     the limits of which something became free.
     """
 
-    def __init__(self, seats: Mapping[Ref, Seat], run_us: Callable[[str], int]) -> None:
-        """`seats` are those who sit; `run_us` as in `Gate`."""
+    def __init__(self, seats: Mapping[Ref, Reservation], run_us: Callable[[str], int]) -> None:
+        """`seats` are those who sit; `run_us` as in `Limiter`."""
         self.any = False
         self.learns = False
-        self.gates: dict[str, Gate] = {}
+        self.gates: dict[str, Limiter] = {}
         self.stirred: dict[str, None] = {}
         self._seats = seats
         self.run_us = run_us
         self._set: dict[str, Limit] = {}
         self._own: dict[str, Limit] = {}
-        self._former: dict[str, Gate] = {}
-        self._of: dict[Under, tuple[Gate, ...]] = {}
+        self._former: dict[str, Limiter] = {}
+        self._of: dict[Under, tuple[Limiter, ...]] = {}
         self.usage = Usage(self.gates)
 
     def set(self, limits: Iterable[Limit]) -> None:
@@ -54,7 +54,7 @@ class Gates:
         self._changed()
         return True
 
-    def of(self, shard: Shard, lane: str) -> tuple[Gate, ...]:
+    def of(self, shard: Shard, lane: str) -> tuple[Limiter, ...]:
         """The limits that tasks of a shard are under in a lane.
 
         Callbacks are under none of their tenant: a receiver that hangs would stop its work.
@@ -101,7 +101,7 @@ class Gates:
         if begins_us is not None:
             self._release(seat, begins_us)
 
-    def leave(self, seat: Seat, now_us: int | None) -> None:
+    def leave(self, seat: Reservation, now_us: int | None) -> None:
         """An attempt of a call left; `now_us` None: it never began."""
         if seat.delayed and not seat.left:
             self._release(seat, None)
@@ -112,7 +112,7 @@ class Gates:
             if gate.queue and (gate.returns or now_us is None or seat.spent):
                 self.stirred[gate.name] = None
 
-    def stand(self, seat: Seat, *, aside: bool) -> None:
+    def stand(self, seat: Reservation, *, aside: bool) -> None:
         """A call awaits other tasks, or does no longer."""
         for gate in self.of(seat.shard, seat.lane):
             gate.stand(seat, aside=aside)
@@ -151,7 +151,7 @@ class Gates:
         names = {*self._set, *self._own, *(name for name, gate in self.gates.items() if gate.seats or gate.queue)}
         return [self._view(name, now_us) for name in sorted(names)]
 
-    def inherit(self, old: "Gates") -> None:
+    def inherit(self, old: "Limiters") -> None:
         """Go on with what another one has learned and taken of rates; the rest is counted from who sits."""
         self.usage.inherit(old.usage, self._per_us)
         # The limits of handlers are not known yet.
@@ -161,7 +161,7 @@ class Gates:
             if own is not None and own.learner is not None and gate.learner is not None:
                 own.learner.inherit(gate.learner)
 
-    def _release(self, seat: Seat, now_us: int | None) -> None:
+    def _release(self, seat: Reservation, now_us: int | None) -> None:
         """What was held for a delayed call is taken now, or (None) free."""
         seat.delayed = False
         for gate in self.of(seat.shard, seat.lane):
@@ -196,12 +196,12 @@ class Gates:
         rate = None if limit is None else limit.rates.get(unit)
         return None if rate is None else round(rate.per_s * MILLION)
 
-    def _gate(self, name: str) -> Gate | None:
+    def _gate(self, name: str) -> Limiter | None:
         limit, gate = self._limit(name), self.gates.get(name)
         if limit is None:
             return None
         if gate is None:
-            gate = self.gates[name] = Gate(name)
+            gate = self.gates[name] = Limiter(name)
         gate.change(limit, lambda unit: self.usage.take(f"{name} {unit}"))
         if (former := self._former.pop(name, None)) is not None:
             _take_over(gate, former)
@@ -228,7 +228,7 @@ class Gates:
                 del self.gates[name]
 
 
-def _take_over(gate: Gate, former: Gate) -> None:
+def _take_over(gate: Limiter, former: Limiter) -> None:
     """A bucket knows more than is kept of it: how much each call that runs may give back."""
     for unit, rate in former.limit.rates.items():
         if rate.burst is not None and gate.limit.rates.get(unit) == rate:
@@ -236,6 +236,6 @@ def _take_over(gate: Gate, former: Gate) -> None:
             gate.rates[unit] = former.rates[unit]
 
 
-def _hold(gate: Gate, seat: Seat, times: int) -> None:
+def _hold(gate: Limiter, seat: Reservation, times: int) -> None:
     for unit, rate in gate.rates.items():
         rate.held += times * cost_of(seat.options, unit)

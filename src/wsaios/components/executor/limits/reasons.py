@@ -1,13 +1,13 @@
 """What of a limit a task waits for, in words."""
 
-from wsaios.components.executor.limits.limiter import Gate, cost_of
-from wsaios.components.executor.limits.token_bucket import Bucket
+from wsaios.components.executor.limits.limiter import Limiter, cost_of
+from wsaios.components.executor.limits.token_bucket import TokenBucket
 from wsaios.kernel.limit import MILLION, TASKS, TOO_MUCH, shown
 from wsaios.kernel.task import Effective
 from wsaios.kernel.views import about
 
 
-def words(gate: Gate, options: Effective, now_us: int) -> str:
+def words(gate: Limiter, options: Effective, now_us: int) -> str:
     """Why a task with these options cannot start under a limit now; "": nothing of it is lacking."""
     if gate.learner is not None and gate.learner.closed_us > now_us:
         wait_s = (gate.learner.closed_us - now_us) / MILLION
@@ -16,12 +16,12 @@ def words(gate: Gate, options: Effective, now_us: int) -> str:
     return f"limit {gate.name!r} {'; '.join(parts)}" if parts else ""
 
 
-def behind(gate: Gate, lack: str) -> str:
+def behind(gate: Limiter, lack: str) -> str:
     """That a better task goes first under a limit, and what that one lacks."""
     return f"a better one goes first under limit {gate.name!r}{lack and f', and waits itself: {lack}'}"
 
 
-def too_much(gate: Gate, options: Effective, unit: str) -> str:
+def too_much(gate: Limiter, options: Effective, unit: str) -> str:
     """That a task asks for more of a unit than there is at all."""
     capacity = gate.capacity(unit)
     most = gate.rates[unit].limit if capacity is None else capacity
@@ -29,7 +29,7 @@ def too_much(gate: Gate, options: Effective, unit: str) -> str:
     return f"asks for {shown(asked)} {unit} of limit {gate.name!r}, which has {shown(most)}: {TOO_MUCH}"
 
 
-def _lack(gate: Gate, options: Effective, unit: str, now_us: int) -> str:
+def _lack(gate: Limiter, options: Effective, unit: str, now_us: int) -> str:
     capacity = gate.capacity(unit)
     if unit == TASKS:
         learned = gate.learner is not None and gate.most == gate.learner.allowed
@@ -42,7 +42,7 @@ def _lack(gate: Gate, options: Effective, unit: str, now_us: int) -> str:
     wait = "" if when_us is None else f"; enough is free in {about((when_us - now_us) / MILLION)}"
     if rate.held:
         wait = f"; {shown(rate.held)} held for calls that wait for a worker process{wait}"
-    if isinstance(rate, Bucket):
+    if isinstance(rate, TokenBucket):
         gains = f"gains {shown(rate.amount)} in {rate.per_us / MILLION:g} s"
         left = shown(rate.room(now_us) // 1000 * 1000)
         return f"has {left} of {shown(rate.limit)} {unit} in its bucket, which {gains}{wait}"

@@ -7,7 +7,7 @@ Used = list[tuple[int, int]]
 """Cells as (end in µs UTC, amount), the oldest first."""
 
 
-class Sliding:
+class SlidingWindow:
     """At most `limit` in any `per_us`, wherever it begins.
 
     What is taken is added up in cells of a 32nd of that time. A cell leaves as a whole, when the last thing that it may

@@ -9,7 +9,7 @@ from wsaios.components.executor.limits.sliding_window import Used
 _LAYERS: Final = 4096
 
 
-class Bucket:
+class TokenBucket:
     """Gains `amount` in every `per_us`, up to `limit`; it is full at first. Its verbs are those of `Sliding`.
 
     In any time t at most limit + amount × t / per_us is taken and kept. Source: Turner, "New directions in

@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from heapq import heappop, heappush
 from typing import Any, Final
 
-from wsaios.components.executor.limits.limiter import Gate
-from wsaios.components.executor.limits.sliding_window import Sliding, Used
-from wsaios.components.executor.limits.token_bucket import Bucket
+from wsaios.components.executor.limits.limiter import Limiter
+from wsaios.components.executor.limits.sliding_window import SlidingWindow, Used
+from wsaios.components.executor.limits.token_bucket import TokenBucket
 
 USED: Final = "limit_used"
 """Facts by limit and unit: how long the time is, µs, and the cells."""
@@ -19,7 +19,7 @@ class Usage:
     `paid` are the limits of which something was taken since the last commit, `stored` what nobody has asked for yet.
     """
 
-    def __init__(self, gates: Mapping[str, Gate]) -> None:
+    def __init__(self, gates: Mapping[str, Limiter]) -> None:
         self.paid: dict[str, None] = {}
         self.stored: dict[str, Window] = {}
         self._gates = gates
@@ -85,7 +85,7 @@ class Usage:
         self.stored[key] = per_us, cells
         heappush(self._ends, (_empty_us(per_us, cells), key))
 
-    def _rate(self, key: str) -> Sliding | Bucket | None:
+    def _rate(self, key: str) -> SlidingWindow | TokenBucket | None:
         name, _, unit = key.rpartition(" ")
         gate = self._gates.get(name)
         return None if gate is None else gate.rates.get(unit)
@@ -107,7 +107,7 @@ class Usage:
         return False
 
 
-def _written(rate: Sliding | Bucket, now_us: int) -> Window:
+def _written(rate: SlidingWindow | TokenBucket, now_us: int) -> Window:
     """A delayed call may begin before the next commit: to a successor it has."""
     return rate.per_us, [*rate.used(), (now_us, rate.held)] if rate.held else rate.used()
 

@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterator, Mapping
 from math import log2
 from typing import Final, NamedTuple
 
-from wsaios.components.executor.limits.limiter import Gate
-from wsaios.components.executor.limits.limiters import Gates
+from wsaios.components.executor.limits.limiter import Limiter
+from wsaios.components.executor.limits.limiters import Limiters
 from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.kernel.task import Effective, Task
 
@@ -17,7 +17,7 @@ Had = Callable[[str], Callable[[str], float]]
 """Of a lane, what a tenant has had of it."""
 
 
-class Sort(NamedTuple):
+class WaitGroup(NamedTuple):
     """Windows of which none passes another under a limit; `needs` None: their first tasks are not in memory."""
 
     lane: str
@@ -26,25 +26,25 @@ class Sort(NamedTuple):
     needs: object
 
 
-class Waiting:
+class WaitList:
     """A window is filed by its first task, and anew when somebody says that this may be another one.
 
     `at` is the limit that each shard is parked for; `had` None: tenants do not share.
     """
 
     def __init__(
-        self, gates: Gates, windows: Mapping[int, ShardWindow], options: Callable[[Task, str], Effective]
+        self, gates: Limiters, windows: Mapping[int, ShardWindow], options: Callable[[Task, str], Effective]
     ) -> None:
-        self.at: dict[int, Gate] = {}
+        self.at: dict[int, Limiter] = {}
         self.had: Had | None = None
         self._gates = gates
         self._windows = windows
         self._options = options
-        self._lines: dict[Gate, dict[Sort, dict[str, list[Place]]]] = {}
-        self._filed: dict[int, tuple[Sort, str, Place]] = {}
-        self._stale: dict[Gate, dict[int, None]] = {}
+        self._lines: dict[Limiter, dict[WaitGroup, dict[str, list[Place]]]] = {}
+        self._filed: dict[int, tuple[WaitGroup, str, Place]] = {}
+        self._stale: dict[Limiter, dict[int, None]] = {}
 
-    def add(self, gate: Gate, number: int) -> None:
+    def add(self, gate: Limiter, number: int) -> None:
         """A shard in the queue of a limit is parked for it."""
         self.remove(number)
         self.at[number] = gate
@@ -74,13 +74,13 @@ class Waiting:
         for number in self.at:
             self.changed(number)
 
-    def lines(self, gate: Gate) -> Iterator[Iterator[ShardWindow]]:
+    def lines(self, gate: Limiter) -> Iterator[Iterator[ShardWindow]]:
         """For each sort the windows that are parked for a limit, as their lane would choose among them."""
         for number in self._stale.pop(gate, ()):
             self._file(gate, number)
         return (self._line(sort.lane, tenants) for sort, tenants in self._lines.get(gate, {}).items())
 
-    def tidy(self, gate: Gate) -> None:
+    def tidy(self, gate: Limiter) -> None:
         """Those that were woken for a limit, and have nothing left to start, leave its queue."""
         for number in list(gate.loose):
             window = self._windows.get(number)
@@ -97,7 +97,7 @@ class Waiting:
                 if window is not None and now is not None:
                     yield window
 
-    def _file(self, gate: Gate, number: int) -> None:
+    def _file(self, gate: Limiter, number: int) -> None:
         self._unfile(gate, number)
         window = self._windows.get(number)
         if window is None or (place := window.place()) is None:
@@ -114,11 +114,14 @@ class Waiting:
             options = self._options(head, shard.handler)
             resources = tuple((unit, _about(amount)) for unit, amount in options.resources if unit in gate.capacities)
             needs = resources, tuple(unit for unit, cost in options.costs if cost), gate.never(options)
-        sort, tenant = Sort(window.lane, shard.grade, shard.handler, needs), "" if self.had is None else shard.tenant
+        sort, tenant = (
+            WaitGroup(window.lane, shard.grade, shard.handler, needs),
+            "" if self.had is None else shard.tenant,
+        )
         self._filed[number] = sort, tenant, (place, number)
         insort(self._lines.setdefault(gate, {}).setdefault(sort, {}).setdefault(tenant, []), (place, number))
 
-    def _unfile(self, gate: Gate, number: int) -> None:
+    def _unfile(self, gate: Limiter, number: int) -> None:
         if number not in self._filed:
             return
         sort, tenant, place = self._filed.pop(number)
@@ -132,7 +135,7 @@ class Waiting:
         if not sorts:
             del self._lines[gate]
 
-    def _forget(self, gate: Gate, number: int) -> None:
+    def _forget(self, gate: Limiter, number: int) -> None:
         """A shard has nothing to start: it waits for no limit, and what comes into it must be looked at."""
         window = self._windows.get(number)
         others = () if window is None else self._gates.of(window.shard, window.lane)

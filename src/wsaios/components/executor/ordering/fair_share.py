@@ -16,7 +16,7 @@ def passes(place: Place, had: float, above: Place, above_had: float) -> bool:
     return place < above and had <= above_had
 
 
-class Shares:
+class TenantShares:
     """A virtual counter for each tenant: slot time in µs, divided by the tenant's weight (1 unless given).
 
     A tenant that comes back is lifted to where those who waited are, so that idleness is no credit. Source: Sheng et
@@ -59,10 +59,10 @@ class Shares:
         return (other - self._counters.get(tenant, 0.0)) * self._weights.get(tenant, 1.0)
 
 
-class Turns:
+class TenantQueue:
     """Whose turn it is among the tenants that wait: the one with the smallest counter; of equal ones by name."""
 
-    def __init__(self, shares: Shares, waits: Callable[[str], bool]) -> None:
+    def __init__(self, shares: TenantShares, waits: Callable[[str], bool]) -> None:
         """`waits` says whether a tenant has something that may start."""
         self._shares = shares
         self._waits = waits

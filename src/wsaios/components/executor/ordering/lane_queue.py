@@ -3,23 +3,23 @@
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 
-from wsaios.components.executor.ordering.fair_share import Place, Shares, Turns, passes
+from wsaios.components.executor.ordering.fair_share import Place, TenantQueue, TenantShares, passes
 from wsaios.components.executor.ordering.heads import Head, Heads
 from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.components.executor.values import Span
 from wsaios.kernel.limit import MANY
 
 
-class Group:
+class ClassQueue:
     """The windows of one class of work in a lane, tenant by tenant where they share, else all together."""
 
-    def __init__(self, windows: Mapping[int, ShardWindow], lane: str, shares: Shares | None) -> None:
+    def __init__(self, windows: Mapping[int, ShardWindow], lane: str, shares: TenantShares | None) -> None:
         self._windows = windows
         self._lane = lane
         self._shares = shares
         self._heads: dict[str, Heads] = {}
         self.all = Heads(windows, lane)
-        self._turns = None if shares is None else Turns(shares, self._waits)
+        self._turns = None if shares is None else TenantQueue(shares, self._waits)
         self._chosen = ""
 
     def push(self, window: ShardWindow) -> None:
@@ -83,13 +83,13 @@ class Group:
         return False
 
 
-class Line:
+class LaneQueue:
     """The groups of one lane. `sole`: there is one, and tenants do not matter: its heads are all there is to choose."""
 
-    def __init__(self, windows: Mapping[int, ShardWindow], lane: str, shares: Shares | None) -> None:
+    def __init__(self, windows: Mapping[int, ShardWindow], lane: str, shares: TenantShares | None) -> None:
         """`shares` None: tenants do not matter."""
-        self._new = partial(Group, windows, lane, shares)
-        self._groups: dict[int, Group] = {}
+        self._new = partial(ClassQueue, windows, lane, shares)
+        self._groups: dict[int, ClassQueue] = {}
         self.shares = shares
         self.sole: Heads | None = None
         self._at = 0

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Final
 
-from wsaios.components.executor.ordering.lane_queue import Line
+from wsaios.components.executor.ordering.lane_queue import LaneQueue
 from wsaios.kernel.task import CALLBACK_HANDLER, Shard
 
 _WEIGHT: Final = 0.1
@@ -12,7 +12,7 @@ _UNKNOWN_US: Final = 1000.0
 HALF_LIFE_US: Final = 3_600_000_000
 
 
-class Pace:
+class HandlerTiming:
     """How long calls of a handler take: of the first ones the plain mean, later each counts a tenth.
 
     `held` is their part of the time of the slots, what lies between two calls included.
@@ -26,19 +26,19 @@ class Pace:
         self.mean = self.held = 0.0
 
 
-class Meter:
+class Timings:
     """Fed by slots that are taken and left. Times are slot time in µs: without what a call stood aside.
 
     `shares`: some lane is shared, so that whoever takes a slot is charged for it. `uses`: somebody asks which share
     of all slot time a tenant had.
     """
 
-    def __init__(self, lines: Callable[[str], Line | None]) -> None:
+    def __init__(self, lines: Callable[[str], LaneQueue | None]) -> None:
         """`lines` finds what waits in a lane."""
         self.shares = False
         self.uses = False
         self._lines = lines
-        self._handlers: dict[str, Pace] = {}
+        self._handlers: dict[str, HandlerTiming] = {}
         self._longest = 0.0
         self._used: dict[str, tuple[float, int]] = {}
 
@@ -86,7 +86,7 @@ class Meter:
         """The slot was left after `held_us`; the call itself ran for `used_us`."""
         pace = self._handlers.get(shard.handler)
         if pace is None:
-            pace = self._handlers[shard.handler] = Pace(lane)
+            pace = self._handlers[shard.handler] = HandlerTiming(lane)
         pace.lane, pace.count = lane, pace.count + 1
         weight = _WEIGHT if pace.count > _PLAIN else 1.0 / pace.count
         pace.mean += (used_us - pace.mean) * weight
@@ -105,7 +105,7 @@ class Meter:
         if line is not None:
             line.charge(shard.tenant, -charged)
 
-    def inherit(self, old: "Meter") -> None:
+    def inherit(self, old: "Timings") -> None:
         """Go on with what another one has measured."""
         own = {name: getattr(self, name) for name in ("_lines", "shares", "uses")}
         self.__dict__.update(old.__dict__ | own)

@@ -8,10 +8,10 @@ from contextlib import suppress
 from typing import Any, Final
 
 from wsaios.engines.invoke.context import Context
-from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.local.process.streams import forward_events
 from wsaios.engines.local.process.tail import Tail
-from wsaios.engines.local.process.wire import Said, framed
+from wsaios.engines.local.process.wire import JobProgress, framed
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.ports.engine import Attempt
 
@@ -20,7 +20,7 @@ GAP_S: Final = 0.02
 _KEEP_S: Final = 0.001
 
 
-class Voice:
+class Channel:
     """The way back: frames on one pipe, from any thread; what is said often goes at most fifty times a second.
 
     A process that a handler forked has none: nothing it says is written.
@@ -80,7 +80,9 @@ class Voice:
             notes = context.unsent()
             if notes:
                 self.send(
-                    Said([(each.task, each.fence, each.fraction, each.note, each.saved, each.used) for each in notes])
+                    JobProgress(
+                        [(each.task, each.fence, each.fraction, each.note, each.saved, each.used) for each in notes]
+                    )
                 )
 
 
@@ -89,7 +91,9 @@ class CallContext(Context):
 
     __slots__ = ("_tail", "_voice")
 
-    def __init__(self, run: Run, attempts: Sequence[Attempt], voice: Voice, tail: Tail, writer: JsonWriter) -> None:
+    def __init__(
+        self, run: Execution, attempts: Sequence[Attempt], voice: Channel, tail: Tail, writer: JsonWriter
+    ) -> None:
         super().__init__(run, attempts, run.handler.name, voice.post, writer)
         self._voice = voice
         self._tail = tail

@@ -20,29 +20,29 @@ import msgspec
 from wsaios.engines.invoke.arguments import arguments_of
 from wsaios.engines.invoke.batch_call import BatchCall
 from wsaios.engines.invoke.context import Context
-from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.outcomes import failed, raised, returned, stopped
-from wsaios.engines.local.forks import Unforked
-from wsaios.engines.local.process.channel import GAP_S, CallContext, Voice
-from wsaios.engines.local.process.forks import Offspring, die_with
+from wsaios.engines.local.forks import ForkGuard
+from wsaios.engines.local.process.channel import GAP_S, CallContext, Channel
+from wsaios.engines.local.process.forks import ForkCleanup, die_with
 from wsaios.engines.local.process.functions import Functions
-from wsaios.engines.local.process.loggers import Twins
-from wsaios.engines.local.process.streams import Forward, Kept
+from wsaios.engines.local.process.loggers import DuplicateHandlers
+from wsaios.engines.local.process.streams import ForwardingHandler, OutputTail
 from wsaios.engines.local.process.tail import Tail
 from wsaios.engines.local.process.wire import (
     TURN,
-    Begun,
-    Boot,
-    End,
-    Frames,
+    CancelJob,
+    FunctionRef,
+    HandlerInfo,
     Imported,
-    Introduction,
     Job,
-    Order,
-    Over,
-    Place,
-    Up,
+    JobFinished,
+    JobStarted,
+    PipeFrameReader,
+    RowOutcome,
+    WorkerConfig,
+    WorkerReady,
     read_jobs,
     read_order,
 )
@@ -56,33 +56,33 @@ _READ: Final = 1 << 18
 _EASY_TO_KILL: Final = "600"
 
 
-class Unmade:
+class NullLane:
     """Stands for a lane where none is needed."""
 
-    def begin(self, _: Run) -> bool:
+    def begin(self, _: Execution) -> bool:
         """Nothing."""
         return False
 
-    def cancel(self, run: Run) -> None:
+    def cancel(self, run: Execution) -> None:
         """Nothing."""
 
     def recall(self, *, whole: bool) -> None:
         """Nothing."""
 
-    async def checkpoint(self, run: Run) -> None:
+    async def checkpoint(self, run: Execution) -> None:
         """Nothing: what runs here is no coroutine."""
 
-    def overdue(self, run: Run) -> None:
+    def overdue(self, run: Execution) -> None:
         """Nothing."""
 
 
 class Child:
     """Runs jobs in the main thread; another thread hears orders meanwhile."""
 
-    def __init__(self, boot: Boot) -> None:
+    def __init__(self, boot: WorkerConfig) -> None:
         self._boot = boot
         self._jobs, self._turns, self._orders, answers, tail = boot.pipes
-        self._frames = Frames()
+        self._frames = PipeFrameReader()
         self._read: deque[Job] = deque()
         self._idle = select.poll()
         self._idle.register(self._jobs, select.POLLIN)
@@ -90,18 +90,18 @@ class Child:
         wake, woken = os.pipe()
         os.set_blocking(woken, False)
         self._wake = wake
-        self._voice = Voice(answers, woken)
-        self._unforked = Unforked()
+        self._voice = Channel(answers, woken)
+        self._unforked = ForkGuard()
         self._tail = Tail(tail)
-        self._kept = Kept(self._tail)
-        self._twins = Twins()
+        self._kept = OutputTail(self._tail)
+        self._twins = DuplicateHandlers()
         self._writer = JsonWriter(boot.max_result_bytes)
         self._functions = Functions()
-        self._handlers: dict[int, Introduction | Handler] = {}
+        self._handlers: dict[int, HandlerInfo | Handler] = {}
         self._lock = threading.Lock()
         self._left = False
         self._begun = 0
-        self._run: Run | None = None
+        self._run: Execution | None = None
         self._unwanted: set[int] = set()
         self._done = 0
         self._statm = (
@@ -111,11 +111,11 @@ class Child:
 
     def serve(self) -> None:
         """Until the pipe of jobs is closed, or this worker has done enough."""
-        self._twins.install(Forward(self._voice.send, self._tail, self._twins))
+        self._twins.install(ForwardingHandler(self._voice.send, self._tail, self._twins))
         for name, level in self._boot.log_levels.items():
             logging.getLogger(name).setLevel(level)
         threading.Thread(target=self._listen, name="wsaios-orders", daemon=True).start()
-        self._voice.send(Up())
+        self._voice.send(WorkerReady())
         while (job := self._next()) is not None:
             if self._do(job):
                 return
@@ -172,7 +172,7 @@ class Child:
         self._run = None
         self._done += 1
         tired = self._tired(ended)
-        over = Over(job.seq, spent_us, tired, [_end(end) for end in ended], output)
+        over = JobFinished(job.seq, spent_us, tired, [_end(end) for end in ended], output)
         try:
             self._voice.send(over)
         except Exception as error:  # noqa: BLE001  # whatever it is that no frame can carry, the call must have an end
@@ -186,7 +186,7 @@ class Child:
         known = self._handlers[job.handler]
         if isinstance(known, Handler):
             if job.timeout_s is not None:
-                self._voice.send(Begun(job.seq))
+                self._voice.send(JobStarted(job.seq))
             return known
         self._twins.theirs = set(known.log_handlers)
         try:
@@ -207,13 +207,13 @@ class Child:
         )
         return None
 
-    def _begin(self, job: Job) -> Run | None:
+    def _begin(self, job: Job) -> Execution | None:
         """A run that counts as begun, its import included; None when the parent let go."""
         rows: list[Attempt] = [*job.rows]
         known = self._handlers[job.handler]
         work = Work(known.name, "", rows, job.timeout_s, job.at_most_once, metered=job.metered)
         keys = [(row.task, row.fence) for row in rows]
-        run = Run(work, rows, keys, known if isinstance(known, Handler) else _NOBODY, _UNMADE)
+        run = Execution(work, rows, keys, known if isinstance(known, Handler) else _NOBODY, _UNMADE)
         with self._lock:
             if self._left:
                 return None
@@ -221,7 +221,7 @@ class Child:
             run.cancelled = job.seq in self._unwanted
         return run
 
-    def _called(self, run: Run, handler: Handler | Failure) -> list[Ended]:
+    def _called(self, run: Execution, handler: Handler | Failure) -> list[Ended]:
         if isinstance(handler, Failure):
             return [Ended(each.task, each.fence, Verdict.FAILED, failure=handler) for each in run.attempts]
         if run.cancelled:
@@ -229,7 +229,7 @@ class Child:
         run.handler = handler
         return self._batch(run) if handler.batched else self._single(run)
 
-    def _single(self, run: Run) -> list[Ended]:
+    def _single(self, run: Execution) -> list[Ended]:
         try:
             with self._unforked:
                 value = run.handler.function(**self._arguments(run))
@@ -237,7 +237,7 @@ class Child:
         except BaseException as error:  # noqa: BLE001  # a handler may raise SystemExit; that ends its attempt, not the worker
             return raised(run.attempts, error)
 
-    def _batch(self, run: Run) -> list[Ended]:
+    def _batch(self, run: Execution) -> list[Ended]:
         call = BatchCall(run, self._writer)
         while (ask := call.next()) is not None:
             part, rows = ask
@@ -249,7 +249,7 @@ class Child:
                 call.raised(part, error)
         return call.over()
 
-    def _arguments(self, run: Run) -> dict[str, Any]:
+    def _arguments(self, run: Execution) -> dict[str, Any]:
         name, found = run.handler.context, arguments_of(run.attempts[0], run.handler)
         if name is None:
             return found
@@ -257,7 +257,7 @@ class Child:
             raise InvalidInput("arguments", f"{name!r} is filled with the Context of the call; leave it out")
         return found | self._context(run, run.attempts)
 
-    def _context(self, run: Run, attempts: Sequence[Attempt]) -> dict[str, Context]:
+    def _context(self, run: Execution, attempts: Sequence[Attempt]) -> dict[str, Context]:
         name = run.handler.context
         return {} if name is None else {name: CallContext(run, attempts, self._voice, self._tail, self._writer)}
 
@@ -275,7 +275,7 @@ class Child:
 
     def _listen(self) -> None:
         """Hear orders, and tell what waits to be told, until the parent lets go."""
-        frames, control = Frames(), self._orders
+        frames, control = PipeFrameReader(), self._orders
         both = select.poll()
         both.register(control, select.POLLIN)
         both.register(self._wake, select.POLLIN)
@@ -292,7 +292,7 @@ class Child:
                 os.read(self._wake, 4096)
                 self._voice.flush()
 
-    def _obey(self, order: Order) -> None:
+    def _obey(self, order: CancelJob) -> None:
         with self._lock:
             self._unwanted.add(order.cancel)
             if order.cancel == self._begun and self._run is not None:
@@ -310,7 +310,7 @@ class Child:
 
 def main(told: list[object], path: list[str]) -> None:
     """Be a worker that is set up so, and that looks for the modules of handlers in `path`."""
-    boot = msgspec.convert(told, Boot)
+    boot = msgspec.convert(told, WorkerConfig)
     die_with(boot.parent)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         # A terminal or a service manager tells everyone; when workers end is for the scheduler to say. Not SIG_IGN,
@@ -319,7 +319,7 @@ def main(told: list[object], path: list[str]) -> None:
         keep(number, before)
     for descriptor in boot.pipes:
         os.set_inheritable(descriptor, False)  # noqa: FBT003  # it takes no names
-    Offspring(boot.pipes)
+    ForkCleanup(boot.pipes)
     _settle(boot)
     faulthandler.enable(all_threads=False)
     sys.path[:] = path
@@ -338,7 +338,7 @@ def _fail() -> NoReturn:
         os._exit(1)
 
 
-def _settle(boot: Boot) -> None:
+def _settle(boot: WorkerConfig) -> None:
     if boot.nice:
         os.nice(boot.nice)
     if boot.cpus:
@@ -348,15 +348,15 @@ def _settle(boot: Boot) -> None:
         Path("/proc/self/oom_score_adj").write_text(_EASY_TO_KILL, "ascii")
 
 
-def _unloaded(place: Place, error: BaseException) -> Failure:
+def _unloaded(place: FunctionRef, error: BaseException) -> Failure:
     (end,) = raised((Attempt(0, 0, 0, 0, b"", ""),), error)
     found = end.failure or Failure(type(error).__name__, "")
     return Failure(found.kind, f"a worker process could not import {place.what}: {found.message}", found.traceback)
 
 
-def _end(end: Ended) -> End:
-    return End(end.task, end.fence, end.verdict, end.result, end.failure, end.retry_after_s)
+def _end(end: Ended) -> RowOutcome:
+    return RowOutcome(end.task, end.fence, end.verdict, end.result, end.failure, end.retry_after_s)
 
 
-_UNMADE: Final = Unmade()
+_UNMADE: Final = NullLane()
 _NOBODY: Final = Handler("", _end, "", coroutine=False)

@@ -11,7 +11,7 @@ from typing import Final
 _PR_SET_PDEATHSIG: Final = 1
 
 
-class Offspring:
+class ForkCleanup:
     """A process that is forked here lets go of the way to the scheduler, which must hear of the end of this one.
 
     On Linux it ends as soon as this one does. That is meant for one forked by the thread that calls handlers: the

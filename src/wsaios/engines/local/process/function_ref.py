@@ -7,7 +7,7 @@ from collections.abc import Callable
 from types import ModuleType
 from typing import Any, Final
 
-from wsaios.engines.local.process.wire import Place
+from wsaios.engines.local.process.wire import FunctionRef
 from wsaios.kernel.errors import InvalidInput, NotPossible
 
 MAIN: Final = "__mp_main__"
@@ -19,7 +19,7 @@ _TYPED: Final = ("<stdin>", "<console>", "<python-input")
 """How the names begin that the interpreter gives to what is typed."""
 
 
-def place_of(name: str, function: Callable[..., Any]) -> Place:
+def place_of(name: str, function: Callable[..., Any]) -> FunctionRef:
     """Where a worker finds this function: where `name` says as ``module:attribute``, or else under its own name.
 
     Raises:
@@ -27,7 +27,7 @@ def place_of(name: str, function: Callable[..., Any]) -> Place:
     """
     given, _, attribute = name.partition(":")
     if given not in {"__main__", MAIN} and given in sys.modules and _under(sys.modules[given], attribute) == function:
-        return Place(given, attribute)
+        return FunctionRef(given, attribute)
     where = f"handler {name!r}"
     module, path = getattr(function, "__module__", None), getattr(function, "__qualname__", None)
     if not isinstance(module, str) or not isinstance(path, str):
@@ -47,7 +47,7 @@ def place_of(name: str, function: Callable[..., Any]) -> Place:
         raise InvalidInput(
             where, f"a worker process would find {other} under {module}:{path}; register what stands there"
         )
-    return Place(module, path) if module not in {"__main__", MAIN} else _in_program(where, loaded, path, function)
+    return FunctionRef(module, path) if module not in {"__main__", MAIN} else _in_program(where, loaded, path, function)
 
 
 def refuse_while_loading() -> None:
@@ -80,15 +80,15 @@ def _is_loading(module: ModuleType) -> bool:
     return bool(getattr(module.__spec__, "_initializing", False))
 
 
-def _in_program(where: str, main: ModuleType, path: str, function: Callable[..., Any]) -> Place:
+def _in_program(where: str, main: ModuleType, path: str, function: Callable[..., Any]) -> FunctionRef:
     file = getattr(main, "__file__", None)
     # `python -m asyncio` and `python -i` are programs too, and what is typed there is no part of them.
     typed = getattr(getattr(inspect.unwrap(function), "__code__", None), "co_filename", "").startswith(_TYPED)
     if main.__spec__ is not None and not typed:
-        return Place(main.__spec__.name, path, b"")
+        return FunctionRef(main.__spec__.name, path, b"")
     if typed or file is None or not os.path.exists(file):  # noqa: PTH110  # a string from the interpreter, only looked at
         raise InvalidInput(
             where,
             f"{path} was typed in and stands in no file, so a worker process cannot import it; put it in a module",
         )
-    return Place(MAIN, path, os.fsencode(os.path.abspath(file)))  # noqa: PTH100  # as above
+    return FunctionRef(MAIN, path, os.fsencode(os.path.abspath(file)))  # noqa: PTH100  # as above

@@ -9,7 +9,7 @@ from types import ModuleType
 from typing import Any
 
 from wsaios.engines.local.process.function_ref import MAIN, loading
-from wsaios.engines.local.process.wire import Place
+from wsaios.engines.local.process.wire import FunctionRef
 
 
 class Functions:
@@ -18,7 +18,7 @@ class Functions:
     def __init__(self) -> None:
         self._program: ModuleType | None = None
 
-    def find(self, place: Place) -> Callable[..., Any]:
+    def find(self, place: FunctionRef) -> Callable[..., Any]:
         """The function at this place; raises whatever importing it raises."""
         loading(os.fsdecode(place.path) if place.path else place.module)
         try:
@@ -30,7 +30,7 @@ class Functions:
         function: Callable[..., Any] = found
         return function
 
-    def _imported(self, place: Place) -> ModuleType:
+    def _imported(self, place: FunctionRef) -> ModuleType:
         if place.path is None:
             return importlib.import_module(place.module)
         if self._program is None:

@@ -7,20 +7,31 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
-from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.failures import message_of
 from wsaios.engines.invoke.outcomes import failed, stopped
-from wsaios.engines.local.prefetch import AHEAD_US, AT_HAND_US, MOST_AHEAD, Pace
+from wsaios.engines.local.prefetch import AHEAD_US, AT_HAND_US, MOST_AHEAD, PrefetchEstimator
 from wsaios.engines.local.process.delays import Delays
 from wsaios.engines.local.process.function_ref import place_of
-from wsaios.engines.local.process.monitor import Attendant
+from wsaios.engines.local.process.monitor import WorkerMonitor
 from wsaios.engines.local.process.scaling import Shortage
-from wsaios.engines.local.process.wire import Answer, Begun, End, Event, Imported, Logged, Over, Place, Said, Up
+from wsaios.engines.local.process.wire import (
+    Answer,
+    FunctionRef,
+    Imported,
+    JobFinished,
+    JobProgress,
+    JobStarted,
+    LogMessage,
+    RowOutcome,
+    StructlogEvent,
+    WorkerReady,
+)
 from wsaios.engines.local.process.worker import Worker
-from wsaios.engines.local.tracker import Register
+from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import LaneSpec
-from wsaios.ports.engine import Ended, Noted, Verdict
+from wsaios.ports.engine import Ended, ProgressReport, Verdict
 
 _STALL_S: Final = 0.01
 _WAKE_S: Final = 0.001
@@ -41,21 +52,21 @@ class ProcessLane:
     has a worker that is no longer wanted to end by itself.
     """
 
-    def __init__(self, spec: LaneSpec, register: Register, max_result_bytes: int, grace_s: float) -> None:
+    def __init__(self, spec: LaneSpec, register: Tracker, max_result_bytes: int, grace_s: float) -> None:
         self.slots = spec.slots
         self._spec = spec
         self._most = spec.processes.count or spec.slots
         self._register = register
         self._max_result_bytes = max_result_bytes
         self._grace_s = grace_s
-        self._queue: deque[Run] = deque()
+        self._queue: deque[Execution] = deque()
         self._workers: list[Worker] = []
         self._dying: list[Worker] = []
-        self._places: dict[str, Place] = {}
-        self._pace = Pace(spec, self._most)
+        self._places: dict[str, FunctionRef] = {}
+        self._pace = PrefetchEstimator(spec, self._most)
         self._shortage = Shortage(spec.processes)
         self._delays = Delays(register)
-        self._attendant: Attendant | None = None
+        self._attendant: WorkerMonitor | None = None
         self._buried = register.mailbox(self._lay_to_rest)
         self._occupied = 0
         self._longer: dict[str, bool] = {}
@@ -80,7 +91,7 @@ class ProcessLane:
         """The processes at hand."""
         return [worker.body.process.pid for worker in self._workers]
 
-    def begin(self, run: Run) -> bool:
+    def begin(self, run: Execution) -> bool:
         """Take a work; it fails at once when there is no worker and none can be started."""
         self._occupied += 1
         run.ahead = self._pace.lends and self._occupied > self.slots
@@ -95,7 +106,7 @@ class ProcessLane:
         self._soon()
         return True
 
-    def cancel(self, run: Run) -> None:
+    def cancel(self, run: Execution) -> None:
         """Take a work back that has not begun; tell one that has, and kill its worker if that does not help."""
         if run.cancelled:
             return
@@ -137,10 +148,10 @@ class ProcessLane:
         for name in names:
             self._take_back(name, self._pace.rows(name))
 
-    async def checkpoint(self, run: Run) -> None:
+    async def checkpoint(self, run: Execution) -> None:
         """Nothing: what runs here is no coroutine."""
 
-    def overdue(self, run: Run) -> None:
+    def overdue(self, run: Execution) -> None:
         """Tell a work that its time is over; the second time, kill its worker."""
         worker = self._holder(run)
         if worker is not None and not worker.dead:
@@ -187,7 +198,7 @@ class ProcessLane:
             self._attendant.stop([worker.body for worker in workers], wait_s, told)
             await over
 
-    def _end(self, worker: Worker, run: Run) -> None:
+    def _end(self, worker: Worker, run: Execution) -> None:
         """Tell a work that its end is asked for, unless it has not begun; what has not goes elsewhere."""
         self._return(worker.back())
         if worker.first is run:
@@ -197,10 +208,10 @@ class ProcessLane:
             worker.cancel(run)
             self._register.deadlines.arm(run, self._grace_s)
 
-    def _usual_us(self, run: Run) -> float:
+    def _usual_us(self, run: Execution) -> float:
         return self._pace.usual_us(run.handler.name) * len(run.attempts)
 
-    def _holder(self, run: Run) -> Worker | None:
+    def _holder(self, run: Execution) -> Worker | None:
         for worker in (*self._workers, *self._dying):
             if any(held is run for _, held in worker.held):
                 return worker
@@ -209,7 +220,7 @@ class ProcessLane:
     def _start(self) -> Worker | None:
         try:
             if self._attendant is None:
-                self._attendant = Attendant(self._spec.name)
+                self._attendant = WorkerMonitor(self._spec.name)
             worker = Worker(self._register.loop, self._spec, self._max_result_bytes, self._grace_s, self._hear)
         except Exception as error:  # noqa: BLE001  # what is wrong with one lane must not end the others
             self._trouble = message_of(error)
@@ -360,19 +371,19 @@ class ProcessLane:
 
     def _hear(self, worker: Worker, answers: Iterable[Answer]) -> None:
         for answer in answers:
-            if type(answer) is Over:
+            if type(answer) is JobFinished:
                 self._over(worker, answer)
-            elif type(answer) is Said:
+            elif type(answer) is JobProgress:
                 self._said(answer)
-            elif type(answer) is Begun:
+            elif type(answer) is JobStarted:
                 worker.begins(answer.seq)
             elif type(answer) is Imported:
                 self._imported(worker, answer)
-            elif type(answer) is Up:
+            elif type(answer) is WorkerReady:
                 worker.up, worker.since_s = True, time.monotonic()
                 self._false_starts = 0
                 self._register.loop.call_soon(self._end_late)
-            elif isinstance(answer, (Logged, Event)) and self._attendant is not None:
+            elif isinstance(answer, (LogMessage, StructlogEvent)) and self._attendant is not None:
                 self._attendant.log(answer)
         if worker.dead and worker in self._workers:
             self._bury(worker, self._grace_s if worker.tired else _DYING_S)
@@ -413,7 +424,7 @@ class ProcessLane:
             worker.close()
             self._bury(worker, self._grace_s)
 
-    def _over(self, worker: Worker, over: Over) -> None:
+    def _over(self, worker: Worker, over: JobFinished) -> None:
         if not worker.held or worker.held[0][0] != over.seq:
             return
         run = worker.ended(over.spent_us)
@@ -442,7 +453,7 @@ class ProcessLane:
         if not worker.held and self._idle is None and len(self._workers) > self._spec.processes.least:
             self._see_idle(self._spec.processes.idle_s)
 
-    def _return(self, runs: list[Run]) -> None:
+    def _return(self, runs: list[Execution]) -> None:
         """Put works back at the head of the queue, except those whose end is asked for."""
         for run in reversed(runs):
             if run.closed or run.cancelled:
@@ -452,13 +463,13 @@ class ProcessLane:
                 self._delays.waits(run)
         self._soon()
 
-    def _said(self, said: Said) -> None:
+    def _said(self, said: JobProgress) -> None:
         running = self._register.running
         notes = []
         for task, fence, fraction, note, saved, used in said.notes:
             run = running.get((task, fence))
             if run is not None and not run.told:
-                notes.append(Noted(task, fence, fraction, note, saved, used))
+                notes.append(ProgressReport(task, fence, fraction, note, saved, used))
         self._register.report(notes)
 
     def _lay_to_rest(self, worker: Worker) -> None:
@@ -483,7 +494,7 @@ class ProcessLane:
                 self._register.lose(run, worker.body.told() + when, worker.last_words, begun=place is None)
         self._return(runs)
 
-    def _never_up(self, worker: Worker, run: Run) -> None:
+    def _never_up(self, worker: Worker, run: Execution) -> None:
         """It ran no code of the work, which goes to another one, unless it seems that none can come up."""
         self._false_starts += 1
         self._trouble = f"{worker.body.told()} before it was up"
@@ -498,17 +509,17 @@ class ProcessLane:
         for run in runs:
             self._fail(run)
 
-    def _fail(self, run: Run) -> None:
+    def _fail(self, run: Execution) -> None:
         self._finish(run, failed(run.attempts, "NoWorker", f"no worker process could be started: {self._trouble}"))
 
-    def _place(self, run: Run) -> Place:
+    def _place(self, run: Execution) -> FunctionRef:
         name = run.handler.name
         place = self._places.get(name)
         if place is None:
             place = self._places[name] = place_of(name, run.handler.function)
         return place
 
-    def _finish(self, run: Run, ended: list[Ended], output: str = "") -> None:
+    def _finish(self, run: Execution, ended: list[Ended], output: str = "") -> None:
         if output:
             # Of a micro-batch that went well it is kept once.
             ended[0].output = output
@@ -524,6 +535,6 @@ def _settle(over: "asyncio.Future[None]") -> None:
         over.set_result(None)
 
 
-def _ended(end: End, ran_us: int) -> Ended:
+def _ended(end: RowOutcome, ran_us: int) -> Ended:
     verdict = Verdict(end.verdict)
     return Ended(end.task, end.fence, verdict, end.result, end.failure, end.retry_after_s, ran_us=ran_us)

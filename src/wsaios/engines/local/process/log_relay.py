@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Final, TextIO
 
 from wsaios.engines.local.process.loggers import name_here
-from wsaios.engines.local.process.wire import Event, Logged
+from wsaios.engines.local.process.wire import LogMessage, StructlogEvent
 
 _MOST_PRINTED: Final = 1 << 20
 _MOST_LOGGED: Final = 1 << 26
@@ -23,7 +23,7 @@ _STILL_S: Final = 1.0
 _RECORD: Final = 1000
 
 
-class Outlet:
+class LogRelay:
     """One thread that tells all in the order in which it came.
 
     What is printed waits for a reader, but not inside a write, where whoever ends the program would wait too.
@@ -54,7 +54,7 @@ class Outlet:
         if text:
             self._put(lambda: self._write(getattr(sys, name), text), len(text))
 
-    def log(self, what: Logged | Event) -> None:
+    def log(self, what: LogMessage | StructlogEvent) -> None:
         """Give it to the logging of this program."""
         if self._size < _MOST_LOGGED:
             self._put(lambda: self._log(what), _size_of(what))
@@ -106,11 +106,11 @@ class Outlet:
         if before and not self.full:
             self._drained()
 
-    def _log(self, what: Logged | Event) -> None:
+    def _log(self, what: LogMessage | StructlogEvent) -> None:
         dropped, self._dropped = self._dropped, 0
         if dropped:
             logging.getLogger("wsaios").warning("%d log records of workers were dropped: logging is too slow", dropped)
-        _log(what) if isinstance(what, Logged) else _tell(what)
+        _log(what) if isinstance(what, LogMessage) else _tell(what)
 
     def _write(self, stream: TextIO | None, text: str) -> None:
         start = 0
@@ -138,14 +138,14 @@ class RaisedInWorker(Exception):
     """Stands in a record of `logging` for the exception that a worker logged; its text is the traceback of that."""
 
 
-def _size_of(what: Logged | Event) -> int:
+def _size_of(what: LogMessage | StructlogEvent) -> int:
     """About how much memory it takes."""
-    fields = what.extra | (what.fields or {}) if isinstance(what, Logged) else what.fields
-    text = len(what.message) + len(what.trace or "") if isinstance(what, Logged) else 0
+    fields = what.extra | (what.fields or {}) if isinstance(what, LogMessage) else what.fields
+    text = len(what.message) + len(what.trace or "") if isinstance(what, LogMessage) else 0
     return _RECORD + text + sum(len(str(each)) for each in fields.values())
 
 
-def _log(what: Logged) -> None:
+def _log(what: LogMessage) -> None:
     logger = logging.getLogger(name_here(what.logger))
     # Without handlers `logging` prints it as a last resort, which is for what nobody has written.
     if not logger.isEnabledFor(what.level) or (what.written and not logger.hasHandlers()):
@@ -164,7 +164,7 @@ def _log(what: Logged) -> None:
         logger.handle(record)
 
 
-def _tell(what: Event) -> None:
+def _tell(what: StructlogEvent) -> None:
     import structlog  # noqa: PLC0415  # it is there already where a handler asked for a logger, and costs much elsewhere
 
     fields = dict(what.fields)

@@ -26,7 +26,7 @@ def name_here(name: str) -> str:
     return _renamed(name, MAIN, _program())
 
 
-class Twins:
+class DuplicateHandlers:
     """In a worker: every record is handed on, and a handler that the scheduler's process has as well is silent for it.
 
     That is seen to whenever a record is made, for code may set logging up at any time. `theirs` are the `log_handlers`
@@ -80,7 +80,7 @@ class Twins:
 class _Silencer(logging.Filter):
     """Leaves to its twin what that gets. The handler stays: code that finds it gone would add another at each call."""
 
-    def __init__(self, twins: Twins, handler: logging.Handler) -> None:
+    def __init__(self, twins: DuplicateHandlers, handler: logging.Handler) -> None:
         super().__init__()
         self._twins = twins
         self._handler = handler

@@ -15,8 +15,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from wsaios.engines.local.process.log_relay import Outlet
-from wsaios.engines.local.process.wire import Event, Logged
+from wsaios.engines.local.process.log_relay import LogRelay
+from wsaios.engines.local.process.wire import LogMessage, StructlogEvent
 
 _READ: Final = 1 << 16
 _LINE_CHARS: Final = 8_192
@@ -24,7 +24,7 @@ _LOOK_S: Final = 0.005
 _LAST_WORDS_S: Final = 1.0
 
 
-class Stream:
+class WorkerOutput:
     """One output of a worker: whole lines go on to the stream of the same name here, through the outlet."""
 
     def __init__(self, descriptor: int, name: str) -> None:
@@ -34,7 +34,7 @@ class Stream:
         self._rest = ""
         os.set_blocking(descriptor, False)
 
-    def read(self, outlet: Outlet) -> bool:
+    def read(self, outlet: LogRelay) -> bool:
         """Hand on what is there; False when nothing will come any more."""
         try:
             data = os.read(self.descriptor, _READ)
@@ -47,7 +47,7 @@ class Stream:
         outlet.print(self._name, whole + newline)
         return bool(data)
 
-    def close(self, outlet: Outlet) -> None:
+    def close(self, outlet: LogRelay) -> None:
         """Read the rest; who else still holds the other end is not waited for."""
         with suppress(OSError):
             before = -1
@@ -58,7 +58,7 @@ class Stream:
         os.close(self.descriptor)
 
 
-class Body:
+class WorkerProcess:
     """A started process with its two outputs; `stayed`: it was still there when its time to end was over."""
 
     def __init__(self, process: "subprocess.Popen[bytes]") -> None:
@@ -68,8 +68,8 @@ class Body:
         self.stayed = False
         self._taken = False
         self.streams = [
-            Stream(os.dup(process.stdout.fileno()), "stdout"),
-            Stream(os.dup(process.stderr.fileno()), "stderr"),
+            WorkerOutput(os.dup(process.stdout.fileno()), "stdout"),
+            WorkerOutput(os.dup(process.stderr.fileno()), "stderr"),
         ]
         process.stdout.close()
         process.stderr.close()
@@ -110,7 +110,7 @@ class Body:
         return f"the worker process {self.process.pid} ended with status {status}"
 
 
-class Attendant:
+class WorkerMonitor:
     """Reads what workers print, and buries those that died; one thread, which waits for no reader of that."""
 
     def __init__(self, name: str) -> None:
@@ -121,7 +121,7 @@ class Attendant:
         """
         self._selector = selectors.DefaultSelector()
         self._calls: deque[Callable[[], None]] = deque()
-        self._leaving: dict[Body, tuple[float, Callable[[], None]]] = {}
+        self._leaving: dict[WorkerProcess, tuple[float, Callable[[], None]]] = {}
         self._wake, self._woken = os.pipe()
         os.set_blocking(self._wake, False)
         os.set_blocking(self._woken, False)
@@ -129,10 +129,10 @@ class Attendant:
         self._calls_only = select.poll()
         self._calls_only.register(self._wake, select.POLLIN)
         self._open = True
-        outlets: list[Outlet] = []
+        outlets: list[LogRelay] = []
         try:
             # Records may go to a file while nobody reads the output.
-            outlets.extend(Outlet(f"{name}-{what}", lambda: self._call(_nothing)) for what in ("prints", "logs"))
+            outlets.extend(LogRelay(f"{name}-{what}", lambda: self._call(_nothing)) for what in ("prints", "logs"))
             self._outlet, self._records = outlets
             threading.Thread(target=self._serve, name=f"wsaios-{name}-output", daemon=True).start()
         except RuntimeError:
@@ -141,7 +141,7 @@ class Attendant:
             self._close()
             raise
 
-    def watch(self, body: Body) -> None:
+    def watch(self, body: WorkerProcess) -> None:
         """Hand on the output of a new worker."""
 
         def listen() -> None:
@@ -150,16 +150,16 @@ class Attendant:
 
         self._call(listen)
 
-    def log(self, what: Logged | Event) -> None:
+    def log(self, what: LogMessage | StructlogEvent) -> None:
         """Give it to the logging of this process."""
         self._records.log(what)
 
-    def bury(self, body: Body, wait_s: float, then: Callable[[], None]) -> None:
+    def bury(self, body: WorkerProcess, wait_s: float, then: Callable[[], None]) -> None:
         """Give a worker `wait_s` to end by itself, kill it, hand on its last words, then call `then` in this thread."""
         until_s = time.monotonic() + wait_s
         self._call(lambda: self._leaving.update({body: (until_s, then)}))
 
-    def stop(self, bodies: Sequence[Body], wait_s: float, then: Callable[[], None]) -> None:
+    def stop(self, bodies: Sequence[WorkerProcess], wait_s: float, then: Callable[[], None]) -> None:
         """Wait for workers that were let go, end those that stay, and end this thread; `then` follows."""
         until_s = time.monotonic() + wait_s
 
@@ -188,7 +188,7 @@ class Attendant:
                 # Workers wait until there is room for what they print, and still end when they should.
                 self._calls_only.poll(look_s and 1000 * look_s)
             for key, _ in self._selector.select(look_s):
-                stream: Stream | None = key.data
+                stream: WorkerOutput | None = key.data
                 if stream is None:
                     os.read(self._wake, 4096)
                 elif not self._outlet.full and not stream.read(self._outlet):
@@ -206,12 +206,12 @@ class Attendant:
         woken, self._woken = self._woken, -1
         os.close(woken)
 
-    def _bury(self, body: Body) -> None:
+    def _bury(self, body: WorkerProcess) -> None:
         until_s, then = self._leaving.pop(body)
         _safely(partial(self._see_off, body, until_s))
         _safely(then)
 
-    def _see_off(self, body: Body, until_s: float) -> None:
+    def _see_off(self, body: WorkerProcess, until_s: float) -> None:
         # Its output is read meanwhile: a worker that writes while it ends would wait for ever for a full pipe.
         while not body.ended() and time.monotonic() < until_s:
             for stream in () if self._outlet.full else body.streams:

@@ -10,9 +10,9 @@ from contextlib import suppress
 from typing import Any, Final
 
 from wsaios.engines.invoke.failures import shortened
-from wsaios.engines.local.process.loggers import Twins, prints
+from wsaios.engines.local.process.loggers import DuplicateHandlers, prints
 from wsaios.engines.local.process.tail import Tail
-from wsaios.engines.local.process.wire import Event, Logged, crosses
+from wsaios.engines.local.process.wire import LogMessage, StructlogEvent, crosses
 from wsaios.kernel.codec.text import storable
 
 _MAX_TEXT: Final = 8_000
@@ -25,7 +25,7 @@ _BOUND: Final = {"event", "task", "attempt", "handler"}
 Send = Callable[[object], None]
 
 
-class Pipe(io.RawIOBase):
+class RecordingStream(io.RawIOBase):
     """Writes through to a descriptor and remembers the end of what was written.
 
     When a handler has closed the descriptor, another one that leads to the same place serves.
@@ -64,7 +64,7 @@ class Pipe(io.RawIOBase):
             return os.write(self._spare, view)
 
 
-class Kept:
+class OutputTail:
     """The end of what the handler at work has printed, both streams together."""
 
     def __init__(self, tail: Tail) -> None:
@@ -92,7 +92,7 @@ class Kept:
 
     def _stream(self, which: int) -> io.TextIOWrapper:
         return io.TextIOWrapper(
-            Pipe(which + 1, self._spares[which], self._tail),
+            RecordingStream(which + 1, self._spares[which], self._tail),
             "utf-8",
             "backslashreplace",
             line_buffering=True,
@@ -106,10 +106,10 @@ class Kept:
                 setattr(sys, name, new)
 
 
-class Forward(logging.Handler):
+class ForwardingHandler(logging.Handler):
     """Hands records of `logging` on, so that the settings of the scheduler's process apply to them."""
 
-    def __init__(self, send: Send, tail: Tail, twins: Twins) -> None:
+    def __init__(self, send: Send, tail: Tail, twins: DuplicateHandlers) -> None:
         super().__init__()
         self._twins = twins
         self._tail = tail
@@ -129,7 +129,9 @@ class Forward(logging.Handler):
             # What is printed is kept as that.
             if not any(map(prints, writers)):
                 self._tail.add(line.encode(errors="replace"))
-            self._send(Logged(name, record.levelno, message, path, record.lineno, trace, extra, bool(writers), fields))
+            self._send(
+                LogMessage(name, record.levelno, message, path, record.lineno, trace, extra, bool(writers), fields)
+            )
         except Exception:  # noqa: BLE001  # whatever a record of the user's holds, logging it must not end his handler
             # Nor must a stream that is closed.
             with suppress(Exception):
@@ -144,7 +146,7 @@ def forward_events(send: Send, tail: Tail) -> None:
         plain = {storable(key): _plain(value) for key, value in fields.items()}
         more = "".join(f" {key}={value}" for key, value in plain.items() if key not in _BOUND)
         tail.add(f"{level.upper()} {plain.get('event', '')}{more}\n".encode(errors="replace"))
-        send(Event(level, plain))
+        send(StructlogEvent(level, plain))
         raise structlog.DropEvent
 
     if not structlog.is_configured():

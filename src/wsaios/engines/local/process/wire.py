@@ -20,7 +20,7 @@ LogHandler = tuple[str, str, str]
 """What tells a handler of `logging` from others: the names of its logger, its class and its file; ``-``: it prints."""
 
 
-class Place(msgspec.Struct, frozen=True, array_like=True):
+class FunctionRef(msgspec.Struct, frozen=True, array_like=True):
     """Where a function is found: `name` inside `module`, or inside the program at `path` that was started.
 
     The path as the file system has it, which need not be text; empty for a program that was started as a module.
@@ -36,7 +36,7 @@ class Place(msgspec.Struct, frozen=True, array_like=True):
         return f"the program {storable(os.fsdecode(self.path))}" if self.path else f"module {self.module!r}"
 
 
-class Boot(msgspec.Struct, array_like=True):
+class WorkerConfig(msgspec.Struct, array_like=True):
     """How a worker is set up: `pipes` for jobs, turns, orders and answers, and the file of its `Tail`.
 
     `log_levels` are by the names of loggers; `grace_s` is how long it may stay once it is let go; the rest as in
@@ -54,11 +54,11 @@ class Boot(msgspec.Struct, array_like=True):
     grace_s: float = 1.0
 
 
-class Row(Attempt, array_like=True, gc=False):
+class JobRow(Attempt, array_like=True, gc=False):
     """An attempt on its way."""
 
 
-class Introduction(msgspec.Struct, array_like=True):
+class HandlerInfo(msgspec.Struct, array_like=True):
     """A handler, told before its first job; jobs name it by its number.
 
     `log_handlers` are those of the scheduler's process, which has its module.
@@ -66,7 +66,7 @@ class Introduction(msgspec.Struct, array_like=True):
 
     number: int
     name: str
-    place: Place
+    place: FunctionRef
     batched: bool
     context: str | None
     required: tuple[str, ...] = ()
@@ -79,20 +79,20 @@ class Job(msgspec.Struct, array_like=True, gc=False):
 
     seq: int
     handler: int
-    rows: list[Row]
+    rows: list[JobRow]
     timeout_s: float | None = None
     at_most_once: bool = False
-    introduces: Introduction | None = None
+    introduces: HandlerInfo | None = None
     metered: bool = False
 
 
-class Order(msgspec.Struct, array_like=True):
+class CancelJob(msgspec.Struct, array_like=True):
     """Over the control pipe: have this job end."""
 
     cancel: int
 
 
-class End(msgspec.Struct, array_like=True, gc=False):
+class RowOutcome(msgspec.Struct, array_like=True, gc=False):
     """How one attempt of a job ended."""
 
     task: int
@@ -103,7 +103,7 @@ class End(msgspec.Struct, array_like=True, gc=False):
     retry_after_s: float = 0.0
 
 
-class Over(msgspec.Struct, array_like=True, tag=0, gc=False):
+class JobFinished(msgspec.Struct, array_like=True, tag=0, gc=False):
     """A job ended after `spent_us`; `tired`: nothing more is begun, another worker has to take the rest.
 
     `output` is the end of what it printed and logged.
@@ -112,11 +112,11 @@ class Over(msgspec.Struct, array_like=True, tag=0, gc=False):
     seq: int
     spent_us: int
     tired: bool
-    ends: list[End]
+    ends: list[RowOutcome]
     output: str = ""
 
 
-class Begun(msgspec.Struct, array_like=True, tag=1):
+class JobStarted(msgspec.Struct, array_like=True, tag=1):
     """The call of this job begins now; said of calls with a limit."""
 
     seq: int
@@ -128,13 +128,13 @@ class Imported(msgspec.Struct, array_like=True, tag=6):
     seq: int
 
 
-class Said(msgspec.Struct, array_like=True, tag=2):
+class JobProgress(msgspec.Struct, array_like=True, tag=2):
     """What a running handler said, for each row: task, fence, fraction, note, checkpoint, what it used."""
 
     notes: list[tuple[int, int, float | None, str, bytes | None, dict[str, float] | None]]
 
 
-class Logged(msgspec.Struct, array_like=True, tag=3):
+class LogMessage(msgspec.Struct, array_like=True, tag=3):
     """A record of `logging`; `extra` is where and when it was made, and what the caller and filters have added.
 
     `written`: a handler in the worker has taken it. `fields`: the message was a dict, as structlog makes them.
@@ -151,21 +151,21 @@ class Logged(msgspec.Struct, array_like=True, tag=3):
     fields: dict[str, Any] | None = None
 
 
-class Event(msgspec.Struct, array_like=True, tag=4):
+class StructlogEvent(msgspec.Struct, array_like=True, tag=4):
     """An event of structlog."""
 
     level: str
     fields: dict[str, Any]
 
 
-class Up(msgspec.Struct, array_like=True, tag=5):
+class WorkerReady(msgspec.Struct, array_like=True, tag=5):
     """The worker has started and takes jobs."""
 
 
-Answer = Over | Imported | Begun | Said | Logged | Event | Up
+Answer = JobFinished | Imported | JobStarted | JobProgress | LogMessage | StructlogEvent | WorkerReady
 
 read_jobs: Final = msgspec.msgpack.Decoder(list[Job]).decode
-read_order: Final = msgspec.msgpack.Decoder(Order).decode
+read_order: Final = msgspec.msgpack.Decoder(CancelJob).decode
 read_answer: Final[Any] = msgspec.msgpack.Decoder(Answer).decode
 
 
@@ -184,7 +184,7 @@ def crosses(value: object) -> bool:
     return True
 
 
-class Frames:
+class PipeFrameReader:
     """Cuts what comes out of a pipe into frames."""
 
     def __init__(self) -> None:

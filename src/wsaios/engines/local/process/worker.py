@@ -15,21 +15,21 @@ from typing import Final
 
 import msgspec
 
-from wsaios.engines.invoke.execution import Run
+from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.local.process.loggers import levels, log_handlers
-from wsaios.engines.local.process.monitor import Body
+from wsaios.engines.local.process.monitor import WorkerProcess
 from wsaios.engines.local.process.scaling import Need
 from wsaios.engines.local.process.tail import left_in
 from wsaios.engines.local.process.wire import (
     TURN,
     Answer,
-    Boot,
-    Frames,
-    Introduction,
+    CancelJob,
+    FunctionRef,
+    HandlerInfo,
     Job,
-    Order,
-    Place,
-    Row,
+    JobRow,
+    PipeFrameReader,
+    WorkerConfig,
     framed,
     read_answer,
 )
@@ -75,7 +75,7 @@ class Worker:
         Raises:
             Exception: it could not be started.
         """
-        self.held: deque[tuple[int, Run]] = deque()
+        self.held: deque[tuple[int, Execution]] = deque()
         self.expected_us = self.late_us = 0.0
         self.since_s = time.monotonic()
         self.need = Need(spec.processes, self.since_s)
@@ -89,11 +89,11 @@ class Worker:
         self._seq = 0
         self._unbegun = 0
         self._known: dict[str, int] = {}
-        self._places: dict[str, Place] = {}
+        self._places: dict[str, FunctionRef] = {}
         self._new: list[Job] = []
         self._out = bytearray()
         self._writing = False
-        self._frames = Frames()
+        self._frames = PipeFrameReader()
         theirs: list[int] = []
         mine: list[int] = []
         try:
@@ -104,7 +104,7 @@ class Worker:
             mine.append(os.dup(theirs[1]))
             theirs.append(os.memfd_create("wsaios-tail"))
             mine.append(os.dup(theirs[-1]))
-            self.body = Body(_started(spec, theirs, max_result_bytes, grace_s))
+            self.body = WorkerProcess(_started(spec, theirs, max_result_bytes, grace_s))
         except BaseException:
             for descriptor in mine:
                 os.close(descriptor)
@@ -128,12 +128,12 @@ class Worker:
         return len(self.held) > (self._unbegun if self.up else 0)
 
     @property
-    def first(self) -> Run | None:
+    def first(self) -> Execution | None:
         """What it is doing."""
         return self.held[0][1] if self.held else None
 
     @property
-    def importing(self) -> Place | None:
+    def importing(self) -> FunctionRef | None:
         """What it imports for the first of what it holds, or will once it is `up`; since `since_s`."""
         run = self.first
         return self._places[run.handler.name] if run is not None and run.handler.name not in self.loaded else None
@@ -143,7 +143,7 @@ class Worker:
         if self.held and self.held[0][0] == seq:
             self.held[0][1].begun_s = time.monotonic()
 
-    def imported(self, seq: int) -> list[Run]:
+    def imported(self, seq: int) -> list[Execution]:
         """The handler of this job is there, and the job comes back unbegun."""
         if not self.held or self.held[0][0] != seq:
             return []
@@ -154,7 +154,7 @@ class Worker:
         self.expected_us = max(0.0, self.expected_us - run.expected_us) if self.held else 0.0
         return [run]
 
-    def spare(self) -> list[Run]:
+    def spare(self) -> list[Execution]:
         """Take back the work for which it imports, or will once it is up; it goes on with the import."""
         run = self.first
         if run is None or run.closed or self.dead or self.importing is None:
@@ -162,7 +162,7 @@ class Worker:
         self.held[0] = self.held[0][0], msgspec.structs.replace(run, closed=True, timer=None)
         return [run]
 
-    def give(self, run: Run, place: Place, expected_us: float) -> None:
+    def give(self, run: Execution, place: FunctionRef, expected_us: float) -> None:
         """Add a job; `send` writes what gathered."""
         if not self.held:
             self.since_s = time.monotonic()
@@ -173,9 +173,9 @@ class Worker:
             number = self._known[handler.name] = len(self._known) + 1
             self._places[handler.name] = place
             takes = handler.required, handler.accepts
-            new = Introduction(number, handler.name, place, handler.batched, handler.context, *takes, log_handlers())
+            new = HandlerInfo(number, handler.name, place, handler.batched, handler.context, *takes, log_handlers())
         rows = [
-            Row(
+            JobRow(
                 each.task,
                 each.fence,
                 each.number,
@@ -193,7 +193,7 @@ class Worker:
         run.expected_us = expected_us
         self.expected_us += expected_us
 
-    def ended(self, spent_us: int) -> Run:
+    def ended(self, spent_us: int) -> Execution:
         """The first job is over; `late_us` says by how much what is behind it takes longer than it was to."""
         _, run = self.held.popleft()
         self.answered, self.since_s = True, time.monotonic()
@@ -215,15 +215,15 @@ class Worker:
         """Whether it may get another job."""
         return not (self.dead or self.tired or self._writing or (self.held and self.held[0][1].cancelled))
 
-    def cancel(self, run: Run) -> None:
+    def cancel(self, run: Execution) -> None:
         """Tell a job that its end is asked for."""
         for seq, held in self.held:
             # A worker that hears nothing because a call keeps its interpreter is ended by its deadline.
             if held is run and not self.dead:
                 with suppress(BlockingIOError, BrokenPipeError):
-                    os.write(self._control, framed(Order(seq)))
+                    os.write(self._control, framed(CancelJob(seq)))
 
-    def back(self) -> list[Run]:
+    def back(self) -> list[Execution]:
         """Take back all that it has not taken up, whatever it does; it gets no more until what it does is over."""
         if self.dead or not self.up:
             return []
@@ -319,7 +319,7 @@ def _pidfd(pid: int) -> int | None:
 
 def _started(spec: LaneSpec, theirs: list[int], max_result_bytes: int, grace_s: float) -> "subprocess.Popen[bytes]":
     options = spec.processes
-    boot = Boot(
+    boot = WorkerConfig(
         theirs,
         os.getpid(),
         levels(),

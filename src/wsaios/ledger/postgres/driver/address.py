@@ -18,7 +18,7 @@ _NOT_DUMPED: Final = ("schema", "password", "sslpassword")
 _FORM: Final = "use postgresql://user:password@host:5432/database, with ?schema=name for another schema than wsaios"
 
 
-class Address(NamedTuple):
+class PostgresAddress(NamedTuple):
     """A ledger's place; `name` is what messages call it and has no password, `dsn` is what the driver connects to.
 
     `connect_s` is how long that may take.
@@ -35,7 +35,7 @@ def is_postgres(path_or_url: str) -> bool:
     return path_or_url.partition("://")[0].partition("+")[0] in SCHEMES and "://" in path_or_url
 
 
-def address_of(url: str) -> Address:
+def address_of(url: str) -> PostgresAddress:
     """Read a URL.
 
     Raises:
@@ -55,7 +55,7 @@ def address_of(url: str) -> Address:
     schema = checked_schema(asked.pop("schema", SCHEMA))
     options = options_of(asked)
     dsn = urlunsplit(parts._replace(scheme=parts.scheme.partition("+")[0], query=urlencode(options.passed)))
-    return Address(_name(parts, hosts, schema), dsn, schema, options.connect_s)
+    return PostgresAddress(_name(parts, hosts, schema), dsn, schema, options.connect_s)
 
 
 def checked_schema(schema: str) -> str:

@@ -49,14 +49,14 @@ _NUMBER: Final = re.compile(r"[0-9]{1,5}")
 _PORTS: Final = re.compile(r"[0-9]{1,5}(,[0-9]{1,5})*")
 
 
-class Options(NamedTuple):
+class DriverOptions(NamedTuple):
     """What the driver is told; `connect_s` is how long it may take to connect."""
 
     passed: dict[str, str]
     connect_s: float
 
 
-def options_of(asked: Mapping[str, str]) -> Options:
+def options_of(asked: Mapping[str, str]) -> DriverOptions:
     """Sort what a URL asks for.
 
     Raises:
@@ -76,7 +76,7 @@ def options_of(asked: Mapping[str, str]) -> Options:
                 raise InvalidInput("ledger", f"{key}={value:.40} in the URL cannot be had: {reason}")
         elif key not in _IGNORED:
             raise _unknown(key, value)
-    return Options(passed, connect_s)
+    return DriverOptions(passed, connect_s)
 
 
 def _check(key: str, value: str) -> None:

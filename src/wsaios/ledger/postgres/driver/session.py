@@ -9,9 +9,9 @@ from typing import Any, Final, Literal, NamedTuple
 import asyncpg
 
 from wsaios.kernel.errors import LedgerUnavailable
-from wsaios.ledger.postgres.driver.address import Address
+from wsaios.ledger.postgres.driver.address import PostgresAddress
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS
-from wsaios.ledger.postgres.driver.watchdog import Attention
+from wsaios.ledger.postgres.driver.watchdog import Watchdog
 from wsaios.ledger.statements import statements
 
 Purpose = Literal["owner", "reader", "upkeep", "intake"]
@@ -68,16 +68,16 @@ def _forgotten() -> str:
 class Session:
     """A connection; the caller takes care of errors."""
 
-    def __init__(self, connection: Any, address: Address, sql: Mapping[str, Statement], limit_s: float) -> None:
+    def __init__(self, connection: Any, address: PostgresAddress, sql: Mapping[str, Statement], limit_s: float) -> None:
         self._connection = connection
         self._sql = sql
-        self.attention = Attention(connection, address.dsn, _forgotten(), limit_s)
+        self.attention = Watchdog(connection, address.dsn, _forgotten(), limit_s)
         self._answered = self.attention.answered
         self.pid: int = connection.get_server_pid()
         self.ledger = address.name
 
     @classmethod
-    async def open(cls, address: Address, sql: Mapping[str, Statement], purpose: Purpose) -> "Session":
+    async def open(cls, address: PostgresAddress, sql: Mapping[str, Statement], purpose: Purpose) -> "Session":
         """Connect; unqualified names stand for tables of the ledger's schema.
 
         Raises:

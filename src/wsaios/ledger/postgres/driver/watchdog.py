@@ -24,7 +24,7 @@ _TCP_INFO: Final = getattr(socket, "TCP_INFO", None)
 _COUNTED: Final = slice(120, 136)
 
 
-class Attention:
+class Watchdog:
     """Watches one connection.
 
     `patience_s` is how long an answer may take while the server cannot be asked; None: `limit_s`.

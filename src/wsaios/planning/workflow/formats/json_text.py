@@ -10,7 +10,7 @@ import msgspec
 
 from wsaios.kernel.flaw import FlawKind
 from wsaios.planning.json_errors import fault_of
-from wsaios.planning.workflow.finding import Finding, Findings, Path, Span
+from wsaios.planning.workflow.finding import Finding, Findings, Path, TextSpan
 
 _TOKEN: Final = re.compile(r'[ \t\r\n]*(?:("(?:[^"\\]|\\.)*")|([{}\[\],:])|([^ \t\r\n{}\[\],:"]+))')
 # What stands where a stricter reader refuses without a place.
@@ -44,15 +44,17 @@ def read_json(text: str, findings: Findings) -> Any:
     return value
 
 
-def locate_json(text: str, wanted: Container[Path], findings: Findings | None = None) -> dict[Path, tuple[Span, Span]]:
+def locate_json(
+    text: str, wanted: Container[Path], findings: Findings | None = None
+) -> dict[Path, tuple[TextSpan, TextSpan]]:
     """Where the wanted parts of a JSON text stand: their keys and their values; repeated keys go to `findings`."""
-    spans: dict[Path, tuple[Span, Span]] = {}
+    spans: dict[Path, tuple[TextSpan, TextSpan]] = {}
     frames: list[_Frame] = []
     here: Path = ()
-    key = Span(0, 0)
+    key = TextSpan(0, 0)
     for found in _TOKEN.finditer(text):
         string, sign, _ = found.groups()
-        span = Span(found.start(found.lastindex or 0), found.end())
+        span = TextSpan(found.start(found.lastindex or 0), found.end())
         frame = frames[-1] if frames else None
         if sign in {"{", "["}:
             frames.append(_Frame(here, key, span, is_object=sign == "{"))
@@ -61,7 +63,7 @@ def locate_json(text: str, wanted: Container[Path], findings: Findings | None = 
             frames.pop()
             here, key = frame.path, frame.key
             if here in wanted:
-                spans[here] = (key, Span(frame.value.start, span.end))
+                spans[here] = (key, TextSpan(frame.value.start, span.end))
         elif sign == "," and frame:
             here = frame.path if frame.is_object else (*frame.path, frame.next_index())
             frame.named, key = False, span
@@ -82,7 +84,7 @@ def locate_json(text: str, wanted: Container[Path], findings: Findings | None = 
 class _Frame:
     """An object or array that has begun."""
 
-    def __init__(self, path: Path, key: Span, value: Span, *, is_object: bool) -> None:
+    def __init__(self, path: Path, key: TextSpan, value: TextSpan, *, is_object: bool) -> None:
         self.path, self.key, self.value, self.is_object = path, key, value, is_object
         self.named = False
         self._names: set[str] = set()

@@ -4,13 +4,13 @@ from collections.abc import Iterator
 from typing import Final
 
 from wsaios.planning.workflow.definition import Step
-from wsaios.planning.workflow.plan import Plan
+from wsaios.planning.workflow.plan import WorkflowPlan
 
 MOST_STEPS: Final = 200
 _ESCAPED: Final = {ord(char): f"#{ord(char)};" for char in '"#<>&`[]{}()|\\;'}
 
 
-def mermaid(plan: Plan, most: int = MOST_STEPS) -> Iterator[str]:
+def mermaid(plan: WorkflowPlan, most: int = MOST_STEPS) -> Iterator[str]:
     """The lines of a flowchart, with the first `most` steps of the order; what is left out is said in it.
 
     A step that may be skipped has a dashed frame, one that fans out is drawn as several, one that waits for an event

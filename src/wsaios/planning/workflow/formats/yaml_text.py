@@ -10,7 +10,7 @@ from collections.abc import Container
 from typing import Any, Final
 
 from wsaios.kernel.errors import MissingExtra
-from wsaios.planning.workflow.finding import Finding, Findings, Path, Span
+from wsaios.planning.workflow.finding import Finding, Findings, Path, TextSpan
 
 MAX_BYTES: Final = 16 << 20
 MAX_VALUES: Final = 2_000_000
@@ -224,17 +224,17 @@ _HANDLED: Final = {
 }
 
 
-def locate_yaml(text: str, wanted: Container[Path]) -> dict[Path, tuple[Span, Span]]:
+def locate_yaml(text: str, wanted: Container[Path]) -> dict[Path, tuple[TextSpan, TextSpan]]:
     """Where the wanted parts of a YAML text, which can be read, stand: their keys and their values."""
-    spans: dict[Path, tuple[Span, Span]] = {}
+    spans: dict[Path, tuple[TextSpan, TextSpan]] = {}
     frames: list[list[Any]] = []
     here: Path = ()
-    key = Span(0, 0)
+    key = TextSpan(0, 0)
     loader = _yaml().CSafeLoader(text)
     try:
         while (event := loader.get_event()) is not None:
             kind = _HANDLED.get(type(event).__name__, "")
-            span = Span(event.start_mark.index, event.end_mark.index)
+            span = TextSpan(event.start_mark.index, event.end_mark.index)
             frame = frames[-1] if frames else None
             if kind == "scalar" and frame is not None and frame[0] == "begin_mapping" and not frame[4]:
                 here, key, frame[4] = (*frame[1], event.value), span, True
@@ -244,7 +244,7 @@ def locate_yaml(text: str, wanted: Container[Path]) -> dict[Path, tuple[Span, Sp
             elif kind in {"scalar", "alias", "end"}:
                 if kind == "end":
                     _, here, key, start, _, _ = frames.pop()
-                    span = Span(start, span.end)
+                    span = TextSpan(start, span.end)
                 if here in wanted:
                     spans[here] = (key, span)
                 if frames:

@@ -6,7 +6,7 @@ from wsaios.components.executor.executor import Executor
 from wsaios.kernel.task import Effective, Task
 
 
-class Purse:
+class BatchBudget:
     """Rows join the first as long as all cost no more than `rows` like it, which its limits have let."""
 
     def __init__(self, executor: Executor, handler: str, first: Effective, rows: int) -> None:

@@ -11,11 +11,11 @@ from wsaios.kernel.limit import MANY, NEVER
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Effective, Flag, Shard, Task
 from wsaios.ports.engine import AttemptRef, Resumed, Work
-from wsaios.scheduler.core.dispatch.batch_budget import Purse
-from wsaios.scheduler.core.dispatch.priority_inheritance import Lifting
+from wsaios.scheduler.core.dispatch.batch_budget import BatchBudget
+from wsaios.scheduler.core.dispatch.priority_inheritance import PriorityInheritance
 from wsaios.scheduler.core.dispatch.quarantine import Quarantine, pause_for_want
 from wsaios.scheduler.core.state.stage_counts import Key
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.state.task_table import TaskTable
 
 _STARTED: Final = Flag.STARTED
 GAVE_WAY: Final = "gave its slot to work of a higher class"
@@ -39,7 +39,7 @@ class Cycle:
     something may stand behind it in the ledger.
     """
 
-    def __init__(self, book: Book) -> None:
+    def __init__(self, book: TaskTable) -> None:
         self._book = book
         self._executor = book.executor
         self._fills: dict[int, int] = {}
@@ -54,7 +54,7 @@ class Cycle:
         self.first = 0
         self.quarantine = Quarantine(book, self._start_alone, self._resume, self._lets)
         self._stands = self._waits = False
-        self._lifting = Lifting(book)
+        self._lifting = PriorityInheritance(book)
         self._gates, self._queues = self._executor.slots.gates, self._executor.queues
         self._rows = self._places = MANY
         self._looks = _LOOKS
@@ -444,7 +444,7 @@ class Cycle:
         most = min(most, room, self._rows, self._places)
         if most > 1 and self._fills_up(window, most, spec.max_wait_us):
             return
-        purse = Purse(executor, shard.handler, options, self._rows) if most > 1 and options.costs else None
+        purse = BatchBudget(executor, shard.handler, options, self._rows) if most > 1 and options.costs else None
         tasks = window.take(most, book.now_us, lasting=lent, admits=None if purse is None else purse.admits)
         self._dispatch(tasks, lane, shard, options if purse is None else purse.options)
         if self._gates.any:

@@ -7,7 +7,7 @@ import msgspec
 
 from wsaios.kernel.limit import Limit
 from wsaios.ports.events import SetLimits
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.state.task_table import TaskTable
 
 LIMITS: Final = "limit"
 
@@ -18,10 +18,10 @@ def unlike(wanted: Iterable[Limit], facts: Iterable[tuple[str, str, Any]]) -> li
     return [limit for limit in wanted if limit != known.get(limit.on, Limit(limit.on))]
 
 
-class Bounds:
+class LimitSettings:
     """Sets limits and keeps them; those of lanes and handlers in code come with their specs."""
 
-    def __init__(self, book: Book) -> None:
+    def __init__(self, book: TaskTable) -> None:
         self._book = book
 
     def change(self, event: SetLimits) -> None:

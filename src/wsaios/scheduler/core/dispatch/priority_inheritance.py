@@ -1,22 +1,22 @@
 """Calls that stopped at a checkpoint and keep what a better task waits for go on from the place of that one."""
 
-from wsaios.components.executor.reservation import Seat
+from wsaios.components.executor.reservation import Reservation
 from wsaios.components.executor.values import Ref
 from wsaios.kernel.task import Shard, Task
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.state.task_table import TaskTable
 
 Place = tuple[int, int, str]
 """The place of a task that waits, its class of work, and its tenant."""
 
 
-class Lifting:
+class PriorityInheritance:
     """Otherwise it would wait for all that stand between the two, however good it is.
 
     Of several that hold the same one is lifted at a time: one place is enough. Source: priority inheritance, Sha,
     Rajkumar and Lehoczky (1990), https://doi.org/10.1109/12.57058
     """
 
-    def __init__(self, book: Book) -> None:
+    def __init__(self, book: TaskTable) -> None:
         self._book = book
 
     def run(self) -> None:
@@ -60,7 +60,7 @@ class Lifting:
             executor.slots.key_room(shard.concurrency_key, executor.options(head, shard.handler).concurrency_limit) > 0
         )
 
-    def _keeps(self, seat: Seat | None) -> tuple[object, ...]:
+    def _keeps(self, seat: Reservation | None) -> tuple[object, ...]:
         """What a call holds of limits, and its concurrency key."""
         return () if seat is None else (seat.key, *self._book.executor.slots.gates.of(seat.shard, seat.lane))
 

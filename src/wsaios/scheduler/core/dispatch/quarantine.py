@@ -3,19 +3,19 @@
 from collections.abc import Callable
 from typing import Final
 
-from wsaios.components.executor.reservation import Seat
-from wsaios.components.executor.values import RESTS, Ref
+from wsaios.components.executor.reservation import Reservation
+from wsaios.components.executor.values import SUSPENDED, Ref
 from wsaios.kernel.ids import encode
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Flag, Shard, Task, keyed, lane_of
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.state.task_table import TaskTable
 
 TRIAL_US: Final = 30_000_000
 """For so long at most nothing starts beside a task that may have ended its owner; what runs longer did not."""
 
 
-def pause_for_want(book: Book, task: Task, reason: str) -> None:
+def pause_for_want(book: TaskTable, task: Task, reason: str) -> None:
     """A ready task asks for more than there is: paused it hides nobody, and says why."""
     task.body.resume_to = State.READY
     book.move(task, State.PAUSED, reason)
@@ -32,7 +32,7 @@ class Quarantine:
 
     def __init__(
         self,
-        book: Book,
+        book: TaskTable,
         start: Callable[[Task, str, Shard], None],
         resume: Callable[[Ref], None],
         lets: Callable[[Shard, str], bool],
@@ -67,7 +67,7 @@ class Quarantine:
         seat = self._executor.slots.seat(ref)
         if seat is None:
             return False
-        if seat.away & ~RESTS:
+        if seat.away & ~SUSPENDED:
             # What it awaits may start beside it; it has as long to show that it is innocent.
             self._aside[ref] = self._book.now_us + TRIAL_US
             self._later(self._aside[ref])
@@ -117,7 +117,7 @@ class Quarantine:
                 task.body.flags = task.body.flags | Flag.GROUPED if together else task.body.flags & ~Flag.GROUPED
                 self._book.touch(task)
 
-    def _young(self, seat: Seat) -> bool:
+    def _young(self, seat: Reservation) -> bool:
         """Whether a call may still be what ends this process; then this looks again when it no longer may."""
         now_us = self._book.now_us
         return self._later(now_us + TRIAL_US - seat.ran(now_us, None))
@@ -153,7 +153,7 @@ class Quarantine:
             pause_for_want(self._book, task, reason)
         return bool(reason)
 
-    def _fits(self, task: Task, lane: str, young: list[Seat]) -> bool:
+    def _fits(self, task: Task, lane: str, young: list[Reservation]) -> bool:
         """Whether slots and limits let it, or will when these calls have ended; they may not even then."""
         shard, slots, now_us = self._shard(task), self._executor.slots, self._book.now_us
         options, key = self._executor.options(task, shard.handler), shard.concurrency_key

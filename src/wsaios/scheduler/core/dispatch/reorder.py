@@ -4,14 +4,14 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.components.executor.values import RESTS
+from wsaios.components.executor.values import SUSPENDED
 from wsaios.kernel.ids import IdRange
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.task import Batch
 from wsaios.ports.engine import AttemptRef
 from wsaios.ports.events import Reorder
 from wsaios.ports.ledger import Answer, LiveAfter
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.state.task_table import TaskTable
 
 ORDER: Final = ("policy", "order")
 _MOVING: Final = ("policy", "moving")
@@ -25,7 +25,7 @@ class Reordering:
     put them.
     """
 
-    def __init__(self, book: Book) -> None:
+    def __init__(self, book: TaskTable) -> None:
         self._book = book
         self._spans: list[tuple[int, int]] = []
         self._changed_us = -1
@@ -62,7 +62,7 @@ class Reordering:
                 continue
             if seat.turn is not None:
                 executor.yields.renew(ref, executor.place(seat.shard, served[0].body, book.now_us))
-            if timed and executor.kinds.get(seat.lane) == "async" and not seat.away & RESTS:
+            if timed and executor.kinds.get(seat.lane) == "async" and not seat.away & SUSPENDED:
                 # They learn it when they are resumed. What rests already is told then.
                 book.effects.preempts.append(AttemptRef(*ref))
 

@@ -2,17 +2,17 @@
 
 from typing import Final
 
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import shard_key
 
 _WINDOWS: Final = 256
 _SHARDS: Final = 4096
 
 
-class Leftovers:
+class ShardCleanup:
     """Looks at everything only when there is twice as much as it left the last time, so that each costs little."""
 
-    def __init__(self, book: Book) -> None:
+    def __init__(self, book: TaskTable) -> None:
         self._book = book
         self._windows = _WINDOWS
         self._shards = _SHARDS

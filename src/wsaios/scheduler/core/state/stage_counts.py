@@ -4,18 +4,18 @@ from collections.abc import Callable
 
 from wsaios.kernel.stage import THEN, Queue, queue_after, queue_of, queues
 from wsaios.kernel.task import Shard
-from wsaios.scheduler.core.state.working_set import Draft
+from wsaios.scheduler.core.state.working_set import WorkingSet
 
 Key = str | tuple[int, str]
 """A concurrency key; or a queue, by its batch and the handler behind it."""
 
 
-class Standing:
+class StageCounts:
     """The queues between the handlers of batches; `freed` is told of every place in one that became free."""
 
     freed: Callable[[Key], None]
 
-    def __init__(self, draft: Draft) -> None:
+    def __init__(self, draft: WorkingSet) -> None:
         self._draft = draft
 
     def after(self, shard: Shard) -> Queue | None:

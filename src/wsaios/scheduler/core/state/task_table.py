@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from wsaios.components.executor.executor import Executor
-from wsaios.components.executor.reservation import Seat
+from wsaios.components.executor.reservation import Reservation
 from wsaios.components.executor.values import Ref
 from wsaios.kernel.errors import IllegalTransition
 from wsaios.kernel.ids import encode
@@ -15,9 +15,9 @@ from wsaios.kernel.states import ALLOWED, State
 from wsaios.kernel.task import CALLBACK_HANDLER, HISTORY_KEPT, Batch, Codec, Failure, Flag, Outcome, Shard, Task, keyed
 from wsaios.ports.engine import Attempt, AttemptRef, Resumed
 from wsaios.ports.events import Closed
-from wsaios.ports.ledger import Opening, Passed, Payload
-from wsaios.scheduler.core.state.stage_counts import Key, Standing
-from wsaios.scheduler.core.state.working_set import Draft, finished
+from wsaios.ports.ledger import Payload, RecoveryState, StageAdvance
+from wsaios.scheduler.core.state.stage_counts import Key, StageCounts
+from wsaios.scheduler.core.state.working_set import WorkingSet, finished
 
 PASSED_ON: Final = " succeeded; goes on with "
 """What a history says between two handlers when one hands its result to the next."""
@@ -27,7 +27,7 @@ _RUNNING: Final = int(State.RUNNING)
 _STARTED: Final = Flag.STARTED
 
 
-class Book(Draft):
+class TaskTable(WorkingSet):
     """A draft that knows how tasks change.
 
     `key_freed` is told of every place that became free under a concurrency key.
@@ -35,9 +35,9 @@ class Book(Draft):
 
     key_freed: Callable[[Key], None]
 
-    def __init__(self, executor: Executor, opening: Opening) -> None:
+    def __init__(self, executor: Executor, opening: RecoveryState) -> None:
         super().__init__(executor, opening)
-        self.standing = Standing(self)
+        self.standing = StageCounts(self)
 
     def add(self, task: Task, payload: Payload) -> None:
         """Accept a new task; its first history entry is there already."""
@@ -132,7 +132,9 @@ class Book(Draft):
         self.tasks[task.id] = self._dirty[task.id] = onward
         self.notes.pop(task.id, None)
         payload = self._fresh[task.id] = Payload(task.id, Codec.JSON, b"[" + result + b"]")
-        self.commit.passed.append(Passed(task.id, task.stored_fence, task.shard, shard.id, payload.codec, payload.data))
+        self.commit.passed.append(
+            StageAdvance(task.id, task.stored_fence, task.shard, shard.id, payload.codec, payload.data)
+        )
         self._write_down(onward, f"{before.handler}{PASSED_ON}{shard.handler}")
         if shard.batch:
             self.standing.come(before, -1)
@@ -234,7 +236,7 @@ class Book(Draft):
                 found.append(task)
         return found
 
-    def free(self, ref: Ref, ran_us: int | None = None, *, begun: bool = True) -> Seat | None:
+    def free(self, ref: Ref, ran_us: int | None = None, *, begun: bool = True) -> Reservation | None:
         """An attempt leaves its slot and its place under a concurrency key; its seat the first time.
 
         `ran_us` as in `Ended`; nothing is measured by one that had not `begun`.
@@ -354,7 +356,7 @@ class Book(Draft):
         task.body.spilled += 1
 
 
-def free_keys(book: Book) -> None:
+def free_keys(book: TaskTable) -> None:
     """What people hold back holds nobody back who waits behind it for a concurrency key."""
     windows = book.executor.windows.values()
     for key in {window.shard.concurrency_key for window in windows if window.parked == "key"}:

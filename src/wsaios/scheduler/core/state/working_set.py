@@ -10,7 +10,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, NewTask, Shard, Task, grade_of
 from wsaios.planning.callbacks import Ended
 from wsaios.ports.events import Effects, Reply, Token
-from wsaios.ports.ledger import Commit, Opening, Payload, Question, ReadyAfter
+from wsaios.ports.ledger import Commit, Payload, Query, ReadyAfter, RecoveryState
 
 SEALED: Final = "its batch was sealed"
 CALLED_OFF: Final = "called_off"
@@ -21,7 +21,7 @@ _RUNNING: Final = int(State.RUNNING)
 _SEALED: Final = int(BatchState.SEALED)
 
 
-class Telling:
+class Propagation:
     """A parent that ended and whose dependents are being told how, piece by piece."""
 
     __slots__ = ("parent", "state")
@@ -31,7 +31,7 @@ class Telling:
         self.state = state
 
 
-class Draft:
+class WorkingSet:
     """Tasks, shards, batches and facts in memory, and the commit under construction.
 
     `begin` starts a commit, `finish` has everything in it that was touched, `handed` says that the ledger took that
@@ -42,7 +42,7 @@ class Draft:
     a set for each, the oldest first: what was answered to a commit knows nothing of its own set and of those behind it.
     """
 
-    def __init__(self, executor: Executor, opening: Opening) -> None:
+    def __init__(self, executor: Executor, opening: RecoveryState) -> None:
         self.executor = executor
         self.epoch = opening.epoch
         self.ids = IdMaker(opening.slot, opening.id_high)
@@ -57,7 +57,7 @@ class Draft:
         }
         self.unanswered: set[Token] = set()
         self.notes: dict[int, tuple[float | None, str]] = {}
-        self.telling: dict[int, Telling] = {}
+        self.telling: dict[int, Propagation] = {}
         self.owed: list[Ended] = []
         self.visited: list[int] = []
         self.onward: list[Task] = []
@@ -71,7 +71,7 @@ class Draft:
         self._visiting: list[Task] = []
         self.ended_now: dict[int, State] = {}
         self.left: deque[set[int]] = deque()
-        self._asked: list[tuple[Question, Any]] = []
+        self._asked: list[tuple[Query, Any]] = []
         self.effects = Effects(Commit(self.epoch, self.now_us))
         self.commit = self.effects.commit
         self.drafting = False
@@ -86,7 +86,7 @@ class Draft:
             self.effects = Effects(Commit(self.epoch, self.now_us))
             self.commit = self.effects.commit
 
-    def ask(self, question: Question, then: Any) -> None:
+    def ask(self, question: Query, then: Any) -> None:
         """Have the ledger answer with this commit; `then(answer)` runs at the start of the next step."""
         self._asked.append((question, then))
 
@@ -137,7 +137,7 @@ class Draft:
         """Write a batch."""
         self._touched_batches[batch.id] = batch
 
-    def finish(self) -> tuple[Effects, list[tuple[Question, Any]]]:
+    def finish(self) -> tuple[Effects, list[tuple[Query, Any]]]:
         """End the step: everything that changed is in the commit, what need not be in memory is forgotten."""
         commit, covers = self.commit, self.executor.covers
         for task in self._visiting:

@@ -8,9 +8,9 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.intake import LANE_OF, LEFT
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Failure, Flag, NewTask, Options, Task, clamp_priority, lane_of
-from wsaios.ports.events import Scope, Submit, TakeBatch, TakeIn
+from wsaios.ports.events import AdmitBatch, AdmitTasks, Scope, Submit
 from wsaios.ports.ledger import Answer, ById, IdempotencyOf, IdempotencyRow, Payload
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.state.task_table import TaskTable
 
 _READY: Final = int(State.READY)
 _PENDING: Final = int(State.PENDING)
@@ -24,13 +24,13 @@ Pair = tuple[str, str]
 """Tenant and idempotency key."""
 
 
-class Intake:
+class Admission:
     """Turns `Submit` into tasks.
 
     What needs the ledger's word first (keys, dependencies) is looked up and taken up again.
     """
 
-    def __init__(self, book: Book) -> None:
+    def __init__(self, book: TaskTable) -> None:
         self._book = book
         self._keys: dict[Pair, IdempotencyRow] = {}
         self._depths: dict[int, int] = {}
@@ -67,7 +67,7 @@ class Intake:
         self._add(task, new)
         return number
 
-    def take_batch(self, event: TakeBatch) -> None:
+    def take_batch(self, event: AdmitBatch) -> None:
         """Accept the head of a batch that a client left; its rows follow one by one."""
         book, batch = self._book, event.batch
         book.id_high = max(book.id_high, batch.id)
@@ -77,7 +77,7 @@ class Intake:
         book.commit.taken.append(event.place)
         book.reply(event.token)
 
-    def take_in(self, event: TakeIn) -> None:
+    def take_in(self, event: AdmitTasks) -> None:
         """Accept what a client left; it was acknowledged then, so what cannot be accepted fails and says why."""
         parents = {parent for new in event.tasks for parent in new.depends_on}
         if not parents:
@@ -85,7 +85,7 @@ class Intake:
             return
         self._with_parents(parents, lambda live, over: self._take_in(event, live, over))
 
-    def _take_in(self, event: TakeIn, live: dict[int, Task], over: dict[int, State]) -> None:
+    def _take_in(self, event: AdmitTasks, live: dict[int, Task], over: dict[int, State]) -> None:
         book = self._book
         book.commit.taken.append(event.place)
         for new in event.tasks:
@@ -101,7 +101,7 @@ class Intake:
                 self._take(new, live, over, event.batch, event.at_us)
         book.reply(event.token)
 
-    def _called_off(self, new: NewTask, event: TakeIn) -> str | None:
+    def _called_off(self, new: NewTask, event: AdmitTasks) -> str | None:
         """Why a task was cancelled before it was taken in; None: it was not."""
         reason = self._book.called_off.get(event.batch)
         if reason is not None or not event.called_off:
@@ -112,7 +112,7 @@ class Intake:
             keys.add(LANE_OF + new.handler)
         return next((reason for scope, reason in event.called_off if scope in keys), None)
 
-    def _turn_away(self, new: NewTask, event: TakeIn, state: State, reason: str, lacking: int) -> None:
+    def _turn_away(self, new: NewTask, event: AdmitTasks, state: State, reason: str, lacking: int) -> None:
         """End a task that never was ready; `lacking` is how many had not succeeded that it depends on."""
         book, failure = self._book, Failure("InvalidInput", reason) if state == State.FAILED else None
         task = make(book, new, event.batch, event.at_us)
@@ -258,7 +258,7 @@ class Intake:
             executor.expiring.add(task)
 
 
-def make(book: Book, new: NewTask, batch: int = 0, at_us: int | None = None, depth: int = 0) -> Task:
+def make(book: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = None, depth: int = 0) -> Task:
     """The record of a new task that is not yet written; `at_us` is when it came, where that was before now.
 
     `depth` is the longest chain of tasks that it waits for.

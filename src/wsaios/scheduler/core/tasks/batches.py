@@ -13,7 +13,7 @@ from wsaios.kernel.task import Batch, BatchState
 from wsaios.ports.events import AbortBatch, OpenBatch, SealBatch, StageRows
 from wsaios.ports.ledger import Answer, BatchById, Payload
 from wsaios.scheduler.core.dispatch.reorder import Reordering
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import make
 
 STAGED: Final = "waits for its batch to be sealed"
@@ -23,7 +23,7 @@ _FIRST_RANGE: Final = 4096
 class Batches:
     """Staged rows are stored as ready ones of a shard that nobody may start, so that sealing is one row."""
 
-    def __init__(self, book: Book, reordering: Reordering) -> None:
+    def __init__(self, book: TaskTable, reordering: Reordering) -> None:
         self._book = book
         self._reordering = reordering
         self._room: dict[int, int] = {}

@@ -4,14 +4,14 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.task import CALLBACK_HANDLER
 from wsaios.planning.callbacks import call_back
 from wsaios.ports.events import Closed, Submit
-from wsaios.scheduler.core.state.task_table import Book
-from wsaios.scheduler.core.tasks.admission import Intake
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.admission import Admission
 
 
 class Callbacks:
     """Turns the ends that the book says are `owed` into tasks; those have no callback themselves."""
 
-    def __init__(self, book: Book, intake: Intake) -> None:
+    def __init__(self, book: TaskTable, intake: Admission) -> None:
         self._book = book
         self._intake = intake
         self._warned = False

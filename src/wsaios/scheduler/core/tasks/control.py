@@ -14,7 +14,7 @@ from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, BatchState, Flag, Outcome, Task, lane_of
 from wsaios.ports.events import Act, Scope, Token
 from wsaios.ports.ledger import Answer, BatchById, ById, EndedAfter, LiveAfter
-from wsaios.scheduler.core.state.task_table import Book, free_keys
+from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.state.working_set import CALLED_OFF, finished
 from wsaios.scheduler.core.tasks.stages import DROPPED
 
@@ -49,13 +49,13 @@ class Sweep(msgspec.Struct):
         return any(first <= number <= last for first, last in self.spans)
 
 
-class Verbs:
+class TaskControl:
     """The verbs of people. A sweep that a crash interrupts goes on after the restart: it is a fact until it is done.
 
     Of a cancel and a replay the later one holds, also where the earlier one is still under way.
     """
 
-    def __init__(self, book: Book, facts: Iterable[tuple[str, str, Any]]) -> None:
+    def __init__(self, book: TaskTable, facts: Iterable[tuple[str, str, Any]]) -> None:
         """`facts` tell of sweeps that a dead owner left."""
         self._book = book
         self._sweeps: dict[str, Sweep] = {}

@@ -6,16 +6,16 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Task
 from wsaios.ports.ledger import Answer, ById, DependentsOf, DependentsOfMany
-from wsaios.scheduler.core.state.task_table import Book
-from wsaios.scheduler.core.state.working_set import Telling
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.state.working_set import Propagation
 
 _PIECE = 1000
 
 
-class Links:
+class Dependencies:
     """Tells dependents, piece by piece, so that a parent of a million children costs no more memory than one of ten."""
 
-    def __init__(self, book: Book) -> None:
+    def __init__(self, book: TaskTable) -> None:
         self._book = book
 
     def recover(self, parents: list[int]) -> None:
@@ -37,18 +37,18 @@ class Links:
         if answer.outcomes and parent not in self._book.tasks:
             self._ask(self._begin(parent, State(answer.outcomes[0].state)))
 
-    def _begin(self, parent: int, state: State) -> Telling:
-        telling = self._book.telling[parent] = Telling(parent, state)
+    def _begin(self, parent: int, state: State) -> Propagation:
+        telling = self._book.telling[parent] = Propagation(parent, state)
         return telling
 
-    def _ask(self, telling: Telling) -> None:
+    def _ask(self, telling: Propagation) -> None:
         self._book.ask(DependentsOf(telling.parent, _PIECE), partial(self._tell, telling))
 
-    def _tell(self, telling: Telling, answer: Answer) -> None:
+    def _tell(self, telling: Propagation, answer: Answer) -> None:
         whole = len(answer.links) < _PIECE
         self._apply(telling, answer.links, self._children(answer), whole=whole)
 
-    def _tell_many(self, tellings: list[Telling], answer: Answer) -> None:
+    def _tell_many(self, tellings: list[Propagation], answer: Answer) -> None:
         links: dict[int, list[tuple[int, int]]] = {}
         for link in answer.links:
             links.setdefault(link[0], []).append(link)
@@ -61,7 +61,9 @@ class Links:
     def _children(self, answer: Answer) -> dict[int, Task]:
         return {task.id: task for task in self._book.adopt(answer.tasks)}
 
-    def _apply(self, telling: Telling, links: list[tuple[int, int]], children: dict[int, Task], *, whole: bool) -> None:
+    def _apply(
+        self, telling: Propagation, links: list[tuple[int, int]], children: dict[int, Task], *, whole: bool
+    ) -> None:
         book, parent = self._book, telling.parent
         if book.telling.get(parent) is not telling:
             return

@@ -6,8 +6,8 @@ Those whose fence is over are counted and refused.
 from collections.abc import Sequence
 from typing import Final
 
-from wsaios.components.executor.reservation import Seat
-from wsaios.components.executor.values import HANGS
+from wsaios.components.executor.reservation import Reservation
+from wsaios.components.executor.values import HUNG
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.limit import REFUSALS, millionths
@@ -25,25 +25,25 @@ from wsaios.kernel.retry import (
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Effective, Failure, Flag, Task
 from wsaios.ports.engine import (
-    Aside,
-    AtHand,
     AttemptRef,
     Delayed,
     Ended,
     Freed,
-    Noted,
+    Prefetch,
+    ProgressReport,
     Replaced,
     Report,
     Resumed,
+    Returned,
+    SlotReleased,
     Started,
-    Unbegun,
     Verdict,
     WorkerLost,
     Yielded,
 )
 from wsaios.ports.events import Event, Reported
 from wsaios.ports.ledger import Payload
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.stages import Stages
 
 _SUCCEEDED: Final = Verdict.SUCCEEDED
@@ -58,15 +58,15 @@ GIVEN_BACK: Final = "given back before it began"
 _NO_FAILURE: Final = Failure("Unknown", "the engine gave no reason")
 
 
-class Chance:
+class SharedJitter:
     """One number for all rows of a call: what was refused or failed together comes back together, as one call."""
 
     def __init__(self, rng: Rng) -> None:
         self._rng = rng
-        self._seat: Seat | None = None
+        self._seat: Reservation | None = None
         self._drawn = 0.0
 
-    def of(self, seat: Seat | None) -> None:
+    def of(self, seat: Reservation | None) -> None:
         """From now on the number is that of the call that had this seat."""
         if seat is None or seat is not self._seat:
             self._seat, self._drawn = seat, self._rng.random()
@@ -82,10 +82,10 @@ class Reports:
     `sizes` are those of micro-batches whose seats a core before this one gave away in vain.
     """
 
-    def __init__(self, book: Book, rng: Rng) -> None:
+    def __init__(self, book: TaskTable, rng: Rng) -> None:
         self._book = book
         self._stages = Stages(book)
-        self._chance = Chance(rng)
+        self._chance = SharedJitter(rng)
         self.sizes: dict[AttemptRef, int] = {}
 
     def take(self, reports: Sequence[Report]) -> None:
@@ -131,7 +131,7 @@ class Reports:
             gates.told((report.task, report.fence), 0, now_us)
 
     def _other(self, report: Report) -> None:
-        if type(report) is Noted:
+        if type(report) is ProgressReport:
             self._noted(report)
         elif type(report) is WorkerLost:
             self._lost(report)
@@ -139,8 +139,8 @@ class Reports:
             self._book.free((report.task, report.fence))
         elif type(report) is Replaced:
             book = self._book
-            book.executor.slots.stand((report.task, report.fence), aside=True, now_us=book.now_us, why=HANGS)
-        elif type(report) is Aside:
+            book.executor.slots.stand((report.task, report.fence), aside=True, now_us=book.now_us, why=HUNG)
+        elif type(report) is SlotReleased:
             book = self._book
             ref = report.task, report.fence
             book.executor.slots.stand(ref, aside=not report.back, now_us=book.now_us)
@@ -150,12 +150,12 @@ class Reports:
             self._of_starts(report)
 
     def _of_starts(self, report: Report) -> None:
-        if type(report) is Unbegun:
+        if type(report) is Returned:
             self._unbegun((report.task, report.fence))
         elif type(report) is Delayed:
             book = self._book
             book.executor.slots.gates.delay((report.task, report.fence), book.now_us if report.over else None)
-        elif type(report) is AtHand:
+        elif type(report) is Prefetch:
             self._book.executor.lent.lend(report.lane, report.handler, report.rows)
         else:
             assert type(report) is Started
@@ -196,7 +196,7 @@ class Reports:
         else:
             self._failed(task, options, failure if report.failure else _UNASKED)
 
-    def _charge(self, task: Task, seat: Seat | None, ran_us: int | None) -> None:
+    def _charge(self, task: Task, seat: Reservation | None, ran_us: int | None) -> None:
         """Feedback queues: what runs again stands where the time that it used puts it; a coroutine has its level."""
         book = self._book
         policy = book.executor.ordering.policy
@@ -294,7 +294,7 @@ class Reports:
             del history[-2:]
         self._requeue(task, GIVEN_BACK)
 
-    def _noted(self, report: Noted) -> None:
+    def _noted(self, report: ProgressReport) -> None:
         if report.used is not None:
             # It was used, whoever holds the task now.
             seat = self._book.executor.slots.seat((report.task, report.fence))

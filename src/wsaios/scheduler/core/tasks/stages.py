@@ -6,7 +6,7 @@ from wsaios.kernel.stage import Queue, queue_of
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, NewTask, Shard, Task
 from wsaios.kernel.views import amount
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.state.task_table import TaskTable
 
 OVERFLOW: Final = "QueueOverflow"
 DROPPED: Final = "dropped for a newer row"
@@ -16,7 +16,7 @@ DROPPED: Final = "dropped for a newer row"
 class Stages:
     """Hands results on in the very commit that holds the end of the handler before; a task stays one task."""
 
-    def __init__(self, book: Book) -> None:
+    def __init__(self, book: TaskTable) -> None:
         self._book = book
 
     def pass_on(self, task: Task, result: bytes) -> None:

@@ -9,13 +9,13 @@ import msgspec
 
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import encode
-from wsaios.kernel.trigger import Emitted, Moment
+from wsaios.kernel.trigger import EmittedEvent, Occurrence
 from wsaios.ports.events import Emit, Token
 from wsaios.ports.ledger import Answer, IdempotencyOf, IdempotencyRow
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import CLIENT_WINDOW_US
 from wsaios.scheduler.core.triggers.firing import Firing
-from wsaios.scheduler.core.triggers.registry import Known, Roster
+from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry
 
 EMITTED: Final = "\0event"
 """The tenant of the keys of emitted events: each stands for the number of an event, where others have a task."""
@@ -23,22 +23,22 @@ _LEFT: Final = "event"
 """Facts: events that were emitted where nothing fires; the next owner that fires tells them."""
 
 
-class Listener(Protocol):
+class EventListener(Protocol):
     """Who hears events beside the triggers."""
 
-    def ready(self, event: Emitted) -> bool:
+    def ready(self, event: EmittedEvent) -> bool:
         """Whether it can hear it in this step; otherwise it is asked again with the next one."""
 
-    def hear(self, event: Emitted) -> None:
+    def hear(self, event: EmittedEvent) -> None:
         """It is told; what it does is part of the commit."""
 
 
-class Held:
+class PendingEvent:
     """An event that is still to be told, and those who asked for it; `left`: it is a fact already."""
 
     __slots__ = ("client_token", "event", "left", "over", "tokens")
 
-    def __init__(self, event: Emitted, asked: Emit | None) -> None:
+    def __init__(self, event: EmittedEvent, asked: Emit | None) -> None:
         self.event = event
         self.client_token = asked.client_token if asked is not None else ""
         self.tokens: list[Token] = [asked.token] if asked is not None else []
@@ -53,22 +53,22 @@ class Events:
     them is not ready, events wait, and nobody is told that they are durable.
     """
 
-    def __init__(self, book: Book, roster: Roster, firing: Firing, *, fires: bool) -> None:
+    def __init__(self, book: TaskTable, roster: TriggerRegistry, firing: Firing, *, fires: bool) -> None:
         self._book = book
         self._roster = roster
         self._firing = firing
         self._fires = fires
-        self.listeners: list[Listener] = []
-        self._queue: deque[Held] = deque()
-        self._named: dict[str, Held] = {}
+        self.listeners: list[EventListener] = []
+        self._queue: deque[PendingEvent] = deque()
+        self._named: dict[str, PendingEvent] = {}
         self._told: list[str] = []
 
     def recover(self, facts: Sequence[tuple[str, str, Any]]) -> None:
         """Tell what was emitted while nobody could be told."""
-        left = [msgspec.convert(value, Emitted) for component, _, value in facts if component == _LEFT]
+        left = [msgspec.convert(value, EmittedEvent) for component, _, value in facts if component == _LEFT]
         for event in sorted(left, key=lambda each: each.id):
             if self._fires or not event.heard:
-                self._queue.append(Held(event, None))
+                self._queue.append(PendingEvent(event, None))
 
     def emit(self, asked: Emit) -> None:
         """Take an event in; once, where it carries a token that came before."""
@@ -108,15 +108,15 @@ class Events:
             held.tokens.append(asked.token)
         else:
             book = self._book
-            event = Emitted(book.ids.one(book.now_us), asked.name, asked.data, book.now_us)
-            held = Held(event, asked)
+            event = EmittedEvent(book.ids.one(book.now_us), asked.name, asked.data, book.now_us)
+            held = PendingEvent(event, asked)
             self._queue.append(held)
             if asked.client_token:
                 # Sent again, it may have been looked up before its row was there.
                 self._named[asked.client_token] = held
             self.tell()
 
-    def _tell(self, held: Held) -> None:
+    def _tell(self, held: PendingEvent) -> None:
         book, event = self._book, held.event
         concerned = self._concerned(event) if self._fires else []
         if not held.left:
@@ -140,7 +140,7 @@ class Events:
         self._keep(held)
         self._reply(held)
 
-    def _keep(self, held: Held) -> None:
+    def _keep(self, held: PendingEvent) -> None:
         """What triggers have not heard of stays a fact until they have."""
         event, facts = held.event, self._book.commit.facts
         if not self._fires:
@@ -149,16 +149,16 @@ class Events:
         elif held.left:
             facts.append((_LEFT, str(event.id), None))
 
-    def _reply(self, held: Held, error: Exception | None = None) -> None:
+    def _reply(self, held: PendingEvent, error: Exception | None = None) -> None:
         for token in held.tokens:
             self._book.reply(token, None if error is not None else held.event.id, error)
 
-    def _fire(self, event: Emitted, concerned: list[Known]) -> None:
+    def _fire(self, event: EmittedEvent, concerned: list[RegisteredTrigger]) -> None:
         for known in concerned:
             told = {"name": event.name, "id": encode(event.id, "event"), "data": event.data}
-            self._firing.fire(known, Moment(event.at_us, f"{known.spec.name}!{event.id}", event=told))
+            self._firing.fire(known, Occurrence(event.at_us, f"{known.spec.name}!{event.id}", event=told))
 
-    def _concerned(self, event: Emitted) -> list[Known]:
+    def _concerned(self, event: EmittedEvent) -> list[RegisteredTrigger]:
         found = []
         for known in self._roster.hearing(event.name):
             if known.standing.since_us > event.at_us:

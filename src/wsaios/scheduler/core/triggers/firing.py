@@ -5,14 +5,14 @@ from typing import Final
 
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import decode, encode
-from wsaios.kernel.trigger import Moment, Waiting
+from wsaios.kernel.trigger import Occurrence, PendingFiring
 from wsaios.ports.events import Act, Scope
 from wsaios.ports.ledger import Answer, ById
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import finished
-from wsaios.scheduler.core.tasks.control import Verbs
-from wsaios.scheduler.core.triggers.launch import Starting
-from wsaios.scheduler.core.triggers.registry import Known, Roster
+from wsaios.scheduler.core.tasks.control import TaskControl
+from wsaios.scheduler.core.triggers.launch import Launcher
+from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry
 
 MOST_WAITING: Final = 1000
 _BATCH: Final = "batch"
@@ -22,7 +22,7 @@ _RUN: Final = "run"
 class Firing:
     """Fires triggers. What was started last is live until its end is part of the commit that is being made."""
 
-    def __init__(self, book: Book, roster: Roster, starting: Starting, verbs: Verbs) -> None:
+    def __init__(self, book: TaskTable, roster: TriggerRegistry, starting: Launcher, verbs: TaskControl) -> None:
         self._book = book
         self._roster = roster
         self._starting = starting
@@ -62,7 +62,7 @@ class Firing:
                 self._await(known)
             self._tasks.update(dict.fromkeys(known.standing.leaving, known.spec.name))
 
-    def fire(self, known: Known, moment: Moment) -> None:
+    def fire(self, known: RegisteredTrigger, moment: Occurrence) -> None:
         """Start what the trigger starts, or do with this firing what its overlap policy says."""
         standing, overlap = known.standing, known.spec.overlap
         self._roster.touch(known)
@@ -74,7 +74,7 @@ class Firing:
         else:
             self._start(known, moment)
 
-    def check_room(self, known: Known) -> None:
+    def check_room(self, known: RegisteredTrigger) -> None:
         """Refuse an event that would have to wait where too many do.
 
         Raises:
@@ -84,7 +84,7 @@ class Firing:
             hint = f"{MOST_WAITING} firings of it wait already; emit again later, or pause or remove it"
             raise NotPossible("hand the event to", f"trigger {known.spec.name!r}", "full", hint)
 
-    def forget(self, known: Known) -> None:
+    def forget(self, known: RegisteredTrigger) -> None:
         """The trigger is removed; what it started goes on by itself."""
         name = known.spec.name
         for told in (self._tasks, self._batches, self._runs):
@@ -113,14 +113,14 @@ class Firing:
                 started = self._over(name, run.id, encode(run.id, _RUN)) or started
         return started
 
-    def next(self, known: Known) -> bool:
+    def next(self, known: RegisteredTrigger) -> bool:
         """Start what waited longest, and what waits behind it, as far as nothing keeps it back; whether it did."""
         before = len(known.waiting)
         while known.waiting and self._free(known):
             self._start(known, self._roster.pop(known).moment)
         return len(known.waiting) < before
 
-    def _free(self, known: Known) -> bool:
+    def _free(self, known: RegisteredTrigger) -> bool:
         """Whether what waits may start."""
         if known.standing.paused or known.armed is None or not self._starting.ready(known.armed.ready):
             return False
@@ -136,15 +136,15 @@ class Firing:
             standing.live = False
         return self.next(known)
 
-    def _wait(self, known: Known, moment: Moment) -> None:
+    def _wait(self, known: RegisteredTrigger, moment: Occurrence) -> None:
         # An event that came this far is acknowledged, or will be.
         if len(known.waiting) >= MOST_WAITING and moment.event is None:
             known.standing.skipped += 1
             return
         self._places += 1
-        self._roster.push(known, Waiting(known.spec.name, self._places, moment))
+        self._roster.push(known, PendingFiring(known.spec.name, self._places, moment))
 
-    def _start(self, known: Known, moment: Moment) -> None:
+    def _start(self, known: RegisteredTrigger, moment: Occurrence) -> None:
         assert known.armed is not None
         standing = known.standing
         started, fault = self._starting.start(known.armed.ready, moment, known.spec.name)
@@ -170,7 +170,7 @@ class Firing:
             if number not in there and (name := self._tasks.pop(number, None)) is not None:
                 self._over(name, number, encode(number))
 
-    def _await(self, known: Known) -> None:
+    def _await(self, known: RegisteredTrigger) -> None:
         """Look for the end of what was started last."""
         last, name = known.standing.last, known.spec.name
         told, number = self._place(last)
@@ -187,7 +187,7 @@ class Firing:
             return self._runs, decode(last, _RUN)
         return (self._batches, decode(last, _BATCH)) if last.startswith(_BATCH) else (self._tasks, decode(last))
 
-    def _replace(self, known: Known) -> None:
+    def _replace(self, known: RegisteredTrigger) -> None:
         """End what was started last."""
         standing, reason = known.standing, _replaced(known.spec.name)
         standing.live = False

@@ -12,35 +12,35 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.run import NewRun
 from wsaios.kernel.states import State
 from wsaios.kernel.task import DEFAULT_TENANT, Batch, Failure, NewTask
-from wsaios.kernel.trigger import Moment, StartBatch, StartTask, StartWorkflow
+from wsaios.kernel.trigger import Occurrence, StartBatch, StartTask, StartWorkflow
 from wsaios.planning.callbacks import for_the_whole
-from wsaios.planning.triggers.targets import Prepared, call_of, check_run, rows_of, run_of
+from wsaios.planning.triggers.targets import PreparedTarget, call_of, check_run, rows_of, run_of
 from wsaios.planning.workflow.inputs import chosen
 from wsaios.ports.events import OpenBatch, SealBatch, StageRows, Submit
 from wsaios.ports.ledger import Payload
-from wsaios.scheduler.core.state.task_table import Book
-from wsaios.scheduler.core.tasks.admission import Intake, make
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.admission import Admission, make
 from wsaios.scheduler.core.tasks.admission import start as begin
 from wsaios.scheduler.core.tasks.batches import Batches
-from wsaios.scheduler.core.triggers.plans import Plans
+from wsaios.scheduler.core.triggers.plans import PlanCache
 from wsaios.scheduler.core.workflows.runs import Runs
 
 
-class Starting:
+class Launcher:
     """Submits tasks, batches and runs under the key of their firing, so that who looks for it finds them."""
 
-    def __init__(self, book: Book, intake: Intake, batches: Batches, runs: Runs, plans: Plans) -> None:
+    def __init__(self, book: TaskTable, intake: Admission, batches: Batches, runs: Runs, plans: PlanCache) -> None:
         self._book = book
         self._intake = intake
         self._batches = batches
         self.runs = runs
         self.plans = plans
 
-    def ready(self, ready: Prepared) -> bool:
+    def ready(self, ready: PreparedTarget) -> bool:
         """Whether it can be started in this step."""
         return not isinstance(ready.start, StartWorkflow) or self.plans.ready(ready.start.workflow)
 
-    def start(self, ready: Prepared, moment: Moment, name: str) -> tuple[str, str]:
+    def start(self, ready: PreparedTarget, moment: Occurrence, name: str) -> tuple[str, str]:
         """Start it; returns its id, and why it could only be started to fail (else nothing).
 
         What cannot be submitted is a task or a run that has failed and says why: nobody waits here who could be told.
@@ -50,7 +50,9 @@ class Starting:
             return self._run(ready, ready.start, moment, name)
         return self._submit(ready, ready.start, moment, name)
 
-    def _submit(self, ready: Prepared, start: StartTask | StartBatch, moment: Moment, name: str) -> tuple[str, str]:
+    def _submit(
+        self, ready: PreparedTarget, start: StartTask | StartBatch, moment: Occurrence, name: str
+    ) -> tuple[str, str]:
         spec, now_us = self._book.executor.handlers.get(start.handler), self._book.now_us
         try:
             if isinstance(start, StartBatch):
@@ -67,7 +69,7 @@ class Starting:
         history[0] = (state, at_us, fence, "; ".join(filter(None, (_by(name), reason))))
         return encode(new.id), ""
 
-    def _run(self, ready: Prepared, start: StartWorkflow, moment: Moment, name: str) -> tuple[str, str]:
+    def _run(self, ready: PreparedTarget, start: StartWorkflow, moment: Occurrence, name: str) -> tuple[str, str]:
         try:
             sheet = self.plans.choose(start.workflow)
         except UnknownWorkflow as error:
@@ -81,7 +83,7 @@ class Starting:
             number = self.runs.refuse(new, Failure(type(error).__name__, fault))
         return encode(number, "run"), fault
 
-    def _batch(self, template: NewTask, rows: list[bytes], moment: Moment, name: str) -> str:
+    def _batch(self, template: NewTask, rows: list[bytes], moment: Occurrence, name: str) -> str:
         meta = for_the_whole(template, {"name": name})
         batch = Batch(0, 0, template.handler, template.tenant, 0, key=f"trigger {moment.key}", meta=meta)
         self._batches.open(OpenBatch(None, batch))

@@ -8,26 +8,26 @@ from wsaios.kernel.clock import Rng
 from wsaios.kernel.errors import UnknownWorkflow
 from wsaios.planning.workflow.plan import plan_of
 from wsaios.ports.ledger import Answer, DefinitionOf
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.workflows.catalog import Catalog
-from wsaios.scheduler.core.workflows.live_run import Sheet
+from wsaios.scheduler.core.workflows.live_run import CompiledWorkflow
 
 _GONE: Final = "its definition is not in this ledger; publish it again"
 
 
-class Plans:
+class PlanCache:
     """Every version of them that new runs get. What is not here yet is asked from the ledger, once.
 
     `changed` is called when one of them has come, or what a name stands for is another one. Why there is none stands
     in its place, until something is published under that name.
     """
 
-    def __init__(self, book: Book, catalog: Catalog, rng: Rng) -> None:
+    def __init__(self, book: TaskTable, catalog: Catalog, rng: Rng) -> None:
         self._book = book
         self._catalog = catalog
         self._rng = rng
         self._names: frozenset[str] = frozenset()
-        self._sheets: dict[str, Sheet | str] = {}
+        self._sheets: dict[str, CompiledWorkflow | str] = {}
         self._asked: set[str] = set()
         self.changed: Callable[[], None] = lambda: None
         catalog.changed = self._published
@@ -54,14 +54,14 @@ class Plans:
         flaws = [each for each in found if isinstance(each, str)]
         return str(UnknownWorkflow(name, flaws[0])) if len(flaws) == len(found) else ""
 
-    def choose(self, name: str) -> Sheet:
+    def choose(self, name: str) -> CompiledWorkflow:
         """What a new run of it gets, by its route.
 
         Raises:
             UnknownWorkflow: nothing was published under this name, or the ledger has it no more, or not readable.
         """
         shares = self._catalog.shares(name)
-        sheet: Sheet | str | None = None
+        sheet: CompiledWorkflow | str | None = None
         if not shares:
             raise UnknownWorkflow(name)
         left = self._rng.random() * sum(shares.values())
@@ -70,7 +70,7 @@ class Plans:
             if left < 0:
                 sheet = self._sheets.get(version)
                 break
-        if not isinstance(sheet, Sheet):
+        if not isinstance(sheet, CompiledWorkflow):
             raise UnknownWorkflow(name, sheet or _GONE)
         return sheet
 
@@ -89,9 +89,9 @@ class Plans:
             self._sheets[version] = self._read(version, found[0].content) if found else _GONE
             self.changed()
 
-    def _read(self, version: str, content: bytes) -> Sheet | str:
+    def _read(self, version: str, content: bytes) -> CompiledWorkflow | str:
         try:
-            return Sheet(plan_of(content))
+            return CompiledWorkflow(plan_of(content))
         except Exception as error:  # noqa: BLE001  # one that cannot be read must not end the scheduler
             why = f"{type(error).__name__}: {error}"
             self._book.warn(

@@ -9,61 +9,61 @@ import msgspec
 from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed, UnknownTrigger, WsaiosError
 from wsaios.kernel.trigger import (
-    Languages,
     OnChange,
     OnEvent,
     OnTime,
-    Standing,
+    PendingFiring,
+    TriggerParsers,
     TriggerSpec,
+    TriggerState,
     TriggerView,
-    Waiting,
 )
 from wsaios.kernel.views import moment, moment_or_none
 from wsaios.planning.triggers.due import through_after_edit
-from wsaios.planning.triggers.validate import Armed, armed, first_through_us
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.planning.triggers.validate import CompiledTrigger, armed, first_through_us
+from wsaios.scheduler.core.state.task_table import TaskTable
 
 SPECS: Final = "trigger"
 _STANDINGS: Final = "trigger_standing"
 _WAITING: Final = "trigger_waiting"
 
 
-class Known:
+class RegisteredTrigger:
     """One trigger. `due_us` is when it fires next by the clock; `armed` None: it cannot fire here, `fault` says why."""
 
     __slots__ = ("armed", "due_us", "fault", "spec", "standing", "waiting")
 
-    def __init__(self, spec: TriggerSpec, standing: Standing) -> None:
+    def __init__(self, spec: TriggerSpec, standing: TriggerState) -> None:
         self.spec = spec
         self.standing = standing
-        self.armed: Armed | None = None
+        self.armed: CompiledTrigger | None = None
         self.fault = ""
         self.due_us: int | None = None
-        self.waiting: deque[Waiting] = deque()
+        self.waiting: deque[PendingFiring] = deque()
 
 
-class Roster:
+class TriggerRegistry:
     """Triggers by name, in the order in which they were declared."""
 
-    def __init__(self, book: Book, languages: Languages | None) -> None:
+    def __init__(self, book: TaskTable, languages: TriggerParsers | None) -> None:
         """`languages` None: nothing fires here."""
         self._book = book
         self._languages = languages
-        self._known: dict[str, Known] = {}
+        self._known: dict[str, RegisteredTrigger] = {}
         self._dirty: dict[str, None] = {}
-        self._hearing: dict[str, list[Known]] | None = None
+        self._hearing: dict[str, list[RegisteredTrigger]] | None = None
 
     def __len__(self) -> int:
         return len(self._known)
 
-    def __iter__(self) -> Iterator[Known]:
+    def __iter__(self) -> Iterator[RegisteredTrigger]:
         return iter(list(self._known.values()))
 
-    def get(self, name: str) -> Known | None:
+    def get(self, name: str) -> RegisteredTrigger | None:
         """The trigger of that name, if there is one."""
         return self._known.get(name)
 
-    def named(self, name: str) -> Known:
+    def named(self, name: str) -> RegisteredTrigger:
         """The trigger of that name.
 
         Raises:
@@ -74,7 +74,7 @@ class Roster:
             raise UnknownTrigger(name, list(self._known))
         return found
 
-    def hearing(self, event: str) -> list[Known]:
+    def hearing(self, event: str) -> list[RegisteredTrigger]:
         """Those that fire at events of that name, and can."""
         if self._hearing is None:
             self._hearing = {}
@@ -83,12 +83,12 @@ class Roster:
                     self._hearing.setdefault(known.spec.when.event, []).append(known)
         return self._hearing.get(event, [])
 
-    def changing(self) -> list[tuple[Known, str]]:
+    def changing(self) -> list[tuple[RegisteredTrigger, str]]:
         """Those that fire at changes of the state, and can, each with its key."""
         found = [known for known in self._known.values() if known.armed is not None]
         return [(known, known.spec.when.key) for known in found if isinstance(known.spec.when, OnChange)]
 
-    def passes(self, known: Known, context: Mapping[str, JsonValue]) -> bool:
+    def passes(self, known: RegisteredTrigger, context: Mapping[str, JsonValue]) -> bool:
         """Whether the condition of a trigger holds; one that has no value over this context does not."""
         if known.armed is None or known.armed.where is None:
             return known.armed is not None
@@ -103,30 +103,34 @@ class Roster:
     def load(self, facts: Sequence[tuple[str, str, Any]]) -> None:
         """Take over what is stored."""
         specs = {key: value for component, key, value in facts if component == SPECS}
-        found: list[Known] = []
+        found: list[RegisteredTrigger] = []
         for component, name, value in facts:
             if component == _STANDINGS:
                 try:
-                    found.append(Known(msgspec.convert(specs[name], TriggerSpec), msgspec.convert(value, Standing)))
+                    found.append(
+                        RegisteredTrigger(
+                            msgspec.convert(specs[name], TriggerSpec), msgspec.convert(value, TriggerState)
+                        )
+                    )
                 except msgspec.ValidationError as error:
                     # A newer version may know more kinds of them; it finds this one as it was.
                     self._book.warn("a trigger cannot be read", trigger=name, reason=str(error))
         for known in sorted(found, key=lambda each: (each.standing.since_us, each.spec.name)):
             self._known[known.spec.name] = self._arm(known)
-        waiting = [msgspec.convert(value, Waiting) for component, _, value in facts if component == _WAITING]
+        waiting = [msgspec.convert(value, PendingFiring) for component, _, value in facts if component == _WAITING]
         for each in sorted(waiting, key=lambda one: one.place):
             if each.trigger in self._known:
                 self._known[each.trigger].waiting.append(each)
 
-    def put(self, spec: TriggerSpec) -> Known:
+    def put(self, spec: TriggerSpec) -> RegisteredTrigger:
         """Declare a trigger; one of that name goes on from where it stands, with other times from now on."""
         found, now_us = self._known.get(spec.name), self._book.now_us
         if found is not None and found.spec == spec:
             return found
         if found is None:
-            known = Known(spec, Standing(now_us, first_through_us(spec.when, now_us)))
+            known = RegisteredTrigger(spec, TriggerState(now_us, first_through_us(spec.when, now_us)))
         else:
-            known = Known(spec, found.standing)
+            known = RegisteredTrigger(spec, found.standing)
             known.waiting = found.waiting
         self._known[spec.name] = self._arm(known)
         if found is not None:
@@ -142,16 +146,16 @@ class Roster:
         gone = [(SPECS, name), (_STANDINGS, name), *((_WAITING, each.moment.key) for each in known.waiting)]
         self._book.commit.facts.extend((component, key, None) for component, key in gone)
 
-    def touch(self, known: Known) -> None:
+    def touch(self, known: RegisteredTrigger) -> None:
         """Write its standing with the commit that is being made."""
         self._dirty[known.spec.name] = None
 
-    def push(self, known: Known, waiting: Waiting) -> None:
+    def push(self, known: RegisteredTrigger, waiting: PendingFiring) -> None:
         """A firing waits."""
         known.waiting.append(waiting)
         self._book.commit.facts.append((_WAITING, waiting.moment.key, msgspec.to_builtins(waiting)))
 
-    def pop(self, known: Known) -> Waiting:
+    def pop(self, known: RegisteredTrigger) -> PendingFiring:
         """The firing that waited longest waits no more."""
         waiting = known.waiting.popleft()
         self._book.commit.facts.append((_WAITING, waiting.moment.key, None))
@@ -164,7 +168,7 @@ class Roster:
             self._book.commit.facts.append((_STANDINGS, name, standing))
         self._dirty.clear()
 
-    def _renew(self, before: Known, known: Known) -> None:
+    def _renew(self, before: RegisteredTrigger, known: RegisteredTrigger) -> None:
         """Times of before are made up for only where one was owed, and events of before are not heard."""
         when, standing, now_us = known.spec.when, known.standing, self._book.now_us
         if when == before.spec.when:
@@ -177,7 +181,7 @@ class Roster:
         else:
             standing.through_us = first_through_us(when, now_us)
 
-    def _arm(self, known: Known) -> Known:
+    def _arm(self, known: RegisteredTrigger) -> RegisteredTrigger:
         self._hearing = None
         if self._languages is None:
             return known
@@ -189,7 +193,7 @@ class Roster:
         return known
 
 
-def view(known: Known) -> TriggerView:
+def view(known: RegisteredTrigger) -> TriggerView:
     """A trigger as people see it."""
     spec, standing = known.spec, known.standing
     over = isinstance(spec.when, OnTime) and standing.through_us >= spec.when.at_us

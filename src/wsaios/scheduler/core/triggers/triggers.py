@@ -8,33 +8,33 @@ from heapq import heappop, heappush
 from typing import Any, Final
 
 from wsaios.kernel.errors import NotPossible, UnknownTrigger
-from wsaios.kernel.trigger import Moment, OnCron, OnTime, StartWorkflow, TriggerSpec
+from wsaios.kernel.trigger import Occurrence, OnCron, OnTime, StartWorkflow, TriggerSpec
 from wsaios.planning.triggers.due import due
 from wsaios.planning.triggers.state_changes import Tree, changed, placed, tree_of
 from wsaios.planning.triggers.validate import first_through_us
-from wsaios.ports.components import Hub
-from wsaios.ports.events import ActOnTrigger, AskTriggers, PutTrigger
-from wsaios.scheduler.core.state.task_table import Book
-from wsaios.scheduler.core.tasks.control import Verbs
+from wsaios.ports.components import CoreComponents
+from wsaios.ports.events import ActOnTrigger, PutTrigger, QueryTriggers
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.triggers.events import Events
 from wsaios.scheduler.core.triggers.firing import Firing
-from wsaios.scheduler.core.triggers.launch import Starting
-from wsaios.scheduler.core.triggers.registry import Known, Roster, view
+from wsaios.scheduler.core.triggers.launch import Launcher
+from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry, view
 
 _STATE: Final = "state"
 Facts = Sequence[tuple[str, str, Any]]
 
 
-class Triggers:
+class TriggerManager:
     """All triggers of a ledger. Where nothing fires they can be declared and removed, and ends are heard."""
 
-    def __init__(self, book: Book, starting: Starting, verbs: Verbs, hub: Hub | None) -> None:
+    def __init__(self, book: TaskTable, starting: Launcher, verbs: TaskControl, hub: CoreComponents | None) -> None:
         """`hub` None, or without languages: nothing fires here."""
         languages = hub.languages if hub is not None else None
         self._book = book
         self._snapshot: Callable[[], Tree] = hub.faculties.state.snapshot if hub is not None else dict
         self._fires = languages is not None
-        self._roster = Roster(book, languages)
+        self._roster = TriggerRegistry(book, languages)
         self._firing = Firing(book, self._roster, starting, verbs)
         self._plans = starting.plans
         self._plans.changed = self._workflows
@@ -98,7 +98,7 @@ class Triggers:
             self._switch(known, paused=event.verb == "pause")
         self._book.reply(event.token, view(known))
 
-    def ask(self, event: AskTriggers) -> None:
+    def ask(self, event: QueryTriggers) -> None:
         """Tell what there is."""
         try:
             found = [self._roster.named(event.name)] if event.name else list(self._roster)
@@ -160,7 +160,7 @@ class Triggers:
         known = self._roster.get(name)
         return known is not None and known.due_us == at_us
 
-    def _schedule(self, known: Known) -> None:
+    def _schedule(self, known: RegisteredTrigger) -> None:
         """Find out when a trigger fires next by the clock."""
         when, standing, at_us = known.spec.when, known.standing, None
         if known.armed is not None and not standing.paused:
@@ -181,7 +181,7 @@ class Triggers:
                 self._decide(known)
                 self._schedule(known)
 
-    def _decide(self, known: Known) -> None:
+    def _decide(self, known: RegisteredTrigger) -> None:
         now_us, when, standing = self._book.now_us, known.spec.when, known.standing
         assert known.armed is not None
         times = [known.due_us] if known.due_us is not None else []
@@ -192,9 +192,9 @@ class Triggers:
         standing.through_us = now_us
         self._roster.touch(known)
         for at_us in times:
-            self._firing.fire(known, Moment(at_us, f"{known.spec.name}@{at_us}"))
+            self._firing.fire(known, Occurrence(at_us, f"{known.spec.name}@{at_us}"))
 
-    def _switch(self, known: Known, *, paused: bool) -> None:
+    def _switch(self, known: RegisteredTrigger, *, paused: bool) -> None:
         """What is paused fires not; times that passed meanwhile are over, but a single time is not."""
         standing, when = known.standing, known.spec.when
         if standing.paused and not paused and not isinstance(when, OnTime):
@@ -204,7 +204,7 @@ class Triggers:
         self._schedule(known)
         self._stirred = self._firing.next(known) or self._stirred
 
-    def _fire_now(self, event: ActOnTrigger, known: Known) -> None:
+    def _fire_now(self, event: ActOnTrigger, known: RegisteredTrigger) -> None:
         if known.armed is None or known.standing.paused:
             state = "paused" if known.standing.paused else "here where nothing fires"
             hint = "resume it first" if known.standing.paused else "start a scheduler"
@@ -213,7 +213,7 @@ class Triggers:
         book = self._book
         number = book.ids.one(book.now_us)
         book.id_high = max(book.id_high, number)
-        self._firing.fire(known, Moment(book.now_us, f"{event.name}!{number}"))
+        self._firing.fire(known, Occurrence(book.now_us, f"{event.name}!{number}"))
         book.reply(event.token, view(known))
 
     def _changes(self, facts: Facts) -> None:
@@ -233,4 +233,4 @@ class Triggers:
                     standing = known.standing
                     number = standing.fired + standing.skipped + len(known.waiting)
                     key = f"{known.spec.name}#{number}"
-                    self._firing.fire(known, Moment(self._book.now_us, key, change=told))
+                    self._firing.fire(known, Occurrence(self._book.now_us, key, change=told))

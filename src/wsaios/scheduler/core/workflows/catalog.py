@@ -8,7 +8,7 @@ import msgspec
 from wsaios.kernel.errors import InvalidInput, UnknownWorkflow
 from wsaios.kernel.run import Published, PublishedVersion
 from wsaios.ports.events import Publish, Route
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.state.task_table import TaskTable
 
 WORKFLOW: Final = "workflow"
 """The component whose facts these are: by name, a `Published`. The ledger keeps the definitions of such names."""
@@ -18,7 +18,7 @@ ALL: Final = 100
 class Catalog:
     """Facts alone: whoever owns the ledger, or visits it, may change them. `changed` is told of each name that did."""
 
-    def __init__(self, book: Book, facts: Sequence[tuple[str, str, Any]]) -> None:
+    def __init__(self, book: TaskTable, facts: Sequence[tuple[str, str, Any]]) -> None:
         self._book = book
         self._names = {
             key: msgspec.convert(value, Published, strict=False)

@@ -5,23 +5,23 @@ from collections.abc import Generator
 from functools import partial
 from typing import Final
 
-from wsaios.ports.ledger import Answer, Question
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.ports.ledger import Answer, Query
+from wsaios.scheduler.core.state.task_table import TaskTable
 
 ROOM: Final = 200_000
 """What one step of the core has for filters, and as much for steps that begin, in steps of expressions: some 10 ms."""
-Pause = Question | None
+Pause = Query | None
 Search = Generator[Pause, Answer, None]
 
 
-class Sifting:
+class EventMatcher:
     """Carries searches on, each line in turn; those of one line follow each other.
 
     A search yields wherever it may be interrupted, or a question to the ledger, with whose answer it goes on. It says
     what it has `spent`. Its line is the number of a run, or 0 for whatever concerns all of them.
     """
 
-    def __init__(self, book: Book) -> None:
+    def __init__(self, book: TaskTable) -> None:
         self._book = book
         self._lines: dict[int, deque[Search]] = {}
         self._turns: deque[int] = deque()

@@ -8,17 +8,17 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput, MissingExtra, NotPossible
-from wsaios.kernel.run import EARLY, Early, RunState, StepState
+from wsaios.kernel.run import EARLY, BufferedEvent, RunState, StepState
 from wsaios.kernel.task import Failure
-from wsaios.kernel.trigger import Emitted
+from wsaios.kernel.trigger import EmittedEvent
 from wsaios.planning.workflow.definition import Step
 from wsaios.ports.events import Signal
 from wsaios.ports.ledger import Answer, IdempotencyOf, IdempotencyRow, ResultsOf
-from wsaios.scheduler.core.state.task_table import Book
+from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import CLIENT_WINDOW_US
-from wsaios.scheduler.core.workflows.event_matching import Pause, Search, Sifting
-from wsaios.scheduler.core.workflows.live_run import Course
-from wsaios.scheduler.core.workflows.steps import Refused, Steps, Told
+from wsaios.scheduler.core.workflows.event_matching import EventMatcher, Pause, Search
+from wsaios.scheduler.core.workflows.live_run import LiveRun
+from wsaios.scheduler.core.workflows.steps import StepRefused, Steps, Told
 
 _AT_ONCE: Final = 1000
 EARLY_EVENTS: Final = 1000
@@ -34,10 +34,12 @@ Place = tuple[int, int]
 """A run, and the number of a step."""
 
 
-class Waits:
+class EventWaits:
     """Tells events to the steps that wait for them; what is sent to a run before one does is kept with the run."""
 
-    def __init__(self, book: Book, steps: Steps, courses: dict[int, Course], absent: Callable[[Signal], None]) -> None:
+    def __init__(
+        self, book: TaskTable, steps: Steps, courses: dict[int, LiveRun], absent: Callable[[Signal], None]
+    ) -> None:
         """`absent` answers an event for a run that is not among the `courses`."""
         self._book = book
         self._steps = steps
@@ -48,10 +50,10 @@ class Waits:
         self._times: list[tuple[int, int, int]] = []
         self._aside: list[tuple[int, int, int]] = []
         self._came_us: deque[int] = deque()
-        self.sifting = Sifting(book)
+        self.sifting = EventMatcher(book)
         self._told: dict[str, int] = {}
 
-    def add(self, course: Course, number: int, since_us: int | None = None) -> None:
+    def add(self, course: LiveRun, number: int, since_us: int | None = None) -> None:
         """A step waits from now on, or since then."""
         wait_for = course.plan.steps[number].wait_for
         assert wait_for is not None  # such steps alone come here
@@ -62,17 +64,17 @@ class Waits:
             self._until[place] = until_us = since_us + int(wait_for.timeout_s * 1e6)
             heappush(self._times, (until_us, *place))
 
-    def begin(self, course: Course, number: int) -> None:
+    def begin(self, course: LiveRun, number: int) -> None:
         """A step waits from now on; it takes the first event that is kept for it."""
         self.add(course, number)
         self.look(course, number)
 
-    def look(self, course: Course, number: int) -> None:
+    def look(self, course: LiveRun, number: int) -> None:
         """Give a step that waits the first event that is kept for it and that its filter takes."""
         if course.early or self.sifting.busy(course.run.id):
             self.sifting.add(course.run.id, self._look(course, number))
 
-    def _look(self, course: Course, number: int) -> Search:
+    def _look(self, course: LiveRun, number: int) -> Search:
         place, step = (course.run.id, number), course.plan.steps[number]
         told: dict[int, bytes] = {}
         for item, early in list(course.early.items()):
@@ -151,7 +153,7 @@ class Waits:
         for place in places or ():
             try:
                 takes = yield from self._chosen([place], data, {}, strict=True)
-            except (Refused, ExpressionFailed) as error:
+            except (StepRefused, ExpressionFailed) as error:
                 self._book.reply(event.token, error=InvalidInput("event", f"its filter fails: {error}"))
                 return
             course = self._waiting(place)
@@ -164,11 +166,11 @@ class Waits:
         elif places is not None:
             self._keep(event, self._courses[event.run], places)
 
-    def hear(self, event: Emitted, found: Callable[[list[Place]], None]) -> None:
+    def hear(self, event: EmittedEvent, found: Callable[[list[Place]], None]) -> None:
         """`found` is told which steps take an event, of those that waited for it when it was emitted."""
         self._for_all(self._hear(event, found), event.at_us)
 
-    def _hear(self, event: Emitted, found: Callable[[list[Place]], None]) -> Search:
+    def _hear(self, event: EmittedEvent, found: Callable[[list[Place]], None]) -> Search:
         waiting = self._by_event.get(event.name, {})
         places = [
             place
@@ -222,7 +224,7 @@ class Waits:
                     continue
                 try:
                     asked = self._takes(place, data, told)
-                except (Refused, ExpressionFailed) as error:
+                except (StepRefused, ExpressionFailed) as error:
                     if strict:
                         raise
                     course = self._courses[place[0]]
@@ -242,7 +244,7 @@ class Waits:
             places = wanting
         return takes
 
-    def _keep(self, event: Signal, course: Course, refused: list[Place]) -> None:
+    def _keep(self, event: Signal, course: LiveRun, refused: list[Place]) -> None:
         """Keep an event that nobody takes now, if a step of its run may take it later."""
         hint, now = "", {number for _, number in refused}
         # Who has begun to wait since then looks at what is kept when it has its turn.
@@ -257,7 +259,7 @@ class Waits:
             self._book.reply(event.token, error=NotPossible("signal", course.name, state, hint))
             return
         item = next(reversed(course.early), -1) + 1
-        early = course.early[item] = Early(event.event, event.step, event.data)
+        early = course.early[item] = BufferedEvent(event.event, event.step, event.data)
         self._steps.put(course, EARLY, StepState.TOLD, item, data=msgspec.json.encode(early).decode())
         self._say(event, 0)
 
@@ -289,7 +291,7 @@ class Waits:
         since = self._by_event.get(event.event, {})
         return sorted(now, key=lambda place: since.get(place, 0))
 
-    def _among(self, course: Course, event: Signal, *among: StepState) -> list[int]:
+    def _among(self, course: LiveRun, event: Signal, *among: StepState) -> list[int]:
         """The steps in one of these states that an event is meant for; in a run that cannot go on there are none."""
         if course.stopping:
             return []
@@ -305,7 +307,7 @@ class Waits:
         """Whether a step waits until then: it may have gone on, and may wait again in another try of its run."""
         return self._until.get((run, number)) == until_us and self._waiting((run, number)) is not None
 
-    def _waiting(self, place: Any) -> Course | None:
+    def _waiting(self, place: Any) -> LiveRun | None:
         """The course of a step, if the step waits."""
         run, number = place
         course = self._courses.get(run)
@@ -317,7 +319,7 @@ class Waits:
         try:
             prepared = course.sheet.prepared(place[1], steps.language)
         except (InvalidExpression, MissingExtra) as error:
-            raise Refused(str(error)) from error
+            raise StepRefused(str(error)) from error
         before = steps.spent
         try:
             context, missing = steps.read(course, prepared.filter_reads, told)
@@ -328,7 +330,7 @@ class Waits:
         finally:
             self.sifting.spent(_EACH + steps.spent - before)
 
-    def _tell(self, course: Course, number: int, data: str) -> None:
+    def _tell(self, course: LiveRun, number: int, data: str) -> None:
         step = course.plan.steps[number]
         self._leave(course, number)
         if step.handler or step.http or step.model:
@@ -342,7 +344,7 @@ class Waits:
             self._steps.put(course, number, StepState.SUCCEEDED, data=data)
             self._steps.over(course, number, StepState.SUCCEEDED)
 
-    def _leave(self, course: Course, number: int) -> None:
+    def _leave(self, course: LiveRun, number: int) -> None:
         wait_for = course.plan.steps[number].wait_for
         if wait_for is not None:
             self._until.pop((course.run.id, number), None)
@@ -352,7 +354,7 @@ class Waits:
                 if not waiting:
                     del self._by_event[wait_for.event]
 
-    def forget(self, course: Course) -> None:
+    def forget(self, course: LiveRun) -> None:
         """A run ended: none of its steps waits any more."""
         for number, step in enumerate(course.plan.steps):
             if step.wait_for is not None:
@@ -364,7 +366,7 @@ def _meant_for(event: str, name: str, step: Step) -> bool:
     return step.wait_for is not None and (step.id == name if name else step.wait_for.event == event)
 
 
-def _awaited(course: Course) -> str:
+def _awaited(course: LiveRun) -> str:
     """What a run still waits for, or will."""
     open_ = () if course.stopping else (StepState.WAITING, StepState.PENDING)
     steps = [step for number, step in enumerate(course.plan.steps) if course.states[number] in open_]

@@ -8,11 +8,11 @@ import msgspec
 
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.ids import encode
-from wsaios.kernel.run import Early, Run, RunState, StepState
+from wsaios.kernel.run import BufferedEvent, Run, RunState, StepState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure
-from wsaios.planning.workflow.plan import Plan
-from wsaios.planning.workflow.prepared import Output, Prepared
+from wsaios.planning.workflow.plan import WorkflowPlan
+from wsaios.planning.workflow.prepared import Output, PreparedStep
 
 ENDED: Final = int(StepState.SUCCEEDED)
 AS_ENDED: Final = {
@@ -34,7 +34,7 @@ _LARGE: Final = 64 << 10
 _MEMORY: Final = 32 << 20
 
 
-class Memory:
+class ResultCache:
     """Small results by task, the latest up to a number of bytes; what is not here is asked from the ledger."""
 
     def __init__(self, size_bytes: int = _MEMORY) -> None:
@@ -66,13 +66,13 @@ class Memory:
 _EACH: Final = 200
 
 
-class Sheet:
+class CompiledWorkflow:
     """What the runs of one version share: the plan, and its steps made ready when they are first needed."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: WorkflowPlan) -> None:
         self.plan = plan
         self.users = 0
-        self._prepared: dict[int, Prepared] = {}
+        self._prepared: dict[int, PreparedStep] = {}
         self.payloads: dict[int, bytes] = {}
         """Arguments, as JSON, that are the same in every run."""
         self._hearers: dict[str, list[int]] = {}
@@ -85,11 +85,11 @@ class Sheet:
                     self._hearers.setdefault(step.wait_for.event, []).append(number)
         return self._hearers.get(event, [])
 
-    def prepared(self, number: int, language: Expressions) -> Prepared:
+    def prepared(self, number: int, language: Expressions) -> PreparedStep:
         """One step, ready to run."""
         found = self._prepared.get(number)
         if found is None:
-            found = self._prepared[number] = Prepared(self.plan.steps[number], language)
+            found = self._prepared[number] = PreparedStep(self.plan.steps[number], language)
         return found
 
     def plain(self, number: int) -> bool:
@@ -104,7 +104,7 @@ class Sheet:
         return Output(self.plan.definition.output, language)
 
 
-class Fan:
+class FanOut:
     """A step that runs for each element of a list; `todo` are the places that have no task yet."""
 
     __slots__ = ("bad", "context", "done", "event", "items", "live", "queued", "tasks", "todo")
@@ -121,7 +121,7 @@ class Fan:
         self.context: dict[str, Any] | None = None
 
 
-class Course:
+class LiveRun:
     """A run that has not ended. Steps are known by their number.
 
     `left` counts the parents of a step that have not ended, `tasks` names the task of a step without a list, `data` the
@@ -130,7 +130,7 @@ class Course:
     first one begins. `open` counts its live tasks; `over`: nothing is left but to say how it ended.
     """
 
-    def __init__(self, run: Run, sheet: Sheet) -> None:
+    def __init__(self, run: Run, sheet: CompiledWorkflow) -> None:
         self.run = run
         self.sheet = sheet
         self.plan = plan = sheet.plan
@@ -138,10 +138,10 @@ class Course:
         self.states = bytearray(len(plan.steps))
         self.left = [len(each) for each in plan.parents]
         self.tasks: dict[int, int] = {}
-        self.fans: dict[int, Fan] = {}
+        self.fans: dict[int, FanOut] = {}
         self.data: dict[int, str] = {}
         self.events: dict[int, str] = {}
-        self.early: dict[int, Early] = {}
+        self.early: dict[int, BufferedEvent] = {}
         self.sizes: dict[int, int] = {}
         self.held: dict[int, None] = {}
         self.ended = 0
@@ -194,7 +194,7 @@ class Course:
         return sum(self.sizes.get(index[name], 0) for name in reads)
 
     def read(
-        self, reads: frozenset[str], memory: Memory, told: dict[int, bytes] | None
+        self, reads: frozenset[str], memory: ResultCache, told: dict[int, bytes] | None
     ) -> tuple[dict[str, Any], list[int]]:
         """Steps as expressions see them, and the tasks whose results must be asked for first."""
         found: dict[str, Any] = {}

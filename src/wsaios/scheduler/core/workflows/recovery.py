@@ -5,11 +5,11 @@ from collections.abc import Iterable
 
 import msgspec
 
-from wsaios.kernel.run import EARLY, WHOLE, Early, Run, StepRow, StepState
+from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, Run, StepRow, StepState
 from wsaios.kernel.task import Failure
 from wsaios.planning.workflow.order import Links
-from wsaios.planning.workflow.plan import Plan
-from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, Course, Fan
+from wsaios.planning.workflow.plan import WorkflowPlan
+from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, LiveRun
 
 _BAD = {StepState.FAILED, StepState.CANCELLED}
 
@@ -21,13 +21,13 @@ def state_of(row: StepRow) -> StepState:
     return StepState(row.state)
 
 
-def recalled(course: Course, rows: Iterable[StepRow]) -> list[tuple[int, int]]:
+def recalled(course: LiveRun, rows: Iterable[StepRow]) -> list[tuple[int, int]]:
     """Bring a new course to where its rows say that it was, in O(V + E); returns who waits for an event, since when."""
     items: list[StepRow] = []
     waiting: list[tuple[int, int]] = []
     for row in rows:
         if row.number == EARLY:
-            course.early[row.item] = msgspec.json.decode(row.data or "", type=Early)
+            course.early[row.item] = msgspec.json.decode(row.data or "", type=BufferedEvent)
             continue
         if row.item != WHOLE:
             items.append(row)
@@ -42,7 +42,7 @@ def recalled(course: Course, rows: Iterable[StepRow]) -> list[tuple[int, int]]:
                 course.events[number] = row.data
         elif state == StepState.LIST:
             said = msgspec.json.decode(row.data or "{}")
-            course.fans[number] = Fan(said["items"], said.get("event"))
+            course.fans[number] = FanOut(said["items"], said.get("event"))
         elif state == StepState.WAITING:
             waiting.append((number, row.at_us))
         elif state == StepState.TOLD:
@@ -55,7 +55,7 @@ def recalled(course: Course, rows: Iterable[StepRow]) -> list[tuple[int, int]]:
     return waiting
 
 
-def _recall_items(course: Course, rows: list[StepRow]) -> None:
+def _recall_items(course: LiveRun, rows: list[StepRow]) -> None:
     begun: dict[int, set[int]] = {}
     for row in rows:
         fan, state = course.fans.get(row.number), state_of(row)
@@ -79,7 +79,7 @@ def _recall_items(course: Course, rows: list[StepRow]) -> None:
             course.states[number] = StepState.FAILED if fan.bad else StepState.SUCCEEDED
 
 
-def _count(course: Course) -> None:
+def _count(course: LiveRun) -> None:
     """What the ends of steps mean to others and to the run."""
     steps, left = course.plan.steps, course.left
     for number, state in enumerate(course.states):
@@ -97,7 +97,7 @@ def _count(course: Course) -> None:
             course.run.failure = Failure("StepFailed", f"step {steps[number].id!r} {word}")
 
 
-def ready_again(course: Course) -> list[int]:
+def ready_again(course: LiveRun) -> list[int]:
     """The steps that can go on at once."""
     found = []
     for number, state in enumerate(course.states):
@@ -111,7 +111,7 @@ def ready_again(course: Course) -> list[int]:
     return found
 
 
-def waiting_at_once(run: Run, plan: Plan) -> list[StepRow]:
+def waiting_at_once(run: Run, plan: WorkflowPlan) -> list[StepRow]:
     """Rows of the steps that wait for an event from the beginning of a run, whoever carries it on."""
     return [
         StepRow(run.id, number, WHOLE, 0, StepState.WAITING, run.created_us)
@@ -121,7 +121,7 @@ def waiting_at_once(run: Run, plan: Plan) -> list[StepRow]:
 
 
 def done_again(
-    plan: Plan, rows: list[StepRow], start: int | None, *, tolerated: bool
+    plan: WorkflowPlan, rows: list[StepRow], start: int | None, *, tolerated: bool
 ) -> tuple[list[StepRow], list[StepRow]]:
     """Rows of a run that is tried once more: those that stay, and those that go.
 

@@ -24,12 +24,12 @@ from wsaios.kernel.task import IDEMPOTENCY_WINDOW_S, Failure, Task
 from wsaios.planning.workflow.plan import plan_of
 from wsaios.ports.events import Act, Scope, Signal, StartRun
 from wsaios.ports.ledger import Answer, ById, DefinitionOf, IdempotencyOf, IdempotencyRow, ResultsOf, RunsById, StepsOf
-from wsaios.scheduler.core.state.task_table import Book
-from wsaios.scheduler.core.tasks.admission import CLIENT, CLIENT_WINDOW_US, RUN, Intake, Pair
-from wsaios.scheduler.core.tasks.control import Verbs
-from wsaios.scheduler.core.workflows.event_listener import Hearing
-from wsaios.scheduler.core.workflows.event_waits import Waits
-from wsaios.scheduler.core.workflows.live_run import Course, Sheet
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.admission import CLIENT, CLIENT_WINDOW_US, RUN, Admission, Pair
+from wsaios.scheduler.core.tasks.control import TaskControl
+from wsaios.scheduler.core.workflows.event_listener import RunEventListener
+from wsaios.scheduler.core.workflows.event_waits import EventWaits
+from wsaios.scheduler.core.workflows.live_run import CompiledWorkflow, LiveRun
 from wsaios.scheduler.core.workflows.recovery import done_again, ready_again, recalled, waiting_at_once
 from wsaios.scheduler.core.workflows.steps import Steps, Told
 
@@ -41,7 +41,7 @@ _ALL: Final = 1 << 40
 class Runs:
     """Every run that has not ended is here, with counters that are rebuilt from the ledger after a crash."""
 
-    def __init__(self, book: Book, intake: Intake, verbs: Verbs, *, serves: bool) -> None:
+    def __init__(self, book: TaskTable, intake: Admission, verbs: TaskControl, *, serves: bool) -> None:
         """`serves` False: runs are only taken in; the next owner carries them on.
 
         `hearing` listens to events for their steps, `sifting` evaluates the filters of these. `some_held`: of the runs
@@ -50,13 +50,13 @@ class Runs:
         self._book = book
         self._verbs = verbs
         self._serves = serves
-        self._courses: dict[int, Course] = {}
-        self._sheets: dict[str, Sheet] = {}
+        self._courses: dict[int, LiveRun] = {}
+        self._sheets: dict[str, CompiledWorkflow] = {}
         self._steps = Steps(book, intake, verbs, self._finish)
-        self._waits = Waits(book, self._steps, self._courses, self._absent)
+        self._waits = EventWaits(book, self._steps, self._courses, self._absent)
         self._steps.waits = self._waits.begin
         self.sifting = self._waits.sifting
-        self.hearing = Hearing(self._waits, lambda: bool(self._later))
+        self.hearing = RunEventListener(self._waits, lambda: bool(self._later))
         self._touched = self._steps.touched
         self._definitions: dict[str, StoredDefinition] = {}
         self._loading: deque[Run] = deque()
@@ -91,7 +91,7 @@ class Runs:
         else:
             self._begin(event, pairs, sent)
 
-    def begin(self, new: NewRun, client_token: str, sheet: Sheet) -> int:
+    def begin(self, new: NewRun, client_token: str, sheet: CompiledWorkflow) -> int:
         """Begin a run of a version that the ledger has, for whoever decides that in the core; returns its id."""
         self._book.effects.begun.append(sheet.plan.version)
         return self._born(new, [], [(CLIENT, client_token)], self._sheets.get(sheet.plan.version) or sheet)
@@ -242,9 +242,9 @@ class Runs:
         sheet = self._sheets.get(plan.version)
         if sheet is None:
             self._definitions[plan.version] = StoredDefinition(plan.version, plan.name, book.now_us, plan.content)
-        book.reply(event.token, self._born(event.run, pairs, sent, sheet or Sheet(plan)))
+        book.reply(event.token, self._born(event.run, pairs, sent, sheet or CompiledWorkflow(plan)))
 
-    def _born(self, new: NewRun, pairs: list[Pair], sent: list[Pair], sheet: Sheet) -> int:
+    def _born(self, new: NewRun, pairs: list[Pair], sent: list[Pair], sheet: CompiledWorkflow) -> int:
         book, number = self._book, self._next()
         run = self._made(new, number)
         rows = [IdempotencyRow(*pair, number, new.digest, book.now_us + _WINDOW_US) for pair in pairs]
@@ -270,12 +270,12 @@ class Runs:
         made.input, made.callback = new.input, new.callback
         return made
 
-    def _open(self, run: Run, sheet: Sheet, rows: list[StepRow]) -> None:
+    def _open(self, run: Run, sheet: CompiledWorkflow, rows: list[StepRow]) -> None:
         """Have a run in memory, as its rows say, and let it go on."""
-        course = Course(run, sheet)
+        course = LiveRun(run, sheet)
         self._go_on(course, recalled(course, rows) if rows else [])
 
-    def _go_on(self, course: Course, waiting: list[tuple[int, int]]) -> None:
+    def _go_on(self, course: LiveRun, waiting: list[tuple[int, int]]) -> None:
         run, sheet = course.run, course.sheet
         self._courses[run.id] = course
         self._sheets[run.version] = sheet
@@ -305,13 +305,13 @@ class Runs:
         """`then(sheet, rows)` once both are known; without a definition it is told why there is none."""
         version, sheets = run.version, self._sheets
         # Held until the answer: by then the last other run of this version may have ended.
-        found: Sheet | str = sheets.get(version) or "its definition is not in the ledger"
+        found: CompiledWorkflow | str = sheets.get(version) or "its definition is not in the ledger"
 
         def defined(answer: Answer) -> None:
             nonlocal found
             if version not in sheets and answer.definitions:
                 try:
-                    found = Sheet(plan_of(answer.definitions[0].content))
+                    found = CompiledWorkflow(plan_of(answer.definitions[0].content))
                 except Exception as error:  # noqa: BLE001  # one that cannot be read must not end the scheduler
                     found = f"its definition cannot be read: {type(error).__name__}: {error}"
 
@@ -322,7 +322,7 @@ class Runs:
             self._book.ask(DefinitionOf(version), defined)
         self._book.ask(StepsOf(run.id, -1, -1, _ALL), told)
 
-    def _loaded(self, run: Run, sheet: Sheet | str, rows: list[StepRow]) -> None:
+    def _loaded(self, run: Run, sheet: CompiledWorkflow | str, rows: list[StepRow]) -> None:
         if isinstance(sheet, str):
             self._park(run, rows, sheet)
         else:
@@ -386,7 +386,7 @@ class Runs:
         else:
             self._refuse(event, answer.runs[0], self._parked.get(number, "it has ended"))
 
-    def _tried(self, event: Act, run: Run, sheet: Sheet | str, rows: list[StepRow]) -> None:
+    def _tried(self, event: Act, run: Run, sheet: CompiledWorkflow | str, rows: list[StepRow]) -> None:
         later = self._later.pop(run.id, [])
         try:
             kept, gone = self._again(event, run, sheet, rows)
@@ -394,7 +394,7 @@ class Runs:
             alive = replace(
                 run, state=int(RunState.RUNNING), ended_us=0, tries=run.tries + 1, failure=None, output=None
             )
-            course = Course(alive, sheet)
+            course = LiveRun(alive, sheet)
             waiting = recalled(course, kept)
         except WsaiosError as error:
             self._book.reply(event.token, error=error)
@@ -412,7 +412,7 @@ class Runs:
             self._take_up(each)
 
     def _again(
-        self, event: Act, run: Run, sheet: Sheet | str, rows: list[StepRow]
+        self, event: Act, run: Run, sheet: CompiledWorkflow | str, rows: list[StepRow]
     ) -> tuple[list[StepRow], list[StepRow]]:
         """The rows of a run that is tried once more: those that stay, and those that go."""
         name, word = encode(run.id, "run"), RunState(run.state).word
@@ -426,7 +426,7 @@ class Runs:
             raise NotPossible("retry", name, word, "name a step to begin from")
         return kept, gone
 
-    def _start_of(self, event: Act, run: Run, sheet: Sheet) -> int | None:
+    def _start_of(self, event: Act, run: Run, sheet: CompiledWorkflow) -> int | None:
         name = event.scope.name
         if not name:
             return None
@@ -440,7 +440,7 @@ class Runs:
         state = RunState(run.state).word
         self._book.reply(event.token, error=NotPossible(verb, encode(run.id, "run"), state, hint))
 
-    def _cancel(self, event: Act, course: Course) -> None:
+    def _cancel(self, event: Act, course: LiveRun) -> None:
         if course.run.state == RunState.CANCELLING:
             self._refuse(event, course.run, "it is being cancelled already")
             return
@@ -450,7 +450,7 @@ class Runs:
         self._steps.look(course)
         self._book.reply(event.token, course.run.state)
 
-    def _switch(self, event: Act, course: Course) -> None:
+    def _switch(self, event: Act, course: LiveRun) -> None:
         """Pause or resume: what runs goes on, and what has not begun waits."""
         paused, reason = event.verb == "pause", _paused(course.run)
         if course.run.state != (RunState.RUNNING if paused else RunState.PAUSED):
@@ -474,11 +474,11 @@ class Runs:
         if task.state == State.PAUSED and task.body.reason == reason:
             self._verbs.resume(task)
 
-    def _turn(self, course: Course, state: RunState) -> None:
+    def _turn(self, course: LiveRun, state: RunState) -> None:
         course.run.state = int(state)
         self._touched[course.run.id] = course.run
 
-    def _finish(self, course: Course, told: Told = None) -> None:
+    def _finish(self, course: LiveRun, told: Told = None) -> None:
         """Nothing is left to do: say how the run ended."""
         run = course.run
         if run.state == RunState.CANCELLING:
@@ -490,7 +490,7 @@ class Runs:
         else:
             self._give_back(course, told)
 
-    def _give_back(self, course: Course, told: Told) -> None:
+    def _give_back(self, course: LiveRun, told: Told) -> None:
         try:
             output = course.sheet.output(self._steps.language)
             context, missing = self._steps.read(course, output.reads, told)
@@ -508,11 +508,11 @@ class Runs:
         course.run.output = text.decode()
         self._end(course, RunState.SUCCEEDED, None)
 
-    def _told(self, course: Course, missing: list[int], before: Told, answer: Answer) -> None:
+    def _told(self, course: LiveRun, missing: list[int], before: Told, answer: Answer) -> None:
         found = {payload.id: payload.data for payload in answer.results}
         self._finish(course, {**(before or {}), **dict.fromkeys(missing, b"null"), **found})
 
-    def _end(self, course: Course, state: RunState, failure: Failure | None) -> None:
+    def _end(self, course: LiveRun, state: RunState, failure: Failure | None) -> None:
         course.over = True
         if state == RunState.SUCCEEDED:
             # Otherwise the run may be tried once more.
@@ -528,7 +528,7 @@ class Runs:
         if run.callback:
             self._book.owed.append(run)
 
-    def _forget(self, course: Course) -> None:
+    def _forget(self, course: LiveRun) -> None:
         run = course.run
         del self._courses[run.id]
         self._waits.forget(course)

@@ -16,13 +16,13 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, NewTask, Outcome
 from wsaios.planning.workflow.definition import Step, handler_of
 from wsaios.planning.workflow.order import heights
-from wsaios.planning.workflow.prepared import Prepared
+from wsaios.planning.workflow.prepared import PreparedStep
 from wsaios.ports.ledger import Answer, ById, ResultsOf
-from wsaios.scheduler.core.state.task_table import Book
-from wsaios.scheduler.core.tasks.admission import Intake
-from wsaios.scheduler.core.tasks.control import Verbs
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.admission import Admission
+from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.workflows.event_matching import ROOM
-from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, Course, Fan, Memory
+from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, LiveRun, ResultCache
 
 _AT_ONCE: Final = 4096
 """So many steps and items begin in one step of the core, if their expressions are cheap; the rest with the next."""
@@ -53,27 +53,29 @@ class NoLanguage:
         raise InvalidExpression(source, "this scheduler has no language of expressions")
 
 
-class Refused(Exception):
+class StepRefused(Exception):
     """Why a step cannot begin; never leaves the scheduler."""
 
 
 class Steps:
     """Carries courses on, from the end of one task to the beginning of the next ones."""
 
-    def __init__(self, book: Book, intake: Intake, verbs: Verbs, finished: Callable[[Course], None]) -> None:
+    def __init__(
+        self, book: TaskTable, intake: Admission, verbs: TaskControl, finished: Callable[[LiveRun], None]
+    ) -> None:
         """`finished` is called with a course of which nothing is left to do."""
         self._book = book
         self._intake = intake
         self._verbs = verbs
         self._finished = finished
         self.language: Expressions = NoLanguage()
-        self.memory = Memory()
-        self.waits: Callable[[Course, int], None]
+        self.memory = ResultCache()
+        self.waits: Callable[[LiveRun, int], None]
         self.rows: dict[tuple[int, int, int], StepRow] = {}
         self.gone: list[tuple[int, int, int]] = []
         self.touched: dict[int, Run] = {}
-        self._ready: deque[tuple[Course, int, Told]] = deque()
-        self._wanting: list[tuple[Course, int, list[int], Told]] = []
+        self._ready: deque[tuple[LiveRun, int, Told]] = deque()
+        self._wanting: list[tuple[LiveRun, int, list[int], Told]] = []
         self._moved = 0
         self._until = 0
 
@@ -82,7 +84,7 @@ class Steps:
         """How long expressions, and what they read and made, may have taken so far, as `Expressions.spent`."""
         return self.language.spent + self._moved // _BYTES
 
-    def offer(self, course: Course, number: int) -> None:
+    def offer(self, course: LiveRun, number: int) -> None:
         """A step may go on as soon as its run allows it."""
         if course.stopping:
             return
@@ -108,7 +110,7 @@ class Steps:
         if self._wanting:
             self._ask()
 
-    def ended(self, course: Course, outcome: Outcome, result: bytes) -> None:
+    def ended(self, course: LiveRun, outcome: Outcome, result: bytes) -> None:
         """A task of a step ended."""
         step = outcome.body.step
         assert step is not None  # who calls has looked
@@ -130,7 +132,7 @@ class Steps:
                 fan.tasks[item] = -outcome.id
             self._item_over(course, number, fan, outcome)
 
-    def over(self, course: Course, number: int, state: StepState, why: str = "") -> None:
+    def over(self, course: LiveRun, number: int, state: StepState, why: str = "") -> None:
         """A step ended: what depends on it comes nearer, or the run fails."""
         course.states[number] = state
         course.ended += 1
@@ -143,7 +145,7 @@ class Steps:
                 self.offer(course, child)
         self.look(course)
 
-    def _fail(self, course: Course, number: int, state: StepState, why: str) -> None:
+    def _fail(self, course: LiveRun, number: int, state: StepState, why: str) -> None:
         """The run cannot succeed any more: what runs may end, what has not begun does not."""
         if course.stopping:
             return
@@ -156,13 +158,13 @@ class Steps:
             self._end(task, reason, running=False)
         self.stop(course, reason, running=False)
 
-    def look(self, course: Course) -> None:
+    def look(self, course: LiveRun) -> None:
         """Finish a course of which nothing is left to do."""
         if not course.over and (course.ended == len(course.states) or (course.stopping and not course.open)):
             course.over = True
             self._finished(course)
 
-    def stop(self, course: Course, reason: str, *, running: bool) -> None:
+    def stop(self, course: LiveRun, reason: str, *, running: bool) -> None:
         """End the tasks of a course that have not begun, and with `running` also those that have."""
         for number, state in enumerate(course.states):
             if state == StepState.WAITING:
@@ -181,7 +183,7 @@ class Steps:
         for place in range(0, len(tasks), _PIECE):
             self._book.ask(ById(tuple(tasks[place : place + _PIECE])), met)
 
-    def put(self, course: Course, number: int, state: StepState, item: int = WHOLE, **fields: Any) -> None:
+    def put(self, course: LiveRun, number: int, state: StepState, item: int = WHOLE, **fields: Any) -> None:
         """Write the row of a step that has no task."""
         row = StepRow(course.run.id, number, item, 0, int(state), self._book.now_us, **fields)
         self.rows[row.key] = row
@@ -191,7 +193,7 @@ class Steps:
         if self.rows.pop(key, None) is None:
             self.gone.append(key)
 
-    def _refuse(self, course: Course, number: int, why: str) -> None:
+    def _refuse(self, course: LiveRun, number: int, why: str) -> None:
         """A step cannot begin, and so it has failed; of a list all items that have not begun, each with its row."""
         fan = course.fans.get(number)
         if fan is None:
@@ -207,7 +209,7 @@ class Steps:
         if fan.queued:
             self._ready.append((course, number, None))
 
-    def read(self, course: Course, reads: frozenset[str], told: Told) -> tuple[dict[str, Any], list[int]]:
+    def read(self, course: LiveRun, reads: frozenset[str], told: Told) -> tuple[dict[str, Any], list[int]]:
         """A context for expressions, and the tasks whose results must be asked for first.
 
         Raises:
@@ -216,24 +218,26 @@ class Steps:
         size = course.size_of(reads)
         if size > READ_BYTES:
             most = f"{READ_BYTES >> 20} MiB are the most"
-            raise Refused(f"it reads {size:,} bytes of results, {most}; pass on where the data is instead of the data")
+            raise StepRefused(
+                f"it reads {size:,} bytes of results, {most}; pass on where the data is instead of the data"
+            )
         self._moved += size
         try:
             steps, missing = course.read(reads, self.memory, told)
             return course.context(steps), missing
         except msgspec.DecodeError as error:
-            raise Refused(f"what it reads is damaged in the ledger: {error}") from error
+            raise StepRefused(f"what it reads is damaged in the ledger: {error}") from error
 
     def _end(self, task: Any, reason: str, *, running: bool) -> None:
         if running or task.state != State.RUNNING:
             self._verbs.cancel(task, reason)
 
-    def _keep(self, course: Course, number: int, outcome: Outcome, result: bytes) -> None:
+    def _keep(self, course: LiveRun, number: int, outcome: Outcome, result: bytes) -> None:
         if result:
             course.sizes[number] = course.sizes.get(number, 0) + len(result)
             self.memory.keep(outcome.id, result)
 
-    def _item_over(self, course: Course, number: int, fan: Fan, outcome: Outcome) -> None:
+    def _item_over(self, course: LiveRun, number: int, fan: FanOut, outcome: Outcome) -> None:
         if outcome.state != _SUCCEEDED and course.plan.steps[number].on_failure == "fail":
             item = outcome.body.step[2] if outcome.body.step else 0
             why = str(outcome.failure or outcome.body.reason or "")
@@ -247,7 +251,7 @@ class Steps:
 
     def _ask(self) -> None:
         """Results that are not in memory, for as many steps as can be read at once."""
-        wanting: list[tuple[Course, int, list[int], Told]] = []
+        wanting: list[tuple[LiveRun, int, list[int], Told]] = []
         tasks: dict[int, None] = {}
         room = 2 * READ_BYTES
         for course, number, missing, before in self._wanting:
@@ -269,7 +273,7 @@ class Steps:
 
         self._book.ask(ResultsOf(tuple(sorted(tasks))), found)
 
-    def _advance(self, course: Course, number: int, told: Told, room: int) -> int:
+    def _advance(self, course: LiveRun, number: int, told: Told, room: int) -> int:
         """Let one step go on as far as it can; returns how much was begun."""
         state = course.states[number]
         if state >= ENDED or state in {_TASK, StepState.WAITING}:
@@ -287,16 +291,16 @@ class Steps:
             if state == StepState.LIST:
                 return self._pump(course, number, prepared, told, room)
             return self._begin(course, number, prepared, told, room)
-        except Refused as refused:
+        except StepRefused as refused:
             self._refuse(course, number, f"{self._where(course, number)}{refused}")
         except (InvalidExpression, MissingExtra) as error:
             self._refuse(course, number, f"{self._where(course, number)}{error}")
         return 1
 
-    def _where(self, course: Course, number: int) -> str:
+    def _where(self, course: LiveRun, number: int) -> str:
         return f"step {course.id_of(number)!r}, "
 
-    def _begin(self, course: Course, number: int, prepared: Prepared, told: Told, room: int) -> int:
+    def _begin(self, course: LiveRun, number: int, prepared: PreparedStep, told: Told, room: int) -> int:
         context, missing = self.read(course, prepared.reads, told)
         if missing:
             self._wanting.append((course, number, missing, told))
@@ -321,20 +325,20 @@ class Steps:
             self._task(course, number, WHOLE, self._encoded(step, arguments), said)
             return 1
         if len(items) > MAX_ITEMS:
-            raise Refused(f"foreach: a list of {len(items):,} elements; {MAX_ITEMS:,} are the most")
+            raise StepRefused(f"foreach: a list of {len(items):,} elements; {MAX_ITEMS:,} are the most")
         if not items:
             course.data[number] = "[]"
             self.put(course, number, StepState.SUCCEEDED, data="[]")
             self.over(course, number, StepState.SUCCEEDED)
             return 1
-        fan = course.fans[number] = Fan(items, said)
+        fan = course.fans[number] = FanOut(items, said)
         course.states[number] = StepState.LIST
         data = {"items": items} if said is None else {"items": items, "event": said}
         self.put(course, number, StepState.LIST, data=_encode(data).decode())
         fan.context = None if prepared.argument_reads != prepared.reads else context
         return self._pump(course, number, prepared, told, room)
 
-    def _pump(self, course: Course, number: int, prepared: Prepared, told: Told, room: int) -> int:
+    def _pump(self, course: LiveRun, number: int, prepared: PreparedStep, told: Told, room: int) -> int:
         """Begin as many items of a list as may run beside each other."""
         fan, step = course.fans[number], prepared.step
         fan.queued = False
@@ -355,7 +359,7 @@ class Steps:
             try:
                 arguments = _valued(_field(step), partial(prepared.arguments, context))
                 self._task(course, number, item, self._encoded(step, arguments), None)
-            except Refused as refused:
+            except StepRefused as refused:
                 self._refuse_item(course, number, fan, item, f"{self._where(course, number)}item {item}, {refused}")
             begun += 1
             if course.stopping:
@@ -365,7 +369,7 @@ class Steps:
             self._ready.append((course, number, None))
         return begun + 1
 
-    def _refuse_item(self, course: Course, number: int, fan: Fan, item: int, why: str) -> None:
+    def _refuse_item(self, course: LiveRun, number: int, fan: FanOut, item: int, why: str) -> None:
         self.put(course, number, StepState.FAILED, item, failure=Failure("StepFailed", why))
         fan.done += 1
         fan.bad += 1
@@ -383,15 +387,17 @@ class Steps:
             payload = _encode(arguments)
             self._moved += len(payload)
         except InvalidInput as error:
-            raise Refused(f"{_field(step)}: {error.reason}") from error
+            raise StepRefused(f"{_field(step)}: {error.reason}") from error
         except (OverflowError, TypeError, ValueError, RecursionError) as error:
-            raise Refused(f"{_field(step)}: {error}") from error
+            raise StepRefused(f"{_field(step)}: {error}") from error
         if len(payload) > ARGUMENT_BYTES:
             most = f"{ARGUMENT_BYTES >> 20} MiB are the most"
-            raise Refused(f"{_field(step)}: {len(payload):,} bytes, {most}; pass on where the data is instead of it")
+            raise StepRefused(
+                f"{_field(step)}: {len(payload):,} bytes, {most}; pass on where the data is instead of it"
+            )
         return payload
 
-    def _ahead_us(self, course: Course, number: int) -> int:
+    def _ahead_us(self, course: LiveRun, number: int) -> int:
         """How long the longest way from a step to the end takes; without measurements the number of steps counts."""
         if not course.heights:
             plan, run_us = course.plan, self._book.executor.run_us
@@ -399,7 +405,7 @@ class Steps:
             course.heights = heights(plan.order, plan.children, times)
         return int(course.heights[number])
 
-    def _task(self, course: Course, number: int, item: int, payload: bytes, said: str | None) -> None:
+    def _task(self, course: LiveRun, number: int, item: int, payload: bytes, said: str | None) -> None:
         """Make the task of a step or of an item, in the commit at hand."""
         book, run, step = self._book, course.run, course.plan.steps[number]
         name = handler_of(step)
@@ -429,7 +435,7 @@ def _field(step: Step) -> str:
     return "http" if step.http is not None else "args"
 
 
-def _heard(prepared: Prepared, said: str) -> Any:
+def _heard(prepared: PreparedStep, said: str) -> Any:
     """The event that came for a step.
 
     Raises:
@@ -438,7 +444,7 @@ def _heard(prepared: Prepared, said: str) -> Any:
     try:
         return prepared.heard(msgspec.json.decode(said))
     except msgspec.DecodeError as error:
-        raise Refused(f"the event that came for it is damaged in the ledger: {error}") from error
+        raise StepRefused(f"the event that came for it is damaged in the ledger: {error}") from error
 
 
 def _valued(field: str, compute: Callable[[], Any]) -> Any:
@@ -450,6 +456,6 @@ def _valued(field: str, compute: Callable[[], Any]) -> Any:
     try:
         return compute()
     except ExpressionFailed as error:
-        raise Refused(f"{field}: {error}") from error
+        raise StepRefused(f"{field}: {error}") from error
     except Exception as error:  # a fault of one expression must not end the scheduler
-        raise Refused(f"{field}: {type(error).__name__}: {error}") from error
+        raise StepRefused(f"{field}: {type(error).__name__}: {error}") from error

@@ -3,14 +3,14 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wsaios.components.executor.limits.sliding_window import CELLS, Sliding
+from wsaios.components.executor.limits.sliding_window import CELLS, SlidingWindow
 
 STEPS = st.lists(st.tuples(st.integers(0, 400_000), st.integers(1, 60)), max_size=80)
 
 
 @given(STEPS, st.integers(1, 100), st.integers(1, 3_000_000))
 def test_in_no_window_more_is_taken_than_may_be(steps: list[tuple[int, int]], limit: int, per_us: int) -> None:
-    rate, now, taken = Sliding(limit, per_us), 1_700_000_000_000_000, []
+    rate, now, taken = SlidingWindow(limit, per_us), 1_700_000_000_000_000, []
     for wait_us, amount in steps:
         now += wait_us
         if rate.room(now) >= amount:
@@ -25,7 +25,7 @@ def test_in_no_window_more_is_taken_than_may_be(steps: list[tuple[int, int]], li
 def test_what_may_be_taken_at_a_time_may_be_taken_then_and_not_before(
     steps: list[tuple[int, int]], limit: int, per_us: int
 ) -> None:
-    rate, now = Sliding(limit, per_us), 1_700_000_000_000_000
+    rate, now = SlidingWindow(limit, per_us), 1_700_000_000_000_000
     for wait_us, amount in steps:
         now += wait_us
         when = rate.when_us(amount, now)
@@ -44,11 +44,11 @@ def test_what_may_be_taken_at_a_time_may_be_taken_then_and_not_before(
 def test_a_restart_in_between_lets_no_more_through(
     steps: list[tuple[int, int]], limit: int, per_us: int, data: st.DataObject
 ) -> None:
-    rate, now, taken = Sliding(limit, per_us), 1_700_000_000_000_000, []
+    rate, now, taken = SlidingWindow(limit, per_us), 1_700_000_000_000_000, []
     for wait_us, amount in steps:
         now += wait_us
         if data.draw(st.booleans()):
-            rate = Sliding(limit, per_us, rate.used())
+            rate = SlidingWindow(limit, per_us, rate.used())
         if rate.room(now) >= amount:
             rate.take(amount, now)
             taken.append((now, amount))
@@ -58,7 +58,7 @@ def test_a_restart_in_between_lets_no_more_through(
 
 @given(st.lists(st.tuples(st.integers(0, 100_000), st.integers(1, 10), st.integers(0, 12)), max_size=60))
 def test_what_is_given_back_is_there_again_and_never_more(steps: list[tuple[int, int, int]]) -> None:
-    rate, now, total = Sliding(1000, 10_000_000), 1_700_000_000_000_000, 0
+    rate, now, total = SlidingWindow(1000, 10_000_000), 1_700_000_000_000_000, 0
     for wait_us, amount, back in steps:
         now += wait_us
         cell = rate.take(amount, now)
@@ -69,7 +69,7 @@ def test_what_is_given_back_is_there_again_and_never_more(steps: list[tuple[int,
 
 
 def test_a_steady_stream_gets_all_but_a_33rd() -> None:
-    rate, now, started = Sliding(320, 1_000_000), 1_700_000_000_000_000, 0
+    rate, now, started = SlidingWindow(320, 1_000_000), 1_700_000_000_000_000, 0
     for _ in range(33 * 100):
         now += 10_000
         while rate.room(now) >= 1:
@@ -80,7 +80,7 @@ def test_a_steady_stream_gets_all_but_a_33rd() -> None:
 
 
 def test_more_than_was_asked_for_is_owed_until_it_has_left() -> None:
-    rate = Sliding(100, 1_000_000)
+    rate = SlidingWindow(100, 1_000_000)
     rate.take(100, 0)
     rate.take(50, 0)
     assert rate.room(0) == -50

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wsaios.components.executor.limits.token_bucket import Bucket
+from wsaios.components.executor.limits.token_bucket import TokenBucket
 
 NOW_US = 1_700_000_000_000_000
 SIZES = st.tuples(st.integers(1, 50), st.integers(1, 50), st.integers(1000, 9000))
@@ -14,11 +14,11 @@ STEPS = st.lists(st.tuples(st.integers(0, 3000), st.integers(1, 30), st.sampled_
 def test_no_stretch_of_time_has_more_than_the_burst_and_what_was_gained_in_it(
     sizes: tuple[int, int, int], steps: list[tuple[int, int, str]]
 ) -> None:
-    bucket, now_us, taken = Bucket(*sizes), NOW_US, list[tuple[int, int]]()
+    bucket, now_us, taken = TokenBucket(*sizes), NOW_US, list[tuple[int, int]]()
     for pause_us, cost, event in steps:
         now_us += pause_us
         if event == "restart":
-            bucket = Bucket(*sizes, bucket.used())
+            bucket = TokenBucket(*sizes, bucket.used())
         elif event == "back" and taken:
             amount, at_us = taken[place := cost % len(taken)]
             bucket.give_back(min(amount, cost), at_us)
@@ -35,7 +35,7 @@ def test_no_stretch_of_time_has_more_than_the_burst_and_what_was_gained_in_it(
 def test_there_is_room_at_the_time_that_it_names_and_no_sooner(
     sizes: tuple[int, int, int], steps: list[tuple[int, int, str]]
 ) -> None:
-    bucket, now_us = Bucket(*sizes), NOW_US
+    bucket, now_us = TokenBucket(*sizes), NOW_US
     for pause_us, cost, _ in steps:
         when_us = bucket.when_us(cost, now_us)
         assert (when_us is None) == (cost > bucket.limit)
@@ -50,7 +50,7 @@ def test_there_is_room_at_the_time_that_it_names_and_no_sooner(
 def test_what_is_given_back_is_as_if_it_had_never_been_taken(
     sizes: tuple[int, int, int], steps: list[tuple[int, int, str]]
 ) -> None:
-    bucket, without, now_us, back = Bucket(*sizes), Bucket(*sizes), NOW_US, list[tuple[int, int]]()
+    bucket, without, now_us, back = TokenBucket(*sizes), TokenBucket(*sizes), NOW_US, list[tuple[int, int]]()
     for pause_us, cost, event in steps:
         now_us += pause_us
         at_us = bucket.take(cost, now_us)

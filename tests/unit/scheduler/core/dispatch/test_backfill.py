@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.components.executor.limits.limiters import Gates
+from wsaios.components.executor.limits.limiters import Limiters
 from wsaios.kernel.limit import amounts
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.ports.engine import AttemptRef, Ended, Verdict
@@ -40,7 +40,7 @@ class Day:
     def promised_us(self, number: int) -> int:
         """By when a task that waits was told that enough will be free; now, if nobody knows."""
         core, gates = self.rig.core, self.rig.core.executor.slots.gates
-        assert isinstance(gates, Gates)
+        assert isinstance(gates, Limiters)
         shard = core.book.shards[core.book.tasks[number].shard]
         (gate,) = gates.of(shard, "gpu")
         return gate.queue[shard.id].promised_us or self.rig.now_us

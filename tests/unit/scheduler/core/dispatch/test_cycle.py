@@ -8,10 +8,10 @@ from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.limit import Learn, Limit, Rate
 from wsaios.kernel.states import State
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options, Processes
-from wsaios.ports.engine import AtHand, AttemptRef, Ended, Unbegun, Verdict, WorkerLost
+from wsaios.ports.engine import AttemptRef, Ended, Prefetch, Returned, Verdict, WorkerLost
 from wsaios.ports.events import Act, Hold, Reported, Scope, SetLimits
 
-SHORT = AtHand("process", "short", 8)
+SHORT = Prefetch("process", "short", 8)
 
 
 def narrow() -> Rig:
@@ -63,7 +63,7 @@ def test_nothing_passes_a_better_one_that_has_no_room() -> None:
 
 def test_what_may_not_be_repeated_keeps_to_the_slots() -> None:
     rig = narrow()
-    rig.step(Reported(None, [AtHand("process", "once", 8)]))
+    rig.step(Reported(None, [Prefetch("process", "once", 8)]))
     rig.submit(*[NewTask("once", b"{}")] * 5)
     assert started(rig) == ["once"] * 2
 
@@ -87,7 +87,7 @@ def test_what_may_not_be_repeated_keeps_to_the_slots_behind_others_and_is_not_lo
 
 def test_what_may_expire_keeps_to_the_slots_so_that_it_can_while_it_waits() -> None:
     rig = narrow()
-    rig.step(Reported(None, [SHORT, AtHand("process", "rows", 8)]))
+    rig.step(Reported(None, [SHORT, Prefetch("process", "rows", 8)]))
     soon = rig.now_us + 1_000
     ids = rig.submit(*[NewTask("short", b"{}")] * 3, *[NewTask("short", b"{}", expires_us=soon)] * 2)
     assert len(rig.works) == 3
@@ -96,14 +96,14 @@ def test_what_may_expire_keeps_to_the_slots_so_that_it_can_while_it_waits() -> N
     assert {rig.ledger.tables.outcomes[task].state for task in ids[3:]} == {State.EXPIRED}
 
     rig = narrow()
-    rig.step(Reported(None, [AtHand("process", "rows", 8)]))
+    rig.step(Reported(None, [Prefetch("process", "rows", 8)]))
     rig.submit(*[NewTask("rows", b"{}")] * 10, *[NewTask("rows", b"{}", expires_us=soon)] * 2)
     assert [len(work.attempts) for work in rig.works] == [4, 4, 2]
 
 
 def test_rows_beyond_the_slots_count_one_by_one() -> None:
     rig = narrow()
-    rig.step(Reported(None, [AtHand("process", "rows", 8)]))
+    rig.step(Reported(None, [Prefetch("process", "rows", 8)]))
     rig.submit(*[NewTask("rows", b"{}")] * 100)
     assert [len(work.attempts) for work in rig.works] == [4] * 4
 
@@ -133,7 +133,7 @@ def test_what_waits_beyond_the_slots_can_be_cancelled_and_paused_like_what_runs(
 
 def test_a_loss_beyond_the_slots_counts_as_any_other() -> None:
     rig = narrow()
-    rig.step(Reported(None, [SHORT, AtHand("process", "rows", 8)]))
+    rig.step(Reported(None, [SHORT, Prefetch("process", "rows", 8)]))
     rows = rig.submit(*[NewTask("rows", b"{}")] * 12)
     assert [len(work.attempts) for work in rig.works] == [4] * 3
     lost = rig.works.pop()
@@ -185,8 +185,8 @@ def test_what_is_given_back_unbegun_is_ready_again_and_no_attempt_is_used_up() -
     assert len(rig.works) == 4
     behind = [work.attempts[0] for work in rig.works[2:]]
     del rig.works[2:]
-    none = AtHand("process", "short", 0)
-    rig.step(Reported(None, [none, *[Unbegun(each.task, each.fence) for each in behind]]))
+    none = Prefetch("process", "short", 0)
+    rig.step(Reported(None, [none, *[Returned(each.task, each.fence) for each in behind]]))
     assert len(rig.works) == 2
     assert [rig.core.book.tasks[task].state for task in ids] == [State.RUNNING] * 2 + [State.READY] * 2
 
@@ -202,7 +202,7 @@ def test_what_is_given_back_again_and_again_says_so_once() -> None:
     (number,) = rig.submit(NewTask("short", b"{}"))
     for _ in range(20):
         (attempt,) = rig.works.pop().attempts
-        rig.step(Reported(None, [Unbegun(attempt.task, attempt.fence)]))
+        rig.step(Reported(None, [Returned(attempt.task, attempt.fence)]))
     history = rig.core.book.tasks[number].body.history
     assert [State(state) for state, *_ in history] == [State.READY, State.RUNNING, State.READY, State.RUNNING]
     assert history[2][3] == "given back before it began"

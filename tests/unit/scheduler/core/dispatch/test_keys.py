@@ -5,11 +5,11 @@ from collections import Counter
 import pytest
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.components.executor.limits.limiter import Gate
+from wsaios.components.executor.limits.limiter import Limiter
 from wsaios.kernel.limit import amounts
 from wsaios.kernel.task import Batch, Effective, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.ports.engine import Ended, Verdict
-from wsaios.ports.events import Act, Only, OpenBatch, Reported, Scope, SealBatch, StageRows
+from wsaios.ports.events import Act, OpenBatch, Reported, RestrictToBatch, Scope, SealBatch, StageRows
 
 
 def beside(limit: int, priority: int = 0) -> NewTask:
@@ -37,7 +37,7 @@ def test_who_waits_behind_one_that_may_not_start_any_more_starts() -> None:
     rig.ask(lambda token: StageRows(token, batch, beside(2), [b"{}"]))
     rig.ask(lambda token: SealBatch(token, batch))
     assert len(rig.works) == 1
-    rig.step(Only(batch))
+    rig.step(RestrictToBatch(batch))
     assert len(rig.works) == 2
 
 
@@ -69,9 +69,9 @@ def test_what_a_process_ended_for_keeps_its_place_under_a_key() -> None:
 
 
 def test_who_waits_for_a_key_is_not_held_against_all_others_that_wait(monkeypatch: pytest.MonkeyPatch) -> None:
-    looks, never = Counter[int](), Gate.never
+    looks, never = Counter[int](), Limiter.never
 
-    def counted(self: Gate, options: Effective) -> str | None:
+    def counted(self: Limiter, options: Effective) -> str | None:
         looks[many] += 1
         return never(self, options)
 
@@ -81,7 +81,7 @@ def test_who_waits_for_a_key_is_not_held_against_all_others_that_wait(monkeypatc
             options = Options(resources=amounts({"gpu": 1 + number % 3}))
             rig.submit(NewTask("embed", b"{}", tenant=f"{number}", concurrency_key="model", options=options))
         with monkeypatch.context() as patched:
-            patched.setattr(Gate, "never", counted)
+            patched.setattr(Limiter, "never", counted)
             rig.end()
     # In proportion it is four times as many, and sixteen times with each beside all others.
     assert looks[200] < 6 * looks[50]

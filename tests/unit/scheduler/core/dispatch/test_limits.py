@@ -11,7 +11,7 @@ from wsaios.kernel.limit import Learn, Limit, LimitView, Rate, amounts
 from wsaios.kernel.stage import Stage
 from wsaios.kernel.states import State
 from wsaios.kernel.task import CALLBACK_HANDLER, Batch, Failure, HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.ports.engine import Aside, AttemptRef, Ended, Noted, Unbegun, Verdict, Work, WorkerLost
+from wsaios.ports.engine import AttemptRef, Ended, ProgressReport, Returned, SlotReleased, Verdict, Work, WorkerLost
 from wsaios.ports.events import Act, OpenBatch, Reported, Scope, SealBatch, SetLimits, StageRows
 
 SPECS: tuple[LaneSpec | HandlerSpec, ...] = (
@@ -154,7 +154,7 @@ def test_whatever_becomes_of_a_call_it_leaves_nothing_behind(how: str) -> None:
     if how == "lost":
         made.step(Reported(None, [WorkerLost([AttemptRef(ref.task, ref.fence)])]))
     elif how == "unbegun":
-        made.step(Reported(None, [Unbegun(ref.task, ref.fence)]))
+        made.step(Reported(None, [Returned(ref.task, ref.fence)]))
     elif how == "cancelled":
         made.step(Act("c", "cancel", Scope("task", first)))
         made.step(Reported(None, [Ended(ref.task, ref.fence, Verdict.CANCELLED)]))
@@ -174,10 +174,10 @@ def test_a_parent_that_awaits_its_child_lets_it_run_under_the_same_limit() -> No
     made.submit(task())
     parent = made.works[0].attempts[0]
     assert len(made.works) == 1
-    made.step(Reported(None, [Aside(parent.task, parent.fence)]))
+    made.step(Reported(None, [SlotReleased(parent.task, parent.fence)]))
     assert len(made.works) == 2
     end(made, place=1)
-    made.step(Reported(None, [Aside(parent.task, parent.fence, back=True)]))
+    made.step(Reported(None, [SlotReleased(parent.task, parent.fence, back=True)]))
     assert view(made, "tenant:default").running == {"tasks": 1}
 
 
@@ -201,13 +201,13 @@ def test_costs_count_and_what_was_not_used_is_given_back() -> None:
     made.submit(*[task(costs={"tokens": 50})] * 4)
     assert len(made.works) == 2
     one = made.works[0].attempts[0]
-    made.step(Reported(None, [Noted(one.task, one.fence, used={"tokens": 10.0})]))
+    made.step(Reported(None, [ProgressReport(one.task, one.fence, used={"tokens": 10.0})]))
     assert view(made, "tenant:default").used == {"tokens": 100}
     end(made)
     assert view(made, "tenant:default").used == {"tokens": 60}
     assert len(made.works) == 1
     one = made.works[0].attempts[0]
-    made.step(Reported(None, [Noted(one.task, one.fence, used={"tokens": 20.0})]))
+    made.step(Reported(None, [ProgressReport(one.task, one.fence, used={"tokens": 20.0})]))
     end(made)
     assert view(made, "tenant:default").used == {"tokens": 80}
     assert len(made.works) == 1
@@ -235,7 +235,7 @@ def test_more_than_was_said_is_owed() -> None:
     assert len(made.works) == 3
     for _ in range(3):
         one = made.works[0].attempts[0]
-        made.step(Reported(None, [Noted(one.task, one.fence, used={"tokens": 70.0})]))
+        made.step(Reported(None, [ProgressReport(one.task, one.fence, used={"tokens": 70.0})]))
         end(made)
     assert view(made, "tenant:default").used == {"tokens": 210}
     made.submit(task())
@@ -246,7 +246,7 @@ def test_what_never_began_has_cost_nothing() -> None:
     made = rig(Limit("handler:echo", rates={"requests": Rate(1, 3600.0)}))
     made.submit(task())
     one = made.works.pop().attempts[0]
-    made.step(Reported(None, [Unbegun(one.task, one.fence)]))
+    made.step(Reported(None, [Returned(one.task, one.fence)]))
     assert len(made.works) == 1
 
 

@@ -6,8 +6,8 @@ from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.limit import Limit, Rate, amounts
 from wsaios.kernel.policy import Deadline, FairShare, Mlfq, Ordering
 from wsaios.kernel.task import Failure, HandlerSpec, LaneKind, LaneSpec, NewTask, Options
-from wsaios.ports.engine import Aside, AttemptRef, Ended, Resumed, Verdict, Yielded
-from wsaios.ports.events import Act, HandlerKnown, LaneKnown, Reorder, Reported, Scope, SetLimits, Verb
+from wsaios.ports.engine import AttemptRef, Ended, Resumed, SlotReleased, Verdict, Yielded
+from wsaios.ports.events import Act, HandlerRegistered, LaneRegistered, Reorder, Reported, Scope, SetLimits, Verb
 
 ECHO = HandlerSpec("echo", "default")
 HANDLERS = HandlerSpec("long", "default", preemptible=True), ECHO
@@ -48,7 +48,7 @@ def test_a_call_that_stopped_goes_on_when_its_turn_comes_in_a_core_that_is_built
     rig.submit(NewTask("long", b"{}"))
     rig.submit(NewTask("echo", b"{}", priority=9))
     (long,) = running(rig)
-    rig.step(Reported(None, [Yielded(*long), *([Aside(*long)] if awaits else [])]))
+    rig.step(Reported(None, [Yielded(*long), *([SlotReleased(*long)] if awaits else [])]))
     assert len(rig.works) == 2
     echo = running(rig)[1]
 
@@ -62,7 +62,7 @@ def test_a_call_that_stopped_goes_on_when_its_turn_comes_in_a_core_that_is_built
     # One that still awaits other tasks needs no slot until it comes back.
     assert len(rig.works) == (3 if awaits else 2)
     if awaits:
-        rig.step(ended(running(rig)[2]), Reported(None, [Aside(*long, back=True)]))
+        rig.step(ended(running(rig)[2]), Reported(None, [SlotReleased(*long, back=True)]))
     rig.submit(NewTask("echo", b"{}", priority=9))
     assert len(rig.works) == (3 if awaits else 2)
     rig.step(ended(long))
@@ -164,7 +164,7 @@ def test_a_call_that_rests_goes_on_before_the_best_task_that_waits_for_what_it_k
 
 def test_who_went_on_from_a_better_place_makes_room_again_when_nobody_waits_for_what_it_keeps() -> None:
     rig = hall(1)
-    rig.step(LaneKnown(LaneSpec("side", 1)), HandlerKnown(HandlerSpec("slow", "side")))
+    rig.step(LaneRegistered(LaneSpec("side", 1)), HandlerRegistered(HandlerSpec("slow", "side")))
     rig.step(SetLimits("all", [Limit("tenant:acme", {"tasks": 2})]))
     rig.submit(NewTask("long", b"{}", tenant="acme", priority=-60))
     rig.submit(NewTask("slow", b"{}", tenant="acme"))

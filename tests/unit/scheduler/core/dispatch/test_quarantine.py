@@ -9,7 +9,7 @@ from wsaios.kernel.policy import Mlfq, Ordering
 from wsaios.kernel.retry import POISON_LOSSES, SUSPECT_DEATHS
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.ports.engine import Aside, AttemptRef, Ended, Verdict, Yielded
+from wsaios.ports.engine import AttemptRef, Ended, SlotReleased, Verdict, Yielded
 from wsaios.ports.events import Act, Hold, Reorder, Reported, Scope, SetLimits
 from wsaios.ports.ledger import TaskView
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
@@ -114,7 +114,7 @@ def test_it_fails_although_another_suspect_that_awaits_others_is_there_at_each_d
             (attempt,) = work.attempts
             if attempt.task == parent:
                 rig.works.remove(work)
-                rig.step(Reported(None, [Aside(parent, attempt.fence)]))
+                rig.step(Reported(None, [SlotReleased(parent, attempt.fence)]))
         if any(work.attempts[0].task == killer for work in rig.works):
             rig.restart()
         elif (wake_us := rig.core.wake_us()) is not None:
@@ -130,7 +130,7 @@ def test_one_that_awaits_others_is_innocent_as_well_when_it_has_lived_long_enoug
     rig, number = suspect()
     resume(rig)
     for _ in range(10):
-        rig.step(Reported(None, [Aside(number, rig.core.book.tasks[number].fence)]))
+        rig.step(Reported(None, [SlotReleased(number, rig.core.book.tasks[number].fence)]))
         rig.now_us = rig.core.wake_us() or 0
         rig.step()
         rig.restart()
@@ -146,7 +146,7 @@ def test_the_one_that_kills_after_it_has_awaited_others_fails_and_nobody_for_it(
         work = next((work for work in rig.works if work.attempts[0].task == killer), None)
         if work is not None:
             ref = killer, work.attempts[0].fence
-            rig.step(Reported(None, [Aside(*ref)]), Reported(None, [Aside(*ref, back=True)]))
+            rig.step(Reported(None, [SlotReleased(*ref)]), Reported(None, [SlotReleased(*ref, back=True)]))
             rig.restart()
         elif killer in rig.ledger.tables.outcomes:
             break
@@ -247,7 +247,7 @@ def test_it_does_not_start_beside_a_call_that_awaits_others_and_keeps_its_key() 
     rig, _ = suspect("door")
     rig.submit(NewTask("chat", b"{}", concurrency_key="door"))
     (chat,) = rig.works
-    rig.step(Reported(None, [Aside(chat.attempts[0].task, chat.attempts[0].fence)]))
+    rig.step(Reported(None, [SlotReleased(chat.attempts[0].task, chat.attempts[0].fence)]))
     resume(rig)
     assert rig.works == [chat]
     rig.end()
@@ -288,7 +288,7 @@ def test_others_do_not_wait_for_it_while_a_call_that_awaits_them_keeps_what_it_n
     rig.step(SetLimits(None, [Limit("tenant:*", {"gpu": 1})]))
     rig.submit(NewTask("chat", b"{}", options=gpu))
     (parent,) = rig.works
-    rig.step(Reported(None, [Aside(parent.attempts[0].task, parent.attempts[0].fence)]))
+    rig.step(Reported(None, [SlotReleased(parent.attempts[0].task, parent.attempts[0].fence)]))
     rig.submit(NewTask("chat", b"{}"))
     resume(rig)
     rig.submit(NewTask("chat", b"{}"))

@@ -9,7 +9,7 @@ from tests.unit.scheduler.core.dispatch.test_limits import SPECS, end, rig, task
 from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.task import HandlerSpec, LaneSpec
 from wsaios.planning.limits import given
-from wsaios.ports.engine import Noted, Verdict
+from wsaios.ports.engine import ProgressReport, Verdict
 from wsaios.ports.events import Act, Reported, Scope, SetLimits
 
 
@@ -49,7 +49,7 @@ def test_what_was_not_used_goes_back_and_what_was_used_beyond_is_owed(used: int,
     made = under("tokens=10/s,burst=100")
     made.submit(*[task(costs={"tokens": 100})] * 3)
     ((attempt,),) = (work.attempts for work in made.works)
-    made.step(Reported(None, [Noted(attempt.task, attempt.fence, used={"tokens": used})]))
+    made.step(Reported(None, [ProgressReport(attempt.task, attempt.fence, used={"tokens": used})]))
     end(made)
     if wait_s:
         assert after(made, wait_s - 0.1) == 0
@@ -91,7 +91,7 @@ def test_what_was_given_back_is_free_after_a_restart(rate: str) -> None:
     made = under(rate)
     made.submit(task(costs={"usd": 5}))
     (attempt,) = made.works[0].attempts
-    made.step(Reported(None, [Noted(attempt.task, attempt.fence, used={"usd": 1})]))
+    made.step(Reported(None, [ProgressReport(attempt.task, attempt.fence, used={"usd": 1})]))
     end(made)
     made.restart()
     made.submit(*[task(costs={"usd": 1})] * 5)
@@ -134,7 +134,7 @@ def test_calls_that_run_give_back_to_the_bucket_whatever_happened_meanwhile(even
         made.step(SetLimits(None, [given("handler:echo", ["50"], [rate], None)]))
     while made.works:
         (attempt,) = made.works[0].attempts
-        made.step(Reported(None, [Noted(attempt.task, attempt.fence, used={"tokens": 1})]))
+        made.step(Reported(None, [ProgressReport(attempt.task, attempt.fence, used={"tokens": 1})]))
         end(made)
     made.submit(task(costs={"tokens": 990}))
     assert len(made.works) == 1

@@ -7,7 +7,7 @@ import pytest
 from tests.unit.scheduler.core.dispatch.test_limits import SPECS, end, rig, task, view
 from wsaios.kernel.limit import Learn, Limit, Rate
 from wsaios.kernel.task import HandlerSpec
-from wsaios.ports.engine import Unbegun, Verdict
+from wsaios.ports.engine import Returned, Verdict
 from wsaios.ports.events import Act, Reported, Scope
 
 
@@ -54,7 +54,7 @@ def test_what_never_began_has_taken_nothing_of_a_rate_after_a_restart() -> None:
     made = rig(Limit("handler:echo", rates={"requests": Rate(1, 3600)}))
     made.submit(task())
     (attempt,) = made.works[0].attempts
-    made.step(Act(None, "pause", Scope("all")), Reported(None, [Unbegun(attempt.task, attempt.fence)]))
+    made.step(Act(None, "pause", Scope("all")), Reported(None, [Returned(attempt.task, attempt.fence)]))
     made.restart()
     assert view(made, "handler:echo").used == {"requests": 0}
 

@@ -10,7 +10,7 @@ from wsaios.kernel.limit import MILLION, Limit, Rate
 from wsaios.kernel.policy import FairShare, Fcfs, Ordering
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.ports.engine import Ended, Verdict
-from wsaios.ports.events import Act, HandlerKnown, Reorder, Reported, Scope, SetLimits
+from wsaios.ports.events import Act, HandlerRegistered, Reorder, Reported, Scope, SetLimits
 
 S = 1_000_000
 
@@ -145,7 +145,7 @@ def test_a_handler_that_moved_to_another_lane_holds_nothing_in_the_old_one() -> 
         submit(handler, priority)
     rig.now_us += 2 * S
     rig.step()
-    rig.step(HandlerKnown(HandlerSpec("moves", "two")))
+    rig.step(HandlerRegistered(HandlerSpec("moves", "two")))
     rig.now_us += S
     rig.step(runs)
     assert [work.handler for work in rig.works] == ["long", "stays"]

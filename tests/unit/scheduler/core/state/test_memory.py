@@ -8,7 +8,7 @@ from tests.unit.scheduler.rig import NOW_US, Rig
 from wsaios.components.executor import ready_index
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.ports.engine import Ended, Noted, Verdict
+from wsaios.ports.engine import Ended, ProgressReport, Verdict
 from wsaios.ports.events import AbortBatch, Act, OpenBatch, Reported, Scope, SealBatch, StageRows, Verb
 from wsaios.scheduler.core.dispatch import shard_cleanup
 
@@ -153,7 +153,7 @@ def test_a_note_goes_with_its_task() -> None:
     rig = Rig()
     (number,) = rig.submit(NewTask("echo", b"{}"))
     (work,) = rig.works
-    rig.step(Reported(None, [Noted(number, work.attempts[0].fence, 0.5, "half")]))
+    rig.step(Reported(None, [ProgressReport(number, work.attempts[0].fence, 0.5, "half")]))
     assert rig.core.book.notes == {number: (0.5, "half")}
 
     _act(rig, "pause", "task", number)

@@ -6,7 +6,7 @@ from wsaios.kernel.ids import SEQUENCE_BITS, SLOTS
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, LaneSpec, NewTask
 from wsaios.ports.engine import Ended, Verdict
-from wsaios.ports.events import Act, OpenBatch, Reported, Scope, SealBatch, StageRows, TakeBatch, TakeIn
+from wsaios.ports.events import Act, AdmitBatch, AdmitTasks, OpenBatch, Reported, Scope, SealBatch, StageRows
 
 
 def test_a_batch_that_ended_while_it_was_paused_starts_again_when_it_is_replayed() -> None:
@@ -73,12 +73,12 @@ def test_rows_that_a_client_left_run_when_their_batch_was_cancelled_and_replayed
     head = Batch(number, BatchState.SEALED, "echo", "default", rig.now_us, rig.now_us, 2, ranges=[(number + 1, 2)])
     first, second = (NewTask("echo", b"{}", id=number + place) for place in (1, 2))
     rig.ledger.tables.intake.update(dict.fromkeys((1, 2, 3)))
-    rig.step(TakeBatch(None, 1, head))
-    rig.step(TakeIn(None, 2, [first], rig.now_us, number))
+    rig.step(AdmitBatch(None, 1, head))
+    rig.step(AdmitTasks(None, 2, [first], rig.now_us, number))
     rig.step(Act(None, "cancel", Scope("batch", number)))
     assert rig.ask(lambda token: Act(token, "replay", Scope("batch", number))) == 1
     rig.works.clear()
-    rig.step(TakeIn(None, 3, [second], rig.now_us, number))
+    rig.step(AdmitTasks(None, 3, [second], rig.now_us, number))
     assert [each.attempts[0].task for each in rig.works] == [second.id]
 
 
@@ -86,7 +86,7 @@ def test_what_came_for_a_task_that_is_not_there_does_not_run_when_everything_is_
     rig = Rig()
     orphan = NewTask("echo", b"{}", id=SLOTS << SEQUENCE_BITS, depends_on=(1,))
     rig.ledger.tables.intake[1] = None
-    rig.step(TakeIn(None, 1, [orphan], rig.now_us))
+    rig.step(AdmitTasks(None, 1, [orphan], rig.now_us))
     assert rig.ledger.tables.outcomes[orphan.id].state == State.FAILED
     assert rig.ask(lambda token: Act(token, "replay", Scope("all"))) == 0
     assert rig.works == []

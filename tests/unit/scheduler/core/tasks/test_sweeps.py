@@ -8,7 +8,7 @@ from tests.unit.scheduler.rig import SPECS, Rig
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, LaneSpec, NewTask
 from wsaios.ports.engine import Ended, Verdict
-from wsaios.ports.events import Act, LaneKnown, OpenBatch, Reported, Scope, SealBatch, StageRows, Submit, Verb
+from wsaios.ports.events import Act, LaneRegistered, OpenBatch, Reported, Scope, SealBatch, StageRows, Submit, Verb
 
 ROWS = 2500
 ALL = Scope("all")
@@ -145,7 +145,7 @@ def test_nothing_starts_any_more_that_a_cancel_under_way_will_meet() -> None:
 def test_what_comes_after_a_cancel_of_everything_starts_beside_it() -> None:
     rig, _ = batches()
     begin(rig, "cancel", ALL)
-    rig.land(rig.launch(LaneKnown(LaneSpec("default", 8)), Submit("late", [NewTask("echo", b"{}")])))
+    rig.land(rig.launch(LaneRegistered(LaneSpec("default", 8)), Submit("late", [NewTask("echo", b"{}")])))
     assert live(rig, Scope("batch", 0)) == 1
     while rig.told:
         rig.land(rig.launch())

@@ -19,11 +19,11 @@ from wsaios.kernel.policy import Ordering
 from wsaios.kernel.run import WHOLE, NewRun, Run, StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import HandlerSpec, LaneSpec
-from wsaios.kernel.trigger import Languages, Overlap, Start, StartTask, TriggerSpec, TriggerVerb, TriggerView, When
+from wsaios.kernel.trigger import Overlap, Start, StartTask, TriggerParsers, TriggerSpec, TriggerVerb, TriggerView, When
 from wsaios.planning.workflow.inputs import bound
 from wsaios.planning.workflow.plan import plan_of
-from wsaios.ports.components import Changes, Hub, by_component, load
-from wsaios.ports.events import ActOnTrigger, AskTriggers, Emit, Publish, PutTrigger, StartRun
+from wsaios.ports.components import Changes, CoreComponents, by_component, load
+from wsaios.ports.events import ActOnTrigger, Emit, Publish, PutTrigger, QueryTriggers, StartRun
 from wsaios.ports.ledger import StepsOf
 from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.core.core import Core
@@ -31,7 +31,7 @@ from wsaios.scheduler.core.workflows.recovery import state_of
 from wsaios.sdk.workflows import Workflow
 from wsaios.simulation.ledger_answers import answer
 
-LANGUAGES = Languages(ZoneInfo, Cel())
+LANGUAGES = TriggerParsers(ZoneInfo, Cel())
 ECHO = StartTask("echo")
 
 
@@ -67,7 +67,7 @@ class Alarm(Rig):
             self.faculties.state.set(key, value)
         self.changes.clear()
         load(self.faculties, by_component(opening.facts))
-        hub = Hub(self.faculties, self.changes, LANGUAGES) if self.fires else None
+        hub = CoreComponents(self.faculties, self.changes, LANGUAGES) if self.fires else None
         core = assemble(opening, Ordering(), Random(1), specs=self.specs, hub=hub, recover=self.serves)
         core.runs.speak(Cel())
         core.wanted_triggers = self.declared
@@ -90,7 +90,7 @@ class Alarm(Rig):
 
     def view(self, name: str = "t") -> TriggerView:
         """Where it stands."""
-        (view,) = self.ask(lambda token: AskTriggers(token, name))
+        (view,) = self.ask(lambda token: QueryTriggers(token, name))
         assert isinstance(view, TriggerView)
         return view
 

@@ -9,7 +9,7 @@ from wsaios.kernel.run import EARLY, Run, RunState
 from wsaios.ports.engine import Verdict
 from wsaios.ports.events import Act, Scope, Signal
 from wsaios.scheduler.core.workflows import event_waits
-from wsaios.scheduler.core.workflows.live_run import Memory
+from wsaios.scheduler.core.workflows.live_run import ResultCache
 from wsaios.sdk.workflows import Workflow
 
 
@@ -91,7 +91,7 @@ def test_a_filter_chooses_among_what_was_kept_also_when_it_reads_what_is_not_in_
     run = alarm.start(asks("event.data > steps.first.result"))
     for data in ("1", "5", "6"):
         send(alarm, run, data)
-    alarm.core.runs._steps.memory = Memory(memory)  # noqa: SLF001  # no setting says it
+    alarm.core.runs._steps.memory = ResultCache(memory)  # noqa: SLF001  # no setting says it
     alarm.end()
     assert only(alarm).output == "[5,1]"
 
@@ -100,7 +100,7 @@ def test_what_was_kept_is_taken_although_the_time_passes_before_its_filter_can_b
     alarm = Alarm()
     run = alarm.start(asks("event.data > steps.first.result", timeout_s=10))
     send(alarm, run, "5")
-    alarm.core.runs._steps.memory = Memory(0)  # noqa: SLF001  # as above
+    alarm.core.runs._steps.memory = ResultCache(0)  # noqa: SLF001  # as above
     answer = alarm.ledger.commit(alarm.core.step([alarm.ended()], alarm.now_us).commit)
     alarm.ledger.commit(alarm.core.step([], alarm.now_us, answer).commit)
     assert alarm.steps()["one"] == "waiting"

@@ -10,7 +10,7 @@ from wsaios.kernel.trigger import OnEvent
 from wsaios.ports.events import Act, Emit, Scope, Signal
 from wsaios.scheduler.core.workflows import event_waits as waiting
 from wsaios.scheduler.core.workflows import runs
-from wsaios.scheduler.core.workflows.live_run import Memory
+from wsaios.scheduler.core.workflows.live_run import ResultCache
 from wsaios.scheduler.core.workflows.steps import NoLanguage
 from wsaios.sdk.workflows import Workflow
 
@@ -234,7 +234,7 @@ def test_a_filter_that_reads_what_is_not_in_memory_delays_the_event_and_what_it_
     flow.step("told", wait_for={"event": "go", "filter": "event.data.n == steps.first.result"}, depends_on="first")
     alarm.start(flow)
     alarm.end()
-    alarm.core.runs._steps.memory = Memory(0)  # noqa: SLF001  # no setting says it
+    alarm.core.runs._steps.memory = ResultCache(0)  # noqa: SLF001  # no setting says it
     effects = alarm.core.step([Emit("token", "go", {"n": 1})], alarm.now_us)
     assert (effects.replies, effects.commit.accepted, effects.commit.steps) == ([], [], [])
     answered = alarm.ledger.commit(effects.commit)

@@ -2,7 +2,7 @@
 
 from tests.unit.scheduler.core.triggers.alarm import Alarm
 from tests.unit.scheduler.rig import NOW_US
-from wsaios.kernel.trigger import Emitted, OnEvent, StartTask
+from wsaios.kernel.trigger import EmittedEvent, OnEvent, StartTask
 from wsaios.ports.events import Emit
 
 PATH = StartTask("echo", {"path": "${ event.data.path }", "event": "${ event.name }"})
@@ -97,14 +97,14 @@ class Ear:
     """A listener that is ready when the test says so."""
 
     def __init__(self) -> None:
-        self.heard: list[Emitted] = []
+        self.heard: list[EmittedEvent] = []
         self.can = True
 
-    def ready(self, event: Emitted) -> bool:
+    def ready(self, event: EmittedEvent) -> bool:
         """Whether it hears."""
         return self.can
 
-    def hear(self, event: Emitted) -> None:
+    def hear(self, event: EmittedEvent) -> None:
         """It hears."""
         self.heard.append(event)
 
@@ -113,7 +113,7 @@ def test_whoever_listens_in_the_core_hears_each_event_in_its_step() -> None:
     alarm, ear = Alarm(), Ear()
     alarm.core.triggers.events.listeners.append(ear)
     number = alarm.emit("e", {"a": 1})
-    assert ear.heard == [Emitted(number, "e", {"a": 1}, NOW_US)]
+    assert ear.heard == [EmittedEvent(number, "e", {"a": 1}, NOW_US)]
 
 
 def test_while_somebody_is_not_ready_events_wait_in_their_order_and_nobody_is_told() -> None:

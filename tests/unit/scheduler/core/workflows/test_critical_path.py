@@ -5,7 +5,7 @@ from wsaios import Workflow
 from wsaios.kernel.policy import CriticalPath, Fcfs, Ordering
 from wsaios.kernel.run import NewRun
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
-from wsaios.planning.workflow.plan import Plan
+from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.ports.events import Reorder, StartRun
 
 HANDLERS = ("echo", "slow", "asks")
@@ -13,7 +13,7 @@ SPECS: tuple[LaneSpec | HandlerSpec, ...] = (LaneSpec("default", 1), *(HandlerSp
 DAYS_US = 3 * 86_400_000_000
 
 
-def two_ways() -> Plan:
+def two_ways() -> WorkflowPlan:
     flow = Workflow("two-ways")
     flow.step("short", handler="echo")
     flow.step("long", handler="echo")
@@ -23,7 +23,7 @@ def two_ways() -> Plan:
     return flow.check()
 
 
-def order(rig: Rig, plan: Plan) -> list[str]:
+def order(rig: Rig, plan: WorkflowPlan) -> list[str]:
     """The steps of a run in the order of their dispatch, each of which takes as long as its handler does."""
     run, found = rig.ask(lambda token: StartRun(token, NewRun(plan, "{}"))), []
     while rig.works:
