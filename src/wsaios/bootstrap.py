@@ -221,9 +221,9 @@ _TUNING: Final = InterpreterTuning()
 class DefaultComponents:
     """The five components that the hub asks, all saying their changes to one sink."""
 
-    def __init__(self, changes: Changes, notices: StateWatchers) -> None:
+    def __init__(self, changes: Changes, state_watchers: StateWatchers) -> None:
         self.goals = GoalQueue(sink=changes)
-        self.state = StateStore(sink=changes, notify=notices)
+        self.state = StateStore(sink=changes, notify=state_watchers)
         self.relations = RelationStore(sink=changes)
         self.rules = RuleEngine()
         self.optimizer = ParamOptimizer(sink=changes)
@@ -292,7 +292,7 @@ class Wiring:
         self.failpoint = failpoint = from_environment(os.environ.get("WSAIOS_FAILPOINT"))
         self.ledger = ledger_of(url, settings, failpoint)
         self.engine = LocalEngine(handlers, self.lanes, now_us=self.clock.now_us, warn=self.log.warning)
-        self.notices = StateWatchers(self._watcher_failed)
+        self.state_watchers = StateWatchers(self._watcher_failed)
         self.loop = Loop(
             self.ledger,
             self.engine,
@@ -300,10 +300,10 @@ class Wiring:
             self._core,
             log=self.log,
             failpoint=failpoint,
-            notices=self.notices,
+            state_watchers=self.state_watchers,
         )
         self.changes = Changes(self.loop.wake, self.clock.now_us)
-        self.components = DefaultComponents(self.changes, self.notices)
+        self.components = DefaultComponents(self.changes, self.state_watchers)
         self.reader = reader = CallThread("wsaios-reader")
         self._reads = reads = cast("Any", LazyReads(self.ledger))
         read: Read = reader.call
@@ -334,7 +334,7 @@ class Wiring:
     async def stop(self, closing: Callable[[], None] = lambda: None) -> None:
         """End in good order; `closing` as in `Lifecycle.stop`."""
         await self.lifecycle.stop(closing)
-        self.notices.stop()
+        self.state_watchers.stop()
         if self._tuned:
             self._tuned = False
             _TUNING.leave()
@@ -373,7 +373,7 @@ class Wiring:
             stored,
             self._rng,
             specs=(*self.lanes.values(), *self._specs.values()),
-            hub=CoreComponents(self.components, self.changes, LANGUAGES) if pursues else None,
+            components=CoreComponents(self.components, self.changes, LANGUAGES) if pursues else None,
             died=died,
             recover=self.settings.carries or not self.settings.only_client,
         )

@@ -113,21 +113,21 @@ class Alarms:
 
     def turn(self) -> None:
         """Somebody does something."""
-        dice, rng = self._world.rng.random(), self._world.rng
-        if dice < 0.45:
+        injector, rng = self._world.rng.random(), self._world.rng
+        if injector < 0.45:
             self.emit()
-        elif dice < 0.75:
-            self._purpose.faculties.state.set("alarm.value", rng.randint(0, 3))
-        elif dice < 0.79:
+        elif injector < 0.75:
+            self._purpose.component_set.state.set("alarm.value", rng.randint(0, 3))
+        elif injector < 0.79:
             self._publish(rng.choice(self.plans))
-        elif dice < 0.81:
+        elif injector < 0.81:
             self._world.ask("route", lambda token: Route(token, _FLOW, {1: 50, 2: 50}), lambda _value, _error: None)
-        elif dice < 0.88:
+        elif injector < 0.88:
             spec = next(spec for spec in self._specs if spec.name == "skips")
             self._put(msgspec.structs.replace(spec, when=OnCron(rng.choice(("* * * * * *", "*/3 * * * * *")))))
         else:
-            verbs = ("pause", "resume", "resume", "fire", "fire", "remove" if rng.random() < 0.2 else "fire")
-            self._act(rng.choice(_CLOCKS), rng.choice(verbs))
+            control = ("pause", "resume", "resume", "fire", "fire", "remove" if rng.random() < 0.2 else "fire")
+            self._act(rng.choice(_CLOCKS), rng.choice(control))
 
     def emit(self) -> None:
         """An event, told again until somebody says that it is durable."""

@@ -65,10 +65,10 @@ class Batching:
             self._open()
             return
         client = world.rng.choice(ready)
-        dice = world.rng.random()
-        if client.left and dice < 0.75:
+        injector = world.rng.random()
+        if client.left and injector < 0.75:
             self._stage(client)
-        elif dice < 0.9:
+        elif injector < 0.9:
             self._seal(client)
         else:
             self._abort(client)

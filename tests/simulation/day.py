@@ -54,7 +54,7 @@ class Day:
         self.world = self.driver.world
         self.acting = Acting(self.world)
         self.batching = Batching(self.world)
-        self.shelf = Shelf(self.world)
+        self.ready_index = Shelf(self.world)
         self.flows = Flows(self.world, driver.tables)
         driver.invariants.flows = self.flows
         self.flows.know(driver.alarms.plans)
@@ -68,7 +68,7 @@ class Day:
             "submit": self.world.submit,
             "family": self._family,
             "batch": self.batching.turn,
-            "leave": self.shelf.leave,
+            "leave": self.ready_index.leave,
             "act": self.acting.task,
             "replay": lambda: self.acting.task("replay"),
             "act on batch": lambda: self.acting.batch(self.batching.opened()),
@@ -97,7 +97,7 @@ class Day:
         while self._rng.random() < scenario.busy:
             self._do()
         if self._rng.random() < _TAKES:
-            self.shelf.take()
+            self.ready_index.take()
         if self._rng.random() < scenario.prune:
             self._prune()
         if self._rng.random() < scenario.restart:
@@ -120,7 +120,7 @@ class Day:
                 break
             if turn % 50 == 49:
                 self._let_all_go()
-            self.shelf.take()
+            self.ready_index.take()
             driver.turn()
         self._check_drained()
 
@@ -129,7 +129,7 @@ class Day:
         busy = driver.inbox or driver.again or self.world.pending or not driver.engine.idle or driver.missing()
         waits = any(component.startswith("trigger_w") for component, _ in driver.tables.facts)
         waits = waits or bool(self.flows.unfinished())
-        return not busy and not waits and not driver.tables.live and driver.core.idle() and self.shelf.empty()
+        return not busy and not waits and not driver.tables.live and driver.core.idle() and self.ready_index.empty()
 
     def _let_all_go(self) -> None:
         driver = self.driver
@@ -156,7 +156,7 @@ class Day:
         require(not left, Check.DRAIN, "{} tasks never end: {}", len(left), list(driver.tables.live.values())[:3])
         require(driver.engine.idle, Check.DRAIN, "the engine is not idle")
         require(not driver.core.held(), Check.DRAIN, "slots are taken: {}", driver.core.held())
-        require(not driver.core.book.tasks, Check.MEMORY, "{} tasks are still in memory", len(driver.core.book.tasks))
+        require(not driver.core.table.tasks, Check.MEMORY, "{} tasks are still in memory", len(driver.core.table.tasks))
         require(not driver.tables.releases, Check.DEPENDENCIES, "never told: {}", list(driver.tables.releases))
         sweeps = [key for component, key in driver.tables.facts if component == "sweep" or key == "moving"]
         require(not sweeps, Check.DRAIN, "sweeps never end: {}", sweeps)
@@ -165,7 +165,7 @@ class Day:
         driver.purpose.check_stored()
         self._check_orders()
         self.flows.check_drained(driver.core)
-        self.shelf.check()
+        self.ready_index.check()
         driver.alarms.check(driver.law)
 
     def _check_orders(self) -> None:
@@ -234,7 +234,7 @@ class Day:
         if self.driver.hears:
             return
         before_us = self.driver.clock.now_us() - PRUNE_AGE_US
-        self.driver.ledger.prune(before_us, self._rng.randint(1, 20), self.driver.core.book.shards)
+        self.driver.ledger.prune(before_us, self._rng.randint(1, 20), self.driver.core.table.shards)
         self.driver.invariants.pruned(before_us)
 
     def _restart(self) -> None:

@@ -78,7 +78,7 @@ class Driver:
         self.purpose = Purpose(tables, LANGUAGES if scenario.alarmed else None)
         self.alarms = Alarms(self.world, self.purpose)
         self.law = Law(tables)
-        self.dice = Random(f"driver {seed}")
+        self.injector = Random(f"driver {seed}")
         self.again = True
         self.next = Flight()
         self.met: Counter[str] = Counter()
@@ -110,12 +110,12 @@ class Driver:
         """Go on with a new core over what the ledger says."""
         self.world.generation += 1
         if self.world.generation > 1:
-            self.stale += self.core.book.counts["stale"]
+            self.stale += self.core.table.counts["stale"]
         self._answers, self._asked, self.again, self.wake_us = [], [], True, None
         self._visiting = not recover
         self.next = Flight()
-        hub = self.purpose.hub(opening, died=died) if recover else None
-        self.core = small_core(self.known, self.scenario, opening, self._rng, hub, died=died)
+        components = self.purpose.components(opening, died=died) if recover else None
+        self.core = small_core(self.known, self.scenario, opening, self._rng, components, died=died)
 
     def step(self, death: Mishap | None = None, *, faults: bool = True) -> None:
         """Decide, commit, let go; sometimes more comes in while the commit is on its way, or another one follows it.
@@ -128,34 +128,38 @@ class Driver:
         # What changes the checks' own knowledge waits until everything that was decided before it has left.
         decides_before = self.core.drafting or len(self._answers) > 1
         self._take(self._until_told() if decides_before else self._gathered())
-        flights = [self._launch()]
+        pending_commits = [self._launch()]
         die_here(death, Mishap.DEATH_DECIDED)
-        if not self._visiting and not flights[0].effects.alone and self.dice.random() < self.scenario.overlap:
-            self._meanwhile(flights)
-        did = any(_did(flight.effects) for flight in flights)
-        while flights:
-            flight = flights[0]
-            written = self.fault(flight.effects) if faults else None
+        if (
+            not self._visiting
+            and not pending_commits[0].effects.alone
+            and self.injector.random() < self.scenario.overlap
+        ):
+            self._meanwhile(pending_commits)
+        did = any(_did(pending.effects) for pending in pending_commits)
+        while pending_commits:
+            pending = pending_commits[0]
+            written = self.fault(pending.effects) if faults else None
             try:
-                told = flight.land()
+                told = pending.land()
             except LedgerUnavailable as error:
-                self._rebuild(flights, error, written=written is not False)
+                self._rebuild(pending_commits, error, written=written is not False)
                 return
             except (Fenced, LedgerBroken) as error:
                 raise Red(Check.STEP, f"the commit was refused: {type(error).__name__}: {error}") from error
-            self._arrive(flights.pop(0), told, death)
+            self._arrive(pending_commits.pop(0), told, death)
         if self.core.drafting:
             self.again = True
         elif not self._visiting:
-            self.invariants.after(self._after(flight, did=did))
+            self.invariants.after(self._after(pending, did=did))
             self.purpose.check()
-            self.law.after(flight.now_us)
+            self.law.after(pending.now_us)
 
-    def _written(self, flight: Flight) -> None:
+    def _written(self, pending: Flight) -> None:
         """A commit is durable: what it says is looked at."""
-        self.invariants.committed(flight.effects, flight.events)
-        commit = flight.effects.commit
-        for number in self.law.committed(commit, flight.events, flight.now_us, takes=flight.takes):
+        self.invariants.committed(pending.effects, pending.events)
+        commit = pending.effects.commit
+        for number in self.law.committed(commit, pending.events, pending.now_us, takes=pending.takes):
             self.world.accepted[number] = None
 
     def _take(self, events: list[Event]) -> None:
@@ -167,50 +171,50 @@ class Driver:
         try:
             for answer in answers[:-1]:
                 self.core.take((), self.next.now_us, answer)
-            self.next.decided = len(self.core.book.effects.works) if self.core.drafting else 0
+            self.next.decided = len(self.core.table.effects.works) if self.core.drafting else 0
             self.core.take(events, self.next.now_us, answers[-1] if answers else None)
         except Exception as error:
             raise Red(Check.STEP, f"{type(error).__name__}: {error}") from error
 
     def _launch(self) -> Flight:
         """The other half: the commit is taken down, and nothing that comes later may change it."""
-        flight, self.next = self.next, Flight()
+        pending, self.next = self.next, Flight()
         try:
-            flight.effects = effects = self.core.finish()
+            pending.effects = effects = self.core.finish()
             effects.commit.purge_rows = self.scenario.purge_rows
             # Ids and times in it tell any two runs apart.
             self._print.update(msgspec.json.encode((effects.commit, effects.works, effects.cancels, effects.wake_us)))
             commit = effects.commit
             if commit.writes() or commit.questions or commit.fetch:
-                flight.write = self.ledger.prepare(commit)
+                pending.write = self.ledger.prepare(commit)
         except Exception as error:
             raise Red(Check.STEP, f"{type(error).__name__}: {error}") from error
         self.core.handed(effects)
-        return flight
+        return pending
 
-    def _meanwhile(self, flights: list[Flight]) -> None:
+    def _meanwhile(self, pending_commits: list[Flight]) -> None:
         """The commit is on its way, and more comes in."""
-        for _ in range(self.dice.randint(1, 2)):
+        for _ in range(self.injector.randint(1, 2)):
             self.crowd()
-            self.clock.advance(self.dice.randint(0, 500))
+            self.clock.advance(self.injector.randint(0, 500))
             reports = self.engine.reports(self.clock.now_us())
             if reports:
                 self.inbox.append(Reported(None, reports))
             events = self._until_told()
             self._take(events)
             self.met["taken in during a commit"] += bool(events)
-        if not flights[0].effects.alone and self.dice.random() < 1 / 2:
-            flights.append(self._launch())
+        if not pending_commits[0].effects.alone and self.injector.random() < 1 / 2:
+            pending_commits.append(self._launch())
             self.met["a commit behind another one"] += 1
 
-    def _arrive(self, flight: Flight, told: Committed | None, death: Mishap | None) -> None:
+    def _arrive(self, pending: Flight, told: Committed | None, death: Mishap | None) -> None:
         """A commit is durable."""
-        effects = flight.effects
+        effects = pending.effects
         self.core.committed(effects)
-        self._written(flight)
+        self._written(pending)
         self.limited.committed(effects.works, self.known.handlers)
         die_here(death, Mishap.DEATH_COMMITTED)
-        self._seat(flight)
+        self._reservation(pending)
         self._let_go(effects, told, death)
         if effects.again:
             assert told is not None
@@ -229,8 +233,8 @@ class Driver:
     def _gathered(self) -> list[Event]:
         """What has come in; sometimes only the older part of it."""
         cut = len(self.inbox)
-        if cut > 1 and self.dice.random() < self.scenario.split:
-            cut = max(self._together, self.dice.randint(1, cut))
+        if cut > 1 and self.injector.random() < self.scenario.split:
+            cut = max(self._together, self.injector.randint(1, cut))
         self._together = 1
         events, self.inbox = self.inbox[:cut], self.inbox[cut:]
         for event in events:
@@ -251,26 +255,26 @@ class Driver:
         events, self.inbox = inbox[:cut], inbox[cut:]
         return events
 
-    def _rebuild(self, flights: list[Flight], error: Exception, *, written: bool) -> None:
+    def _rebuild(self, pending_commits: list[Flight], error: Exception, *, written: bool) -> None:
         """As the live loop does it: who waited is told that nobody knows, and the ledger is read again.
 
-        The first of `flights` failed, so those behind it did not take place.
+        The first of `pending_commits` failed, so those behind it did not take place.
         """
-        events = [event for flight in (*flights, self.next) for event in flight.events]
+        events = [event for pending in (*pending_commits, self.next) for event in pending.events]
         asked = {getattr(event, "token", None) for event in events} | set(self.core.unanswered())
         waiting = {token for token in asked if isinstance(token, int)}
-        replies = {reply.token for flight in flights for reply in flight.effects.replies}
+        replies = {reply.token for pending in pending_commits for reply in pending.effects.replies}
         silent = sorted(replies - waiting)
         require(not silent, Check.ANSWERED, "nobody would tell {}, whose replies were in the failed commit", silent)
         if written:
-            self._written(flights[0])
+            self._written(pending_commits[0])
         self.invariants.everything()
         old = self.core
         self.begin(self.ledger.reopen(self.clock.now_us()), died=False)
         heard = [report for event in events if isinstance(event, Reported) for report in event.reports]
         coming = [report for event in self.inbox if isinstance(event, Reported) for report in event.reports]
-        self.core.inherit(old, [flight.effects for flight in flights], reports=[*heard, *coming])
-        alive = self.core.heritage.alive
+        self.core.inherit(old, [pending.effects for pending in pending_commits], reports=[*heard, *coming])
+        alive = self.core.handover.alive
         rows = (self.tables.live.get(number) for number, _ in alive)
         self.met["a call runs on through a rebuild"] += sum(
             row is not None and row.state == State.RUNNING and (row.id, row.fence) in alive for row in rows
@@ -303,7 +307,7 @@ class Driver:
             self.invariants.leaving.batch(batch.id)
 
     def _dispatch(self, works: list[Work], told: Committed | None, death: Mishap | None) -> None:
-        cut = self.dice.randint(0, len(works)) if death == Mishap.DEATH_DISPATCHED else len(works)
+        cut = self.injector.randint(0, len(works)) if death == Mishap.DEATH_DISPATCHED else len(works)
         now_us = self.clock.now_us()
         self.occupancy.check_alone(works, now_us)
         for work in works[:cut]:
@@ -320,14 +324,14 @@ class Driver:
                 self.post(Reported(None, ends))
         die_here(death, Mishap.DEATH_DISPATCHED)
 
-    def _seat(self, flight: Flight) -> None:
-        self._hear(flight.events)
+    def _reservation(self, pending: Flight) -> None:
+        self._hear(pending.events)
         self.met["a call gives its slot away"] += self.occupancy.yielded
-        self.met["a call goes on"] += len(flight.effects.resumes)
-        self.met["a call is asked to make room"] += len(flight.effects.preempts)
-        self.occupancy.resume(flight.effects.resumes)
+        self.met["a call goes on"] += len(pending.effects.resumes)
+        self.met["a call is asked to make room"] += len(pending.effects.preempts)
+        self.occupancy.resume(pending.effects.resumes)
         keys = []
-        for work in flight.effects.works:
+        for work in pending.effects.works:
             row = self.tables.live.get(work.attempts[0].task)
             require(row is not None, Check.EFFECTS, "{} leaves and does not live", work)
             assert row is not None
@@ -340,7 +344,7 @@ class Driver:
             free = not shard.concurrency_key and not any(each.expires_us or each.body.deaths for each in tasks)
             self.met["a work beyond the slots"] += self.occupancy.check_room(work, slots, rows, free=free)
         self.occupancy.check_started(keys)
-        self.limited.started(flight.effects.works, self.occupancy, flight.now_us)
+        self.limited.started(pending.effects.works, self.occupancy, pending.now_us)
 
     def _hear(self, events: list[Event]) -> None:
         for event in events:
@@ -348,11 +352,11 @@ class Driver:
                 self.occupancy.hear(event.reports)
                 self.limited.hear(event.reports)
 
-    def _after(self, flight: Flight, *, did: bool) -> After:
+    def _after(self, pending: Flight, *, did: bool) -> After:
         return After(
             self.core,
-            flight.effects,
-            flight.effects.works[flight.decided :],
+            pending.effects,
+            pending.effects.works[pending.decided :],
             list(self._asked),
             bool(self._answers),
             did,
@@ -361,7 +365,7 @@ class Driver:
             self.known,
             self.occupancy,
             self.limited,
-            flight.now_us,
+            pending.now_us,
             self.scenario,
             self.held,
             self.only,

@@ -43,15 +43,15 @@ class Fate(Driver):
 
     def turn(self) -> None:
         """Reports come in, a step is taken when there is a reason for one, and time goes on."""
-        if not self.calm and self.dice.random() < self.scenario.death / 4:
+        if not self.calm and self.injector.random() < self.scenario.death / 4:
             self.die(Mishap.DEATH_IDLE)
-        elif not self.calm and self.dice.random() < self.scenario.takeover:
+        elif not self.calm and self.injector.random() < self.scenario.takeover:
             self.take_over()
-        elif not self.calm and self.dice.random() < self.scenario.commit_fault / 2:
+        elif not self.calm and self.injector.random() < self.scenario.commit_fault / 2:
             self.mishaps[Mishap.RENEWAL_FAILED] += 1
             self._rebuild([], LedgerUnavailable("simulated", "the renewal failed"), written=False)
         reports = self.engine.reports(self.clock.now_us())
-        if self.dice.random() < 0.1 or not self._next_us():
+        if self.injector.random() < 0.1 or not self._next_us():
             reports.extend(self._probe())
         if reports:
             self.inbox.append(Reported(None, reports))
@@ -62,7 +62,9 @@ class Fate(Driver):
 
     def step_or_die(self) -> None:
         """One step, in which the owner may die."""
-        death = self.dice.choice(AT_A_STEP) if not self.calm and self.dice.random() < self.scenario.death else None
+        death = (
+            self.injector.choice(AT_A_STEP) if not self.calm and self.injector.random() < self.scenario.death else None
+        )
         try:
             self.step(death)
         except OwnerDiedError:
@@ -71,10 +73,10 @@ class Fate(Driver):
 
     def fault(self, effects: Effects) -> bool | None:
         """As the dice say."""
-        if self.calm or not effects.commit.writes() or self.dice.random() >= self.scenario.commit_fault:
+        if self.calm or not effects.commit.writes() or self.injector.random() >= self.scenario.commit_fault:
             return None
         assert isinstance(self.ledger, SimLedger)
-        written = self.dice.random() < 1 / 2
+        written = self.injector.random() < 1 / 2
         self.ledger.fail_next(CommitFault.APPLIED if written else CommitFault.LOST)
         self.mishaps[Mishap.COMMIT_UNKNOWN if written else Mishap.COMMIT_LOST] += 1
         return written
@@ -83,11 +85,11 @@ class Fate(Driver):
         """As the dice say; once the faults have stopped, or the owner is about to stop, nobody comes any more."""
         if self.calm or self._closing:
             return
-        while self.dice.random() < self.scenario.overlap:
+        while self.injector.random() < self.scenario.overlap:
             self.passer_by()
-        if self.core.drafting and self.core.book.effects.works and self.dice.random() < 1 / 2:
+        if self.core.drafting and self.core.table.effects.works and self.injector.random() < 1 / 2:
             # Somebody meddles with what was decided and has not left.
-            self.meddler(self.dice.choice(self.core.book.effects.works).attempts[0].task)
+            self.meddler(self.injector.choice(self.core.table.effects.works).attempts[0].task)
 
     def die(self, how: Mishap) -> None:
         """The owner dies at once; what it had not committed is gone."""
@@ -97,7 +99,7 @@ class Fate(Driver):
         self.mishaps[Mishap.DEATH_PURGING] += BatchState.ABORTED in batches
         self.mishaps[Mishap.DEATH_SWEEPING] += any(component == "sweep" for component, _ in self.tables.facts)
         self.mishaps[Mishap.DEATH_TELLING] += bool(self.tables.releases)
-        self.restart(survives=self.dice.random() < self.scenario.engine_survives)
+        self.restart(survives=self.injector.random() < self.scenario.engine_survives)
 
     def recall(self) -> None:
         """Stop in good order and start again: what still runs goes back into the queue."""
@@ -123,12 +125,12 @@ class Fate(Driver):
             self.engine.stop()
         self.engine.bereft(self.clock.now_us())
         self._forget()
-        if self.dice.random() < self.scenario.visit:
+        if self.injector.random() < self.scenario.visit:
             self._visit()
         self._line_up()
         self.ledger = self._make_ledger(self.tables)
         if self.scenario.downtime_us:
-            self.clock.advance(self.dice.randint(0, self.scenario.downtime_us))
+            self.clock.advance(self.injector.randint(0, self.scenario.downtime_us))
         self.begin(self.ledger.open(self.clock.now_us(), "the next owner"), died=True)
 
     def take_over(self) -> None:
@@ -173,8 +175,8 @@ class Fate(Driver):
         self.known.lanes.update((lane.name, lane) for lane in LANES)
         if self.scenario.alarmed:
             self.alarms.declare()
-        self.specs = {spec.name: self.dice.choice(VARIANTS.get(spec.name, (spec,))) for spec in HANDLERS}
-        early = [spec for spec in self.specs.values() if spec.name != "late" and self.dice.random() < 0.8]
+        self.specs = {spec.name: self.injector.choice(VARIANTS.get(spec.name, (spec,))) for spec in HANDLERS}
+        early = [spec for spec in self.specs.values() if spec.name != "late" and self.injector.random() < 0.8]
         self.known.handlers.update((spec.name, spec) for spec in (*early, CALLER))
 
     def _visit(self) -> None:
@@ -200,10 +202,10 @@ class Fate(Driver):
     def _pass_time(self) -> None:
         now_us, next_us = self.clock.now_us(), self._next_us()
         if self.inbox or self.again:
-            self.clock.advance(self.dice.randint(0, 500))
-        elif next_us is not None and self.dice.random() < 0.7:
+            self.clock.advance(self.injector.randint(0, 500))
+        elif next_us is not None and self.injector.random() < 0.7:
             self.clock.reach(max(next_us, now_us + 1))
         elif next_us is None and self.calm:
             self.clock.advance(PROBE_US)
         else:
-            self.clock.advance(int(10 ** (self.dice.random() * 5.5)))
+            self.clock.advance(int(10 ** (self.injector.random() * 5.5)))

@@ -288,8 +288,8 @@ class Flows:
         """Nothing is left over."""
         left = [encode(run.id, "run") for run in self.unfinished()]
         require(not left, Check.DRAIN, "runs never end: {}", left)
-        require(not core.runs._courses, Check.MEMORY, "runs are still in memory")  # noqa: SLF001  # nothing else says it
-        require(not core.runs._sheets, Check.MEMORY, "plans are still in memory")  # noqa: SLF001  # nothing else says it
+        require(not core.runs._live_runs, Check.MEMORY, "runs are still in memory")  # noqa: SLF001  # nothing else says it
+        require(not core.runs._compiled_workflows, Check.MEMORY, "plans are still in memory")  # noqa: SLF001  # nothing else says it
 
     def _over(self, run: Run) -> None:
         self.met[f"a run ends: {RunState(run.state).name}"] += 1

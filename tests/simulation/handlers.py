@@ -28,17 +28,17 @@ def tag_of(payload: bytes) -> Tag:
 class Handlers:
     """Take some time, save a checkpoint now and then, may be stubborn; a result says which attempt it is from."""
 
-    def __init__(self, dice: Random, longest_us: int) -> None:
-        self._dice = dice
+    def __init__(self, injector: Random, longest_us: int) -> None:
+        self._injector = injector
         self._longest_us = longest_us
 
     def __call__(self, work: Work, attempt: Attempt) -> ScriptedOutcome:
-        dice = self._dice
+        injector = self._injector
         said = msgspec.json.encode((attempt.task, attempt.fence, tag_of(attempt.payload)))
         return ScriptedOutcome(
-            takes_us=dice.randint(0, self._longest_us),
+            takes_us=injector.randint(0, self._longest_us),
             result=said,
-            stubborn=dice.random() < 0.1,
-            fraction=dice.random() if dice.random() < 0.1 else None,
-            saved=said if dice.random() < 0.1 else None,
+            stubborn=injector.random() < 0.1,
+            fraction=injector.random() if injector.random() < 0.1 else None,
+            saved=said if injector.random() < 0.1 else None,
         )

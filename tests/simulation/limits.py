@@ -222,11 +222,11 @@ class Limited:
                 taken = self._missing(scope, unit, rate, after.now_us, at_most=True)
             if taken + _needs(after, start, unit, rate) > millionths(rate.burst or rate.amount):
                 return False
-        gate = _gates(after).gates.get(scope)
-        learner = None if gate is None else gate.learner
-        if gate is None or learner is None:
+        limiter = _limiters(after).limiters.get(scope)
+        learner = None if limiter is None else limiter.learner
+        if limiter is None or learner is None:
             return True
-        return learner.closed_us <= after.now_us and gate.running < gate.most
+        return learner.closed_us <= after.now_us and limiter.running < limiter.most
 
     def free_us(self, after: After, task: Task, shard: Shard, lane: str) -> int | None:
         """By when time alone lets a task start that lacks something of rates and nothing else; None: it does not."""
@@ -268,13 +268,18 @@ class Limited:
 
     def check(self, after: After) -> None:
         """The core counts as this does, and keeps nothing of what is over."""
-        for name, gate in _gates(after).gates.items():
+        for name, limiter in _limiters(after).limiters.items():
             calls = list(after.occupancy.under(name))
             counted = _held(calls, TASKS)
             require(
-                gate.running * 1_000_000 == counted, Check.LIMITS, "{}: {} run, not {}", name, gate.running, counted
+                limiter.running * 1_000_000 == counted,
+                Check.LIMITS,
+                "{}: {} run, not {}",
+                name,
+                limiter.running,
+                counted,
             )
-            for unit, used in gate.used.items():
+            for unit, used in limiter.used.items():
                 require(used == _held(calls, unit), Check.LIMITS, "{}: {} {}, not {}", name, used, unit, calls)
 
 
@@ -285,7 +290,7 @@ def excused(after: After, task: Task, shard: Shard, lane: str) -> bool:
     """
     core = after.core
     _, promised = core.cycle.promised.get(shard.concurrency_key, ((), 0))
-    for number in (promised, *(number for gate in _gates(after).of(shard, lane) for number in gate.queue)):
+    for number in (promised, *(number for limiter in _limiters(after).of(shard, lane) for number in limiter.queue)):
         window = core.executor.windows.get(number)
         place = None if window is None else window.place()
         if place is not None and place < (task.key, task.id):
@@ -296,7 +301,7 @@ def excused(after: After, task: Task, shard: Shard, lane: str) -> bool:
 def gated(after: After, shard: Shard, lane: str) -> bool:
     """Whether a shard waits for a limit."""
     window = after.core.executor.windows.get(shard.id)
-    return window is not None and window.parked == "limit" and bool(after.core.executor.slots.gates.of(shard, lane))
+    return window is not None and window.parked == "limit" and bool(after.core.executor.slots.limiters.of(shard, lane))
 
 
 def cost_of(options: Effective, unit: str) -> int:
@@ -312,10 +317,10 @@ def _needs(after: After, start: Start, unit: str, rate: Rate) -> int:
     return cost * max(1, min(after.known.handlers[start.shard.handler].batch_size, millionths(rate.burst) // cost))
 
 
-def _gates(after: After) -> Limiters:
-    gates = after.core.executor.slots.gates
-    assert isinstance(gates, Limiters)
-    return gates
+def _limiters(after: After) -> Limiters:
+    limiters = after.core.executor.slots.limiters
+    assert isinstance(limiters, Limiters)
+    return limiters
 
 
 def _held(calls: Iterable[Call], unit: str) -> int:

@@ -21,8 +21,8 @@ _UNSTARTED: Final = frozenset({State.PENDING, State.READY, State.PAUSED})
 
 def check_memory(after: After) -> None:
     """Every task in memory is as the ledger has it and is needed there; every running one is in memory."""
-    book, covers = after.core.book, after.core.executor.covers
-    for number, task in book.tasks.items():
+    table, covers = after.core.table, after.core.executor.covers
+    for number, task in table.tasks.items():
         row = after.tables.live.get(number)
         require(row is not None, Check.MEMORY, "{} is in memory and not live in the ledger", task)
         assert row is not None
@@ -33,7 +33,7 @@ def check_memory(after: After) -> None:
         poison = row.body.losses >= POISON_LOSSES
         require(not poison, Check.OUTCOME, "{} lives after {} lost workers", number, row.body.losses)
         if row.state == State.RUNNING:
-            require(number in book.tasks, Check.MEMORY, "{} runs and is not in memory", number)
+            require(number in table.tasks, Check.MEMORY, "{} runs and is not in memory", number)
 
 
 class RoomCheck:
@@ -45,15 +45,15 @@ class RoomCheck:
 
     def after(self, after: After) -> None:
         """Look at what the core holds beside tasks."""
-        book, executor, tables = after.core.book, after.core.executor, after.tables
+        table, executor, tables = after.core.table, after.core.executor, after.tables
         unfinished = tables.unfinished()
-        for number, batch in book.batches.items():
+        for number, batch in table.batches.items():
             # One batch after the other is deleted.
             needed = number in unfinished or (batch.state == BatchState.ABORTED and after.effects.commit.purged)
             require(needed, Check.MEMORY, "batch {} is over and in memory", batch)
-        stray = book.notes.keys() - book.tasks.keys()
+        stray = table.notes.keys() - table.tasks.keys()
         require(not stray, Check.MEMORY, "there are notes of {}, which are not in memory", stray)
-        told = book.telling.keys() - tables.releases.keys()
+        told = table.telling.keys() - tables.releases.keys()
         require(not told, Check.MEMORY, "dependents of {} are told, and it is over", told)
         live = {row.shard for row in tables.live.values()}
         live |= {shard.id for shard in tables.shards.values() if shard.batch in unfinished}
@@ -62,14 +62,14 @@ class RoomCheck:
         # The core looks before its commit, when what ends with it is there and what comes with it already, too.
         self._most, self._live = max(self._most, len(live | self._live)), live
         room = max(after.scenario.timers, 2 * self._most)
-        for what, count in (("shards", len(book.shards)), ("windows", len(executor.windows))):
+        for what, count in (("shards", len(table.shards)), ("windows", len(executor.windows))):
             require(count <= room, Check.MEMORY, "{} {} in memory, of {} at most", count, what, self._most)
 
 
 def check_pauses(after: After) -> None:
     """The facts of the ledger and the core's own set agree."""
     facts = {key for component, key in after.tables.facts if component == "pause"}
-    require(facts == after.core.book.paused, Check.PAUSES, "facts {}, memory {}", facts, after.core.book.paused)
+    require(facts == after.core.table.paused, Check.PAUSES, "facts {}, memory {}", facts, after.core.table.paused)
 
 
 def check_dependencies(after: After) -> None:

@@ -38,14 +38,14 @@ class Occupancy:
 
     def __init__(self) -> None:
         self._calls: dict[AttemptRef, Call] = {}
-        self._lent: dict[tuple[str, str], int] = {}
+        self._prefetch: dict[tuple[str, str], int] = {}
         self._most_lent: dict[tuple[str, str], int] = {}
 
     def forget(self) -> None:
         """Another core begins with nothing."""
         self._calls.clear()
         self.suspects = 0
-        self._lent.clear()
+        self._prefetch.clear()
         self._most_lent.clear()
 
     def take(self, work: Work, shard: Shard, resources: Amounts, deaths: int, now_us: int) -> None:
@@ -66,8 +66,8 @@ class Occupancy:
                     self.yielded += 1
             elif isinstance(report, Prefetch):
                 name = report.lane, report.handler
-                self._most_lent[name] = max(self._most_lent.get(name, 0), self._lent.get(name, 0), report.rows)
-                self._lent[name] = report.rows
+                self._most_lent[name] = max(self._most_lent.get(name, 0), self._prefetch.get(name, 0), report.rows)
+                self._prefetch[name] = report.rows
             elif isinstance(report, WorkerLost):
                 for ref in report.held:
                     self._leave(ref)
@@ -151,15 +151,15 @@ class Occupancy:
 
         `free`: it has no time to expire and no concurrency key, and was in flight at no death. True: it waits.
         """
-        lent = self._most_lent.get((work.lane, work.handler), 0) // rows
-        room = slots + (lent if free and not work.at_most_once else 0)
+        prefetch = self._most_lent.get((work.lane, work.handler), 0) // rows
+        room = slots + (prefetch if free and not work.at_most_once else 0)
         taken = self.taken()[work.lane]
-        require(taken <= room, Check.SLOTS, "{}: {} of {} and {} beyond", work, taken, slots, lent)
+        require(taken <= room, Check.SLOTS, "{}: {} of {} and {} beyond", work, taken, slots, prefetch)
         return taken > slots
 
     def check_started(self, keys: Iterable[str]) -> None:
         """What has just started is within the limits of its keys."""
-        self._most_lent = dict(self._lent)
+        self._most_lent = dict(self._prefetch)
         for key in keys:
             if key:
                 require(

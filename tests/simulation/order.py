@@ -62,8 +62,8 @@ class OrderCheck:
     def after(self, after: After) -> None:
         """Look at what the step started and at what it left waiting."""
         self._look(after)
-        slots, refs = after.core.executor.slots, after.core.executor.resting.refs()
-        turns = {ref: seat.turn for ref in refs if (seat := slots.seat(ref)) is not None}
+        slots, refs = after.core.executor.slots, after.core.executor.suspended.refs()
+        turns = {ref: reservation.turn for ref in refs if (reservation := slots.reservation(ref)) is not None}
         self._stood = {ref: (turn.key, turn.grade, turn.tenant) for ref, turn in turns.items() if turn is not None}
 
     def _look(self, after: After) -> None:
@@ -113,14 +113,14 @@ class OrderCheck:
         """A call that stopped at a checkpoint goes on before worse ones start; tenants that share take turns."""
         chosen, lifted = ordering(after), after.core.executor.yields.lifted
         shares = chosen is not None and chosen.fair is not None
-        for ref in after.core.executor.resting.refs():
-            seat = after.core.executor.slots.seat(ref)
-            if seat is None or seat.turn is None or seat.lane != lane:
+        for ref in after.core.executor.suspended.refs():
+            reservation = after.core.executor.slots.reservation(ref)
+            if reservation is None or reservation.turn is None or reservation.lane != lane:
                 continue
-            stands = [(seat.turn.key, seat.turn.grade, seat.turn.tenant)]
+            stands = [(reservation.turn.key, reservation.turn.grade, reservation.turn.tenant)]
             if ref in lifted:
                 # Perhaps only after this one had started: then it stood where it did before.
-                own = lifted[ref], seat.shard.grade, seat.shard.tenant
+                own = lifted[ref], reservation.shard.grade, reservation.shard.tenant
                 stands.append(self._stood.get(ref, own))
             goes_first = all(
                 grade >= shard.grade
@@ -142,10 +142,10 @@ class OrderCheck:
         for name, lane in after.known.lanes.items():
             kinds = best.get(name, {})
             idle = any(after.occupancy.room(lane, grade) > 0 for _, grade in kinds)
-            resting = after.core.executor.resting
-            assert isinstance(resting, SuspendedCalls)
-            if not {"lane:" + name, "all:*"} & after.core.book.paused:
-                rest = resting.best(name, partial(after.occupancy.room, lane))
+            suspended = after.core.executor.suspended
+            assert isinstance(suspended, SuspendedCalls)
+            if not {"lane:" + name, "all:*"} & after.core.table.paused:
+                rest = suspended.best(name, partial(after.occupancy.room, lane))
                 known = rest is None or name in asked
                 require(known, Check.IDLE, "{}: slots are free, and {} waits to go on", name, rest)
             patience = self._patience[name] = self._patience.get(name, 0) + 1 if idle else 0

@@ -44,29 +44,29 @@ class Purpose:
         self._changes = Changes(lambda: None)
         self._begun: dict[str, int] = {}
         self._actions: dict[int, bool] = {}
-        self.faculties = Faculties(self._changes)
+        self.component_set = Faculties(self._changes)
         self.met: Counter[str] = Counter()
 
-    def hub(self, opening: RecoveryState, *, died: bool) -> CoreComponents:
+    def components(self, opening: RecoveryState, *, died: bool) -> CoreComponents:
         """As `bootstrap` does it: a new process loads its components, a rebuilt core says again what may be lost."""
         if died:
             self._changes = Changes(lambda: None)
-            self.faculties = Faculties(self._changes)
+            self.component_set = Faculties(self._changes)
             for priority, goal in enumerate(_GOALS):
-                self.faculties.goals.add(goal, priority, cadence_s=CADENCE_US / 1e6)
-            self.faculties.optimizer.init(_STRATEGIES)
+                self.component_set.goals.add(goal, priority, cadence_s=CADENCE_US / 1e6)
+            self.component_set.optimizer.init(_STRATEGIES)
             self._changes.clear()
-            load(self.faculties, by_component(opening.facts))
+            load(self.component_set, by_component(opening.facts))
             self._begun.clear()
         else:
             self._changes.again()
             self._begun.clear()
-        return CoreComponents(self.faculties, self._changes, self._languages)
+        return CoreComponents(self.component_set, self._changes, self._languages)
 
     def finish(self) -> None:
         """Nothing more is wanted."""
-        for goal in list(self.faculties.goals.open()):
-            self.faculties.goals.finish(goal.id)
+        for goal in list(self.component_set.goals.open()):
+            self.component_set.goals.finish(goal.id)
 
     def check(self) -> None:
         """Each open plan waits for a task that lives; each goal has one plan at most, at its cadence."""
@@ -98,7 +98,7 @@ class Purpose:
         facts = [(*at, msgspec.json.decode(text)) for at, (text, _) in self._tables.facts.items()]
         loaded = Faculties(Changes(lambda: None))
         load(loaded, by_component(facts))
-        now, then = self.faculties, loaded
+        now, then = self.component_set, loaded
         require(list(now.goals.open()) == list(then.goals.open()), Check.GOALS, "goals are not as they are stored")
         require(now.state.snapshot() == then.state.snapshot(), Check.GOALS, "state is not as it is stored")
 

@@ -102,9 +102,9 @@ class HastyFate(Fate):
     """A driver that lets go before its commit."""
 
     def _launch(self) -> Flight:
-        flight = super()._launch()
-        self._let_go(flight.effects, None, None)
-        return flight
+        pending = super()._launch()
+        self._let_go(pending.effects, None, None)
+        return pending
 
 
 def _patched(owner: object, name: str, instead: object) -> Broken:
@@ -112,7 +112,7 @@ def _patched(owner: object, name: str, instead: object) -> Broken:
 
 
 def _no_fence(self: Any, ref: tuple[int, int]) -> Task | None:
-    task = self._book.tasks.get(ref[0])
+    task = self._table.tasks.get(ref[0])
     return task if task is not None and task.state == State.RUNNING else None
 
 
@@ -122,18 +122,18 @@ def _smaller_priority_first(self: Any) -> Plain:
 
 
 def _leave_twice(self: Any, ref: tuple[int, int], _: int | None) -> Any:
-    seat = self._seats.get(ref)
-    if seat is not None:
-        seat.left -= 1
-        self._taken[seat.lane] -= seat.left <= 0
-    return seat
+    reservation = self._reservations.get(ref)
+    if reservation is not None:
+        reservation.left -= 1
+        self._taken[reservation.lane] -= reservation.left <= 0
+    return reservation
 
 
 def _once_forgotten(self: Any, task: Task, reason: str) -> None:
     task.body.attempts -= 1
     task.body.flags |= Flag.STARTED
-    self.book.move(task, State.READY, reason, fence=True)
-    self.executor.offer(task, self.book.shards[task.shard])
+    self.table.move(task, State.READY, reason, fence=True)
+    self.executor.offer(task, self.table.shards[task.shard])
 
 
 def _forget_who_asked(self: Any, token: Any, value: object = None, error: Exception | None = None) -> None:
@@ -207,10 +207,10 @@ def _start_suspects(self: Any, *, held: bool) -> int:
     return 0
 
 
-def _rise_in_part(self: Any, seat: Any) -> None:
+def _rise_in_part(self: Any, reservation: Any) -> None:
     """The last attempt of a call leaves what it held taken."""
-    if seat.left:
-        _RISE(self, seat)
+    if reservation.left:
+        _RISE(self, reservation)
 
 
 def _loads_nothing(*_: object) -> None:
@@ -233,7 +233,7 @@ def _any_run() -> Iterator[None]:
 
 
 def _told_twice(self: Any) -> None:
-    self._book.owed *= 2
+    self._table.owed *= 2
     _TELL(self)
 
 
@@ -301,7 +301,7 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
     "a cancelled attempt keeps its fence": (
         {Check.HISTORY},
         "verbs",
-        _patched(TaskControl, "cancel", lambda self, task, reason: self._book.close(task, State.CANCELLED, reason)),
+        _patched(TaskControl, "cancel", lambda self, task, reason: self._table.close(task, State.CANCELLED, reason)),
     ),
     "who asked is forgotten before the commit": (
         {Check.ANSWERED},
@@ -342,7 +342,7 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
     "steps begin before what they depend on": (
         {Check.STEPS},
         "flows",
-        _patched(runs, "ready_again", lambda course: list(range(len(course.states)))),
+        _patched(runs, "ready_again", lambda live_run: list(range(len(live_run.states)))),
     ),
     "work of a run that does not go on is tried again": (
         {Check.STEPS},

@@ -44,7 +44,13 @@ class SmallExecutor(Executor):
 
 
 def small_core(
-    known: Known, scenario: Scenario, opening: RecoveryState, rng: Random, hub: CoreComponents | None, *, died: bool
+    known: Known,
+    scenario: Scenario,
+    opening: RecoveryState,
+    rng: Random,
+    components: CoreComponents | None,
+    *,
+    died: bool,
 ) -> Core:
     """As `assemble` makes it, with small windows; without a hub it only takes in and acts."""
     chosen = [value for component, key, value in opening.facts if (component, key) == reorder.ORDER]
@@ -54,7 +60,7 @@ def small_core(
         executor.lane(lane)
     for handler in known.handlers.values():
         executor.handler(handler)
-    made = Core(executor, opening, rng, hub=hub, died=died, recover=hub is not None)
+    made = Core(executor, opening, rng, components=components, died=died, recover=components is not None)
     made.runs.speak(LANGUAGE)
     return made
 

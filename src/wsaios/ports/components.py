@@ -192,7 +192,7 @@ class Changes:
 class CoreComponents(NamedTuple):
     """The five components and what they changed, and what triggers are read with (None: none fires)."""
 
-    faculties: ComponentSet
+    component_set: ComponentSet
     changes: Changes
     languages: TriggerParsers | None = None
 
@@ -205,9 +205,9 @@ def by_component(facts: Iterable[tuple[str, str, object]]) -> defaultdict[str, d
     return found
 
 
-def load(faculties: ComponentSet, facts: Mapping[str, Mapping[str, object]]) -> None:
+def load(component_set: ComponentSet, facts: Mapping[str, Mapping[str, object]]) -> None:
     """Give every component what the ledger has of it."""
-    faculties.goals.load(facts.get("goals", {}).items())
-    faculties.state.load(facts.get("state", {}).items())
-    faculties.relations.load(facts.get("relations", {}).items())
-    faculties.optimizer.load(facts.get("optimizer", {}).items())
+    component_set.goals.load(facts.get("goals", {}).items())
+    component_set.state.load(facts.get("state", {}).items())
+    component_set.relations.load(facts.get("relations", {}).items())
+    component_set.optimizer.load(facts.get("optimizer", {}).items())

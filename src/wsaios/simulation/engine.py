@@ -102,8 +102,8 @@ class SimEngine:
         lanes: Mapping[str, LaneSpec] | None = None,
         handlers: Container[str] | None = None,
     ) -> None:
-        self._dice = FaultInjector(rng, plan or FaultPlan())
-        self._pipe = FaultyChannel(self._dice)
+        self._injector = FaultInjector(rng, plan or FaultPlan())
+        self._pipe = FaultyChannel(self._injector)
         self._script = script
         self._lanes = lanes
         self._handlers = handlers
@@ -122,7 +122,7 @@ class SimEngine:
     @property
     def counts(self) -> Mapping[Fault, int]:
         """How often each fault has happened."""
-        return self._dice.counts
+        return self._injector.counts
 
     def take(self, works: Sequence[Work], now_us: int) -> list[Receipt]:
         """Take works, one receipt each; what was taken before is accepted and not run twice."""
@@ -147,7 +147,7 @@ class SimEngine:
             if call is None or call.phase > Phase.RUNNING:
                 continue
             call.named.add(ref)
-            if len(call.named) < len(call.attempts) or self._dice.roll(Fault.LOSE_CANCEL):
+            if len(call.named) < len(call.attempts) or self._injector.roll(Fault.LOSE_CANCEL):
                 continue
             if call.phase == Phase.WAITING or not (call.thread or call.stubborn):
                 self._end_all(call, now_us, Verdict.CANCELLED, Failure("Cancelled", "its end was asked for"))
@@ -187,14 +187,14 @@ class SimEngine:
 
     def calm(self, now_us: int) -> None:
         """No more faults: what was lost or withheld is reported after all, and everything once."""
-        self._dice.plan = FaultPlan()
+        self._injector.plan = FaultPlan()
         self._pipe.calm(now_us)
         lost, self._lost = self._lost, []
         for work in lost:
             fresh = self._fresh(work)
             if not fresh:
                 continue
-            if self._dice.rng.random() < 1 / 2:
+            if self._injector.rng.random() < 1 / 2:
                 self._admit(work, fresh, now_us)
             else:
                 held = [AttemptRef(attempt.task, attempt.fence) for attempt in fresh]
@@ -203,7 +203,7 @@ class SimEngine:
 
     def stop(self) -> None:
         """Forget everything; nothing is reported of what was taken before."""
-        self._pipe = FaultyChannel(self._dice)
+        self._pipe = FaultyChannel(self._injector)
         self._agenda.clear()
         self._lost.clear()
         for part in (self._calls, self._running, self._seen, self._queues, self._at_work, self._lent, self.occupied):
@@ -231,13 +231,13 @@ class SimEngine:
         fresh = self._fresh(work)
         if not fresh:
             return Receipt.ACCEPTED
-        if self._dice.roll(Fault.REJECT):
+        if self._injector.roll(Fault.REJECT):
             return Receipt.REJECTED
-        if self._dice.roll(Fault.LOSE_SUBMIT):
+        if self._injector.roll(Fault.LOSE_SUBMIT):
             self._lost.append(work)
-            return self._dice.rng.choice((Receipt.ACCEPTED, Receipt.UNKNOWN))
+            return self._injector.rng.choice((Receipt.ACCEPTED, Receipt.UNKNOWN))
         self._admit(work, fresh, now_us)
-        return Receipt.UNKNOWN if self._dice.roll(Fault.UNKNOWN) else Receipt.ACCEPTED
+        return Receipt.UNKNOWN if self._injector.roll(Fault.UNKNOWN) else Receipt.ACCEPTED
 
     def _fresh(self, work: Work) -> list[Attempt]:
         found = {AttemptRef(attempt.task, attempt.fence): attempt for attempt in work.attempts}
@@ -280,13 +280,13 @@ class SimEngine:
             if note is not None:
                 self._pipe.send(note, now_us)
         limit_us = None if call.work.timeout_s is None else int(call.work.timeout_s * 1_000_000)
-        if limit_us is not None and self._dice.roll(Fault.TIME_OUT):
+        if limit_us is not None and self._injector.roll(Fault.TIME_OUT):
             call.hung = True
-            call.stubborn = call.stubborn or self._dice.roll(Fault.STUCK)
+            call.stubborn = call.stubborn or self._injector.roll(Fault.STUCK)
         call.span_us = 0 if call.takes_us is None and self._released and not call.hung else call.takes_us
         call.limit_us = limit_us
         self._go(call, now_us)
-        if call.kind == "process" and self._dice.roll(Fault.GIVE_BACK):
+        if call.kind == "process" and self._injector.roll(Fault.GIVE_BACK):
             self._give_back(call.work.lane, now_us)
 
     def _go(self, call: SimCall, now_us: int) -> None:
@@ -338,32 +338,32 @@ class SimEngine:
 
     def _answer(self, work: Work, attempt: Attempt) -> ScriptedOutcome:
         usual = self._script(work, attempt)
-        if self._dice.roll(Fault.FAIL):
+        if self._injector.roll(Fault.FAIL):
             return ScriptedOutcome(
                 usual.takes_us, Verdict.FAILED, failure=Failure("SimulatedError", "as the dice said")
             )
-        if self._dice.roll(Fault.RETRY_AFTER):
-            return ScriptedOutcome(usual.takes_us, Verdict.RETRY_AFTER, retry_after_s=self._dice.rng.random() * 2)
-        if self._dice.roll(Fault.GIVE_UP):
+        if self._injector.roll(Fault.RETRY_AFTER):
+            return ScriptedOutcome(usual.takes_us, Verdict.RETRY_AFTER, retry_after_s=self._injector.rng.random() * 2)
+        if self._injector.roll(Fault.GIVE_UP):
             return ScriptedOutcome(usual.takes_us, Verdict.GIVEN_UP, failure=Failure("GiveUp", "as the dice said"))
         return usual
 
     def _end(self, call: SimCall, now_us: int) -> None:
         if call.phase != Phase.RUNNING:
             return
-        if len(self._running) > 1 and self._dice.roll(Fault.DIE_GROUP):
+        if len(self._running) > 1 and self._injector.roll(Fault.DIE_GROUP):
             others = [other for other in self._running if other is not call]
-            group = self._dice.rng.sample(others, min(len(others), self._dice.rng.randint(1, _GROUP)))
+            group = self._injector.rng.sample(others, min(len(others), self._injector.rng.randint(1, _GROUP)))
             self._die([call, *group], now_us)
-        elif self._dice.roll(Fault.CRASH_BATCH if len(call.attempts) > 1 else Fault.DIE):
+        elif self._injector.roll(Fault.CRASH_BATCH if len(call.attempts) > 1 else Fault.DIE):
             self._die([call], now_us)
         else:
             for attempt, answer in zip(call.attempts, call.answers, strict=True):
                 self._pipe.send(answer.end(attempt), now_us)
             lane, handler = call.work.lane, call.work.handler
-            if call.kind == "process" and self._dice.roll(Fault.LEND):
+            if call.kind == "process" and self._injector.roll(Fault.LEND):
                 self._lent.setdefault(lane, set()).add(handler)
-                self._pipe.send(Prefetch(lane, handler, self._dice.rng.randint(0, _LENT)), now_us)
+                self._pipe.send(Prefetch(lane, handler, self._injector.rng.randint(0, _LENT)), now_us)
             self._leave(call, now_us)
 
     def _die(self, calls: Sequence[SimCall], now_us: int) -> None:
@@ -383,7 +383,7 @@ class SimEngine:
         call.phase = Phase.TOLD
         del self._running[call]
         if call.hung or call.takes_us is not None:
-            self._plan(now_us + self._dice.span_us(*_PAUSE_US), self._free, call)
+            self._plan(now_us + self._injector.span_us(*_PAUSE_US), self._free, call)
 
     def _end_all(self, call: SimCall, now_us: int, verdict: Verdict, failure: Failure, *, freed: bool = True) -> None:
         for attempt in call.attempts:

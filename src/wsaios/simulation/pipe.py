@@ -16,8 +16,8 @@ _LATE_US: Final = (1, 500_000)
 class FaultyChannel:
     """Carries reports, and loses, doubles, delays and reorders them as the dice say."""
 
-    def __init__(self, dice: FaultInjector) -> None:
-        self._dice = dice
+    def __init__(self, injector: FaultInjector) -> None:
+        self._injector = injector
         self._number = count()
         self._under_way: list[tuple[int, int, bool, Report]] = []
         self._withheld: list[Report] = []
@@ -32,21 +32,21 @@ class FaultyChannel:
         elif isinstance(report, WorkerLost):
             for ref in report.held:
                 self._over.setdefault(ref.task, []).append(ref.fence)
-        if self._dice.roll(Fault.LOSE_REPORT):
+        if self._injector.roll(Fault.LOSE_REPORT):
             self._withheld.append(report)
             return
-        due_us = now_us + (self._dice.span_us(*_LATE_US) if self._dice.roll(Fault.DELAY) else 0)
+        due_us = now_us + (self._injector.span_us(*_LATE_US) if self._injector.roll(Fault.DELAY) else 0)
         self._push(due_us, report, genuine=True)
-        if self._dice.roll(Fault.DUPLICATE):
-            self._push(due_us + self._dice.span_us(*_LATE_US), report, genuine=False)
+        if self._injector.roll(Fault.DUPLICATE):
+            self._push(due_us + self._injector.span_us(*_LATE_US), report, genuine=False)
 
     def receive(self, now_us: int) -> list[Report]:
         """What has come by `now_us`."""
         reports: list[Report] = []
         while self._under_way and self._under_way[0][0] <= now_us:
             reports.append(heappop(self._under_way)[3])
-        if len(reports) > 1 and self._dice.roll(Fault.REORDER):
-            self._dice.rng.shuffle(reports)
+        if len(reports) > 1 and self._injector.roll(Fault.REORDER):
+            self._injector.rng.shuffle(reports)
         return reports
 
     def next_us(self) -> int | None:
@@ -69,10 +69,10 @@ class FaultyChannel:
     def _send_stale(self, report: Ended, now_us: int) -> None:
         # Only attempts that are over for their worker: a stale end of one that runs would free a slot that is taken.
         older = [fence for fence in self._over.get(report.task, ()) if fence < report.fence]
-        if older and self._dice.roll(Fault.STALE):
-            fence = self._dice.rng.choice(older)
+        if older and self._injector.roll(Fault.STALE):
+            fence = self._injector.rng.choice(older)
             stale = Ended(report.task, fence, Verdict.SUCCEEDED, STALE_RESULT)
-            self._push(now_us + self._dice.span_us(*_LATE_US), stale, genuine=False)
+            self._push(now_us + self._injector.span_us(*_LATE_US), stale, genuine=False)
 
     def _push(self, due_us: int, report: Report, *, genuine: bool) -> None:
         heappush(self._under_way, (due_us, next(self._number), genuine, report))

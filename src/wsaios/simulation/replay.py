@@ -145,7 +145,7 @@ class Replay:
     def _waits(self) -> bool:
         """Whether a task or a call waits for a slot; a call that yields keeps what it has of limits and keys."""
         executor = self._core.executor
-        return len(executor.resting) > 0 or any(
+        return len(executor.suspended) > 0 or any(
             window.parked not in {"limit", "key"} and window.place() is not None for window in executor.windows.values()
         )
 

@@ -63,7 +63,7 @@ class OfflineAccess:
         if ask.writes:
             if isinstance(ask, ActOn | LimitBy | OrderBy | TriggerAct | ListTriggers | SignalOn):
                 self._check(ask)
-            return await self.visit(lambda desk: desk.ask(ask), about=_about(ask))
+            return await self.visit(lambda dispatcher: dispatcher.ask(ask), about=_about(ask))
         reader = self.reader()
         try:
             return await reader.ask(ask)
@@ -121,8 +121,8 @@ class OfflineAccess:
     def _stop_reading(self) -> None:
         reading, self._reading = self._reading, None
         if reading is not None:
-            _, parts, desk = reading
-            desk.close()
+            _, parts, dispatcher = reading
+            dispatcher.close()
             parts.reader.stop()
             parts.ledger.close()
 
@@ -143,16 +143,16 @@ class OfflineAccess:
             self._fail(error)
             return
         parts.reader.start()
-        desk = Dispatcher(parts.service)
+        dispatcher = Dispatcher(parts.service)
         errands = [each for each in self._errands if (each.about == "runs") == on_runs]
         self._errands = deque(each for each in self._errands if (each.about == "runs") != on_runs)
         answers: list[Any] = [NotRunning("what would have written to the ledger")] * len(errands)
         try:
             if self._first is not None and any(each.about == "tasks" for each in errands):
                 await self._first(parts)
-            answers = await asyncio.gather(*(each.errand(desk) for each in errands), return_exceptions=True)
+            answers = await asyncio.gather(*(each.errand(dispatcher) for each in errands), return_exceptions=True)
         finally:
-            desk.close()
+            dispatcher.close()
             await parts.loop.stop()
             parts.reader.stop()
             # Told only now: whoever asked may start an owner next, which must not find this holder.

@@ -26,7 +26,7 @@ def without_fence() -> None:
     """Take any outcome for a running task, whichever attempt it came from."""
 
     def holder(self: Any, ref: tuple[int, int]) -> Task | None:
-        task: Task | None = self._book.tasks.get(ref[0])
+        task: Task | None = self._table.tasks.get(ref[0])
         return task if task is not None and task.state == State.RUNNING else None
 
     Reports._holder = holder  # type: ignore[method-assign]  # noqa: SLF001

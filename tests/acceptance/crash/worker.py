@@ -72,7 +72,7 @@ async def live(options: argparse.Namespace) -> None:
     await (drained(folder / "work.db") if address(folder).startswith("sqlite") else drained_there(address(folder)))
     core = scheduler._parts.loop.core  # noqa: SLF001  # no public figure says how many reports were refused
     assert core is not None
-    stale = core.book.counts["stale"]
+    stale = core.table.counts["stale"]
     await scheduler.stop()
     journal.append({"what": "over", "life": options.life, "stale": stale})
 

@@ -107,7 +107,7 @@ class _PowerFile(apsw.VFSFile):
         path = name.filename() if isinstance(name, apsw.URIFilename) else name
         self._disk = disk
         self._kind = "log" if path and path.endswith("-wal") else "file"
-        self._book = disk.files.setdefault(path, _File()) if path else _File()
+        self._table = disk.files.setdefault(path, _File()) if path else _File()
 
     def xWrite(self, data: bytes, offset: int) -> None:  # noqa: N802  # the name that apsw calls
         self._disk.operate(f"write {self._kind}")
@@ -123,8 +123,8 @@ class _PowerFile(apsw.VFSFile):
         self._disk.operate(f"sync {self._kind}")
         # The real file need not be synced: nobody cuts the power of this machine.
         if not self._disk.deaf and not self._disk.out:
-            self._book.synced()
+            self._table.synced()
 
     def _later(self, offset: int, data: bytes | None) -> None:
         if not self._disk.out:
-            self._book.pending.append((offset, data))
+            self._table.pending.append((offset, data))

@@ -100,7 +100,7 @@ async def test_an_event_whose_answer_was_lost_with_the_session_happens_once(
     async def silent(self: IntakeServer, number: int, body: bytes) -> None:
         question = self._decoder.decode(body)
         if isinstance(question, EmitEvent) and not lost:
-            await self._desk.ask(question)
+            await self._dispatcher.ask(question)
             lost.append("answer")
         else:
             await answer(self, number, body)

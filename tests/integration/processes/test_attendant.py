@@ -102,10 +102,10 @@ def test_who_stops_does_not_wait_for_slow_logging_beyond_its_time() -> None:
         return False
 
     with hearing(keep):
-        outlet = LogRelay("test", lambda: None)
+        log_relay = LogRelay("test", lambda: None)
         for text in [*["one of many"] * 5_000, "last"]:
-            outlet.log(LogMessage("handlers", logging.WARNING, text, "here.py", 1, None, {}))
-        outlet.close(time.monotonic() + 0.1)
+            log_relay.log(LogMessage("handlers", logging.WARNING, text, "here.py", 1, None, {}))
+        log_relay.close(time.monotonic() + 0.1)
         assert not told.is_set()
         slow.set()
         assert told.wait(60)

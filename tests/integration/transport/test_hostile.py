@@ -294,7 +294,7 @@ async def test_an_answer_may_be_late_while_the_scheduler_greets_others(
         greeted.release()
         return admit(hello)
 
-    served.door._host.desk = lambda: GatedDesk(served.service, gate)  # noqa: SLF001
+    served.door._host.dispatcher = lambda: GatedDesk(served.service, gate)  # noqa: SLF001
     served.door._host.admit = admitted  # noqa: SLF001
     async with served, AsyncClient(url) as client:
         asked = asyncio.create_task(client.flush())
@@ -308,7 +308,7 @@ async def test_an_answer_may_be_late_while_the_scheduler_greets_others(
 async def test_no_more_calls_are_taken_at_once_than_the_rules_say(ledger: Path) -> None:
     served, gate = Served(ledger, SessionLimits(requests=3)), Gate(3)
     # A scheduler that is slow to answer cannot be had on demand.
-    served.door._host.desk = lambda: GatedDesk(served.service, gate)  # noqa: SLF001
+    served.door._host.dispatcher = lambda: GatedDesk(served.service, gate)  # noqa: SLF001
     async with served:
         with Stranger(ledger) as stranger, Stranger(ledger) as other:
             stranger.say(hello(ledger))

@@ -65,8 +65,8 @@ class Stage:
         view = await run.wait(30)
         core = self.scheduler._parts.loop.core  # noqa: SLF001  # nothing else says what is left over in memory
         assert core is not None
-        assert not core.runs._courses  # noqa: SLF001  # the same
-        assert not core.book.tasks
+        assert not core.runs._live_runs  # noqa: SLF001  # the same
+        assert not core.table.tasks
         return view.state, {int(step.id[1:]): step.state for step in await run.steps()}
 
 

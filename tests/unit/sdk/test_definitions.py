@@ -44,13 +44,13 @@ class Shelf:
 
 
 async def test_a_version_that_fails_is_named_and_keeps_no_other_from_being_known() -> None:
-    shelf = Shelf()
+    ready_index = Shelf()
     versions = ["absent", "dump", "loads", "nothing"]
-    failed = await recall_handlers(shelf, (), cast("WorkflowService", shelf), shelf, versions)
-    assert (failed, shelf.handlers) == ({"absent", "dump", "nothing"}, ["json:loads"])
-    kinds = [(kind, version) for kind, version, _ in shelf.told]
+    failed = await recall_handlers(ready_index, (), cast("WorkflowService", ready_index), ready_index, versions)
+    assert (failed, ready_index.handlers) == ({"absent", "dump", "nothing"}, ["json:loads"])
+    kinds = [(kind, version) for kind, version, _ in ready_index.told]
     assert kinds == [("warning", "absent"), ("error", "dump"), ("warning", "nothing")]
-    assert shelf.told[1][2] == "OSError: no room"
+    assert ready_index.told[1][2] == "OSError: no room"
 
 
 async def test_what_failed_is_tried_again_with_the_next_run_and_not_with_each(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -32,11 +32,11 @@ class Executor(ReadyIndex):
 
     def __init__(self, ordering: Ordering) -> None:
         super().__init__()
-        self.queues = LimitArbiter(self.slots.gates, self.windows, self.options, self._slot_us)
+        self.arbiter = LimitArbiter(self.slots.limiters, self.windows, self.options, self._slot_us)
         self._choose(ordering)
-        self.lent = PrefetchAllowance()
+        self.prefetch = PrefetchAllowance()
         self.yields = Yields(self, lambda: self.ordering)
-        self.evictions = Preemption(self, self.yields, self.queues, self.options)
+        self.preemption = Preemption(self, self.yields, self.arbiter, self.options)
         self.forecast = Forecast(self)
         self.due = TimerWindow(due_of, complete=True)
         self.expiring = TimerWindow(expiry_of, complete=True)
@@ -64,22 +64,22 @@ class Executor(ReadyIndex):
         windows = [window for window in self.windows.values() if window.shard.handler == spec.name]
         for window in windows:
             # What it waits for may be another thing now.
-            self.queues.started(window)
+            self.arbiter.started(window)
             if window.parked in {"fill", "key", LIMIT}:
                 window.parked = ""
         self.settle(*windows)
 
     def limit(self, limits: Iterable[Limit]) -> None:
         """Have these limits from now on; one that bounds nothing removes the one of its name."""
-        self.slots.gates.set(limits)
+        self.slots.limiters.set(limits)
         self._let_go()
 
     def _own(self, limit: Limit) -> None:
-        if self.slots.gates.own(limit):
+        if self.slots.limiters.own(limit):
             self._let_go()
 
     def _let_go(self) -> None:
-        for window in self.queues.let_go():
+        for window in self.arbiter.let_go():
             self.unpark(window)
 
     def _slot_us(self, lane: str, grade: int, now_us: int) -> int:
@@ -87,14 +87,14 @@ class Executor(ReadyIndex):
         slots = self.slots
         if slots.room(lane, grade) > 0:
             return now_us
-        seats = (seat for ref in slots if (seat := slots.seat(ref)) is not None)
-        here = [seat for seat in seats if seat.lane == lane and not seat.away]
+        reservations = (reservation for ref in slots if (reservation := slots.reservation(ref)) is not None)
+        here = [reservation for reservation in reservations if reservation.lane == lane and not reservation.away]
         if self.kinds[lane] != "async" and any(
-            seat.turn is not None and seat.turn.asked_us is not None for seat in here
+            reservation.turn is not None and reservation.turn.asked_us is not None for reservation in here
         ):
             # A process ends at once for what is better.
             return now_us
-        return first_end_us(here, now_us, self.meter.run_us)
+        return first_end_us(here, now_us, self.timings.run_us)
 
     def order(self, ordering: Ordering) -> None:
         """Give places by another policy from now on, and let tenants share or not."""
@@ -116,9 +116,9 @@ class Executor(ReadyIndex):
 
     def _choose(self, ordering: Ordering) -> None:
         self.ordering, self._plain = ordering, plain(ordering)
-        self.meter.shares = ordering.fair is not None
-        self.queues.waiting.share(None if ordering.fair is None else self._had)
-        self.meter.uses = isinstance(ordering.policy, Multifactor) and ordering.policy.share > 0
+        self.timings.shares = ordering.fair is not None
+        self.arbiter.waiting.share(None if ordering.fair is None else self._had)
+        self.timings.uses = isinstance(ordering.policy, Multifactor) and ordering.policy.share > 0
 
     def _had(self, lane: str) -> Callable[[str], float]:
         return (self.lanes[lane].shares or TenantShares({})).counter
@@ -131,18 +131,18 @@ class Executor(ReadyIndex):
         """The place of a task within its shard, by the policy and what was measured."""
         if self._plain is not None:
             return self._plain(body.priority, body.accepted_us)
-        meter, handler = self.meter, shard.handler
-        measured = meter.run_us(handler), meter.cost(handler), body.depth, meter.share(shard.tenant, now_us)
+        timings, handler = self.timings, shard.handler
+        measured = timings.run_us(handler), timings.cost(handler), body.depth, timings.share(shard.tenant, now_us)
         facts = Facts(body.priority, body.accepted_us, body.deadline_us, *measured, 0, body.path_us, body.elapsed_us)
         return self.ordering.policy.key(facts)
 
     def lane_us(self, lane: str, handler: str = "") -> float | None:
         """How long a call in the lane has held its slot lately, of this handler if one has; None: none has ended."""
-        return self.meter.lane_us(lane, handler)
+        return self.timings.lane_us(lane, handler)
 
     def run_us(self, handler: str) -> int:
         """How long a call of the handler has taken lately; 0: none has ended."""
-        return self.meter.run_us(handler)
+        return self.timings.run_us(handler)
 
     def options(self, task: Task, handler: str) -> Effective:
         """The options that apply to a task of that handler."""
@@ -165,7 +165,7 @@ class Executor(ReadyIndex):
         if window.add(task, was):
             self.touch(window)
             if window.parked == LIMIT and (was is not None or window.head() is task):
-                self.queues.left(shard.id)
+                self.arbiter.left(shard.id)
             if window.parked == "fill" or (window.parked == "key" and window.head() is task):
                 window.parked = ""
                 self.awake(window)

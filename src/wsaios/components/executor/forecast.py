@@ -17,8 +17,8 @@ from wsaios.ports.ledger import LAST, Rows
 class Forecast:
     """Guesses by the counters of the tenants, and by how long calls have taken."""
 
-    def __init__(self, shelf: ReadyIndex) -> None:
-        self._shelf = shelf
+    def __init__(self, ready_index: ReadyIndex) -> None:
+        self._ready_index = ready_index
 
     def others_before(
         self, lane: str, shard: Shard, place: Place, own: int, windows: Iterable[ShardWindow], rests: Mapping[str, int]
@@ -28,7 +28,7 @@ class Forecast:
         Between classes of work the place counts as well, as in `passes`. What of a tenant is not in memory the ledger
         has to count. `rests` are its calls that wait to go on.
         """
-        shares = self._shelf.lanes[lane].shares
+        shares = self._ready_index.lanes[lane].shares
         if shares is None:
             return 0, []
         mine: list[ShardWindow] = []
@@ -59,36 +59,42 @@ class Forecast:
 
     def under(self, name: str, options: Effective, handler: str, ahead: tuple[int, int], now_us: int) -> float | None:
         """In how many µs a limit lets a task start behind so many (tasks, calls) like it; None: nobody knows."""
-        gate, (tasks, calls) = self._shelf.slots.gates.gates.get(name), ahead
-        if gate is None or gate.never(options) is not None:
+        limiter, (tasks, calls) = self._ready_index.slots.limiters.limiters.get(name), ahead
+        if limiter is None or limiter.never(options) is not None:
             return None
-        fit = [gate.capacities[unit] // amount for unit, amount in options.resources if unit in gate.capacities]
-        waits = [0.0 if gate.learner is None else max(0.0, gate.learner.closed_us - now_us)]
-        for unit, rate in gate.rates.items():
+        fit = [limiter.capacities[unit] // amount for unit, amount in options.resources if unit in limiter.capacities]
+        waits = [0.0 if limiter.learner is None else max(0.0, limiter.learner.closed_us - now_us)]
+        for unit, rate in limiter.rates.items():
             amount = cost_of(options, unit) * (1 + (calls if unit == REQUESTS else tasks))
             if rate.held and amount > rate.limit - rate.held:
                 return None
             waits.append(rate.through_us(max(1, amount), now_us) - now_us)
-        places = min([gate.most, *fit])
-        lacks = set(gate.lacks(options, now_us)).difference(gate.rates)
-        ends = calls + 1 - (0 if lacks else max(1, places - gate.running))
-        ends_us = self._ends_us(gate.seats, handler, ends, places, now_us)
+        places = min([limiter.most, *fit])
+        lacks = set(limiter.lacks(options, now_us)).difference(limiter.rates)
+        ends = calls + 1 - (0 if lacks else max(1, places - limiter.running))
+        ends_us = self._ends_us(limiter.reservations, handler, ends, places, now_us)
         return None if ends_us is None else max(ends_us, *waits)
 
     def keyed(self, key: str, options: Effective, handler: str, ahead: tuple[int, int], now_us: int) -> float | None:
         """The same of a concurrency key."""
-        slots, places = self._shelf.slots, options.concurrency_limit
-        seats = [seat for ref in slots if (seat := slots.seat(ref)) is not None and seat.key == key]
-        return self._ends_us(seats, handler, ahead[0] + 1 - slots.key_room(key, places), places, now_us)
+        slots, places = self._ready_index.slots, options.concurrency_limit
+        reservations = [
+            reservation
+            for ref in slots
+            if (reservation := slots.reservation(ref)) is not None and reservation.key == key
+        ]
+        return self._ends_us(reservations, handler, ahead[0] + 1 - slots.key_room(key, places), places, now_us)
 
     def _ends_us(
-        self, seats: Collection[Reservation], handler: str, ends: int, places: int, now_us: int
+        self, reservations: Collection[Reservation], handler: str, ends: int, places: int, now_us: int
     ) -> float | None:
         """How long so many ends take on so many places, where calls last like these, or like those of the handler."""
         if ends <= 0:
             return 0.0
-        run_us = self._shelf.meter.run_us
-        took = [(run_us(seat.shard.handler), now_us - seat.since_us) for seat in seats] or [(run_us(handler), 0)]
+        run_us = self._ready_index.timings.run_us
+        took = [(run_us(reservation.shard.handler), now_us - reservation.since_us) for reservation in reservations] or [
+            (run_us(handler), 0)
+        ]
         if not all(usual_us for usual_us, _ in took):
             return None
         return ends / (places * _mean([1 / max(each) for each in took]))
@@ -107,7 +113,7 @@ class Forecast:
 
     def _calls_us(self, windows: Iterable[ShardWindow], until: Place) -> Iterator[float]:
         """How long each of the tasks in memory that stand before this place is expected to run, the first one first."""
-        expected = self._shelf.meter.expected_us
+        expected = self._ready_index.timings.expected_us
         rows = merge(*(zip(each, repeat(expected(each.shard.handler))) for each in windows))
         return (us for _, us in takewhile(lambda row: row[0] < until, rows))
 

@@ -35,11 +35,11 @@ class Preemption:
     """Who may have to make room, and who must."""
 
     def __init__(
-        self, shelf: ReadyIndex, yields: Yields, queues: LimitArbiter, options: Callable[[Task, str], Effective]
+        self, ready_index: ReadyIndex, yields: Yields, arbiter: LimitArbiter, options: Callable[[Task, str], Effective]
     ) -> None:
-        self._queues = queues
+        self._arbiter = arbiter
         self._options = options
-        self._shelf = shelf
+        self._ready_index = ready_index
         self._yields = yields
         self.preemptible: dict[str, dict[Ref, None]] = {}
         self._again_us: int | None = None
@@ -57,13 +57,15 @@ class Preemption:
 
     def add(self, lane: str, ref: Ref, key: int) -> None:
         """A call that stood at `key` began, and may have to give its slot to work of a higher class."""
-        seat = self._shelf.slots.seat(ref)
-        if seat is not None:
-            seat.turn = YieldState(key, seat.shard.grade, seat.shard.tenant)
-        seats = self.preemptible.setdefault(lane, {})
-        seats[ref] = None
-        if len(seats) > _SLACK + 2 * self._shelf.slots.slots(lane):
-            self.preemptible[lane] = {ref: None for ref in seats if self._shelf.slots.seat(ref) is not None}
+        reservation = self._ready_index.slots.reservation(ref)
+        if reservation is not None:
+            reservation.turn = YieldState(key, reservation.shard.grade, reservation.shard.tenant)
+        reservations = self.preemptible.setdefault(lane, {})
+        reservations[ref] = None
+        if len(reservations) > _SLACK + 2 * self._ready_index.slots.slots(lane):
+            self.preemptible[lane] = {
+                ref: None for ref in reservations if self._ready_index.slots.reservation(ref) is not None
+            }
 
     def next_us(self) -> int | None:
         """When another call is to be asked, where one that was asked did not react; None: never."""
@@ -76,15 +78,15 @@ class Preemption:
         """
         if not self._look(lane, now_us):
             return
-        line = self._shelf.lanes[lane]
+        line = self._ready_index.lanes[lane]
         first: Head | None = None
         while (head := line.best()) is not None and head != first:
             first = head
-            yield self._shelf.windows[head[2]]
+            yield self._ready_index.windows[head[2]]
         # Of the lowest class that may still be asked: what is no better finds nobody.
         for other in sorted(line.above(self._found[0].grade)) if first is not None and self._found else ():
             if other != first:
-                yield self._shelf.windows[other[2]]
+                yield self._ready_index.windows[other[2]]
 
     def begin(self) -> None:
         """Look at all lanes anew."""
@@ -101,10 +103,10 @@ class Preemption:
         claim = self._yields.claim(lane, window)
         if claim.goes_on and ahead:
             return [], False
-        room = max(0, self._shelf.slots.room(lane, claim.grade))
+        room = max(0, self._ready_index.slots.room(lane, claim.grade))
         wanted = ahead + (1 if claim.goes_on else calls) - room - self._coming
         chosen = self._choose(claim, wanted)
-        sure = self._shelf.kinds[lane] != "async"
+        sure = self._ready_index.kinds[lane] != "async"
         self._coming += len(chosen)
         if chosen:
             self._soonest_us = min(self._soonest_us or now_us + PATIENCE_US, now_us + PATIENCE_US)
@@ -117,57 +119,63 @@ class Preemption:
 
         Only the best that waits for a limit is served, and only where it can start as soon as they have ended.
         """
-        shelf, queues = self._shelf, self._queues
-        refs = (ref for lane, each in self.preemptible.items() if shelf.kinds[lane] != "async" for ref in each)
-        seats = [seat for ref in refs if (seat := shelf.slots.seat(ref)) is not None]
-        for gate in dict.fromkeys(gate for seat in seats for gate in queues.gates.of(seat.shard, seat.lane)):
-            firsts = [each for line in queues.waiting.lines(gate) for each in islice(filter(queues.heeds, line), 1)]
+        ready_index, arbiter = self._ready_index, self._arbiter
+        refs = (ref for lane, each in self.preemptible.items() if ready_index.kinds[lane] != "async" for ref in each)
+        reservations = [reservation for ref in refs if (reservation := ready_index.slots.reservation(ref)) is not None]
+        for limiter in dict.fromkeys(
+            limiter
+            for reservation in reservations
+            for limiter in arbiter.limiters.of(reservation.shard, reservation.lane)
+        ):
+            firsts = [
+                each for line in arbiter.waiting.lines(limiter) for each in islice(filter(arbiter.heeds, line), 1)
+            ]
             window = min(firsts, key=lambda each: each.place() or each.bound, default=None)
-            if window is not None and (victims := self._in_the_way(window, seats, now_us)):
-                return window, [(seat.lane, seat.refs[0]) for seat in victims]
+            if window is not None and (victims := self._in_the_way(window, reservations, now_us)):
+                return window, [(reservation.lane, reservation.refs[0]) for reservation in victims]
         return None
 
-    def _in_the_way(self, window: ShardWindow, seats: list[Reservation], now_us: int) -> list[Reservation]:
+    def _in_the_way(self, window: ShardWindow, reservations: list[Reservation], now_us: int) -> list[Reservation]:
         """Those that must end for the first of a window, beside those that do; the highest and oldest are spared."""
-        head, shard, slots = window.head(), window.shard, self._shelf.slots
+        head, shard, slots = window.head(), window.shard, self._ready_index.slots
         if head is None:
             return []
         options, key = self._options(head, shard.handler), shard.concurrency_key
-        turns = [(seat, seat.turn) for seat in seats if seat.turn is not None]
-        ending = [seat for seat, turn in turns if turn.asked_us is not None]
-        below = [seat for seat, turn in turns if turn.grade < shard.grade and turn.key > head.key]
+        turns = [(reservation, reservation.turn) for reservation in reservations if reservation.turn is not None]
+        ending = [reservation for reservation, turn in turns if turn.asked_us is not None]
+        below = [reservation for reservation, turn in turns if turn.grade < shard.grade and turn.key > head.key]
 
         def enough(victims: list[Reservation]) -> bool:
             over = {*ending, *victims}
-            room = slots.room(window.lane, shard.grade) + sum(seat.lane == window.lane for seat in over)
-            return room > 0 and self._queues.fits(shard, window.lane, options, now_us, after=over)
+            room = slots.room(window.lane, shard.grade) + sum(reservation.lane == window.lane for reservation in over)
+            return room > 0 and self._arbiter.fits(shard, window.lane, options, now_us, after=over)
 
         if not below or (key and slots.key_room(key, options.concurrency_limit) <= 0) or not enough(below):
             return []
-        for spared in sorted(below, key=lambda seat: (-seat.shard.grade, seat.since_us)):
-            others = [seat for seat in below if seat is not spared]
+        for spared in sorted(below, key=lambda reservation: (-reservation.shard.grade, reservation.since_us)):
+            others = [reservation for reservation in below if reservation is not spared]
             below = others if enough(others) else below
         return below
 
     def _look(self, lane: str, now_us: int) -> bool:
         """Who of a lane may be asked, and how many are on their way; whether there are any."""
-        seats, found, slots = self.preemptible.get(lane, {}), list[_Candidate](), self._shelf.slots
+        reservations, found, slots = self.preemptible.get(lane, {}), list[_Candidate](), self._ready_index.slots
         # A process that was told to end ends; a coroutine may be long on its way to its next checkpoint.
-        sure = self._shelf.kinds[lane] != "async"
+        sure = self._ready_index.kinds[lane] != "async"
         coming = list[int]()
-        for ref in list(seats):
-            seat = slots.seat(ref)
-            if seat is None:
-                del seats[ref]
-            elif (turn := seat.turn) is None or seat.away:
+        for ref in list(reservations):
+            reservation = slots.reservation(ref)
+            if reservation is None:
+                del reservations[ref]
+            elif (turn := reservation.turn) is None or reservation.away:
                 continue
             elif turn.asked_us is None:
-                found.append(_Candidate(turn.grade, -seat.since_us, ref, turn.key))
+                found.append(_Candidate(turn.grade, -reservation.since_us, ref, turn.key))
             elif sure or turn.asked_us + PATIENCE_US > now_us:
                 coming.append(turn.asked_us + PATIENCE_US)
         self._found, self._coming = sorted(found), len(coming)
         self._soonest_us = min(coming, default=0)
-        return bool(seats)
+        return bool(reservations)
 
     def _choose(self, claim: SlotClaim, wanted: int) -> "list[_Candidate]":
         """The first so many of those that may be asked for this."""

@@ -23,9 +23,9 @@ class ReadyIndex:
         self.handlers: dict[str, HandlerSpec] = {}
         self.windows: dict[int, ShardWindow] = {}
         self.lanes: dict[str, LaneQueue] = {}
-        self.meter = Timings(self.lanes.get)
-        self.slots = Slots(self.meter)
-        self.resting = SuspendedCalls()
+        self.timings = Timings(self.lanes.get)
+        self.slots = Slots(self.timings)
+        self.suspended = SuspendedCalls()
         self.kinds: dict[str, LaneKind] = {}
         self.queue_slots: dict[str, int] = {}
         self._touched: dict[int, ShardWindow] = {}
@@ -66,8 +66,8 @@ class ReadyIndex:
         """The lanes with a window that may have something to start, the one that came first in front."""
         # Many lanes may be there, and few in use: what a step costs must not depend on those that are not.
         self._awake = awake = set(filter(self.lanes.__getitem__, self._awake))
-        if self.resting:
-            awake.update(self.resting.lanes())
+        if self.suspended:
+            awake.update(self.suspended.lanes())
         return sorted(awake, key=self._numbers.__getitem__) if len(awake) > 1 else list(awake)
 
     def choose(self, lane: str) -> ShardWindow | None:
@@ -84,7 +84,7 @@ class ReadyIndex:
         line = self.lanes[lane]
         if line.sole is not None and lane not in self.slots.reserved:
             return Span(line.sole.after_best(), None)
-        return line.span(partial(self.meter.expected_us, handler), self.room_of(lane))
+        return line.span(partial(self.timings.expected_us, handler), self.room_of(lane))
 
     def room_of(self, lane: str) -> Callable[[int], int] | None:
         """How many slots a class of work may take now; None: all that are free."""

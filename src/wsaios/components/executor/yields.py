@@ -12,8 +12,8 @@ from wsaios.kernel.task import Shard, Task
 class Yields:
     """Who stops at a checkpoint, and who goes on next."""
 
-    def __init__(self, shelf: ReadyIndex, ordering: Callable[[], Ordering]) -> None:
-        self._shelf = shelf
+    def __init__(self, ready_index: ReadyIndex, ordering: Callable[[], Ordering]) -> None:
+        self._ready_index = ready_index
         self._ordering = ordering
         self.rested = False
         self.lifted: dict[Ref, int] = {}
@@ -24,34 +24,36 @@ class Yields:
         Who used up the time of his level sinks to the next; who was asked to yield keeps his place. `task` is the first
         that it still runs for.
         """
-        seat = self._shelf.slots.seat(ref)
-        if seat is None or seat.away & SUSPENDED:
+        reservation = self._ready_index.slots.reservation(ref)
+        if reservation is None or reservation.away & SUSPENDED:
             return
-        turn = seat.turn
+        turn = reservation.turn
         if turn is None:
-            turn = seat.turn = YieldState(task.key, shard.grade, shard.tenant)
+            turn = reservation.turn = YieldState(task.key, shard.grade, shard.tenant)
         if used_up and self.quantum_us() is not None:
             turn.level += 1
             body, handler = task.body, shard.handler
-            facts = Facts(body.priority, now_us, body.deadline_us, self._shelf.meter.run_us(handler), level=turn.level)
+            facts = Facts(
+                body.priority, now_us, body.deadline_us, self._ready_index.timings.run_us(handler), level=turn.level
+            )
             turn.key, turn.grade = self._ordering().policy.key(facts), shard.grade
             self.lifted.pop(ref, None)
         turn.asked_us, self.rested = None, True
-        self._shelf.slots.stand(ref, aside=True, now_us=now_us, why=SUSPENDED)
+        self._ready_index.slots.stand(ref, aside=True, now_us=now_us, why=SUSPENDED)
         self._line_up(ref, turn)
 
     def goes_on(self, ref: Ref, now_us: int) -> int | None:
         """A call that rested takes a slot; for how long until it yields again, µs."""
-        slots = self._shelf.slots
-        self._shelf.resting.leave(ref)
+        slots = self._ready_index.slots
+        self._ready_index.suspended.leave(ref)
         slots.stand(ref, aside=False, now_us=now_us, why=SUSPENDED)
-        seat = slots.seat(ref)
-        if seat is None:
+        reservation = slots.reservation(ref)
+        if reservation is None:
             return None
-        line = self._shelf.lanes.get(seat.lane)
+        line = self._ready_index.lanes.get(reservation.lane)
         if line is not None and line.shares is not None:
-            line.shares.reach(seat.shard.tenant)
-        return self.quantum_us(0 if seat.turn is None else seat.turn.level)
+            line.shares.reach(reservation.shard.tenant)
+        return self.quantum_us(0 if reservation.turn is None else reservation.turn.level)
 
     def renew(self, ref: Ref, key: int) -> None:
         """Give a running call another place from which it may go on, at the top level."""
@@ -62,9 +64,9 @@ class Yields:
 
     def lift(self, ref: Ref, key: int, grade: int, tenant: str) -> None:
         """Have a call go on from the place, in the class and in the turn of a better task, until it is let down."""
-        seat = self._shelf.slots.seat(ref)
-        if seat is not None and seat.turn is not None:
-            self.lifted.setdefault(ref, seat.turn.key)
+        reservation = self._ready_index.slots.reservation(ref)
+        if reservation is not None and reservation.turn is not None:
+            self.lifted.setdefault(ref, reservation.turn.key)
             self._stand(ref, key, grade, tenant)
 
     def let_down(self, ref: Ref) -> None:
@@ -73,22 +75,27 @@ class Yields:
 
     def _stand(self, ref: Ref, key: int, grade: int = 0, tenant: str = "") -> YieldState | None:
         """From now on a call has this place, in this class of work or its own, if that is higher, and in this turn."""
-        seat = self._shelf.slots.seat(ref)
-        if seat is None or seat.turn is None:
+        reservation = self._ready_index.slots.reservation(ref)
+        if reservation is None or reservation.turn is None:
             return None
-        turn = seat.turn
-        turn.key, turn.grade, turn.tenant = key, max(grade, seat.shard.grade), tenant or seat.shard.tenant
-        if ref in self._shelf.resting:
+        turn = reservation.turn
+        turn.key, turn.grade, turn.tenant = key, max(grade, reservation.shard.grade), tenant or reservation.shard.tenant
+        if ref in self._ready_index.suspended:
             self._line_up(ref, turn)
         return turn
 
     def inherit(self, old: "Yields") -> None:
         """Take over which calls stand in line: by the ordering of now."""
         self.lifted = old.lifted
-        for ref in self._shelf.slots:
-            seat = self._shelf.slots.seat(ref)
-            if seat is not None and ref == seat.refs[0] and seat.away & SUSPENDED and seat.turn is not None:
-                self._line_up(ref, seat.turn)
+        for ref in self._ready_index.slots:
+            reservation = self._ready_index.slots.reservation(ref)
+            if (
+                reservation is not None
+                and ref == reservation.refs[0]
+                and reservation.away & SUSPENDED
+                and reservation.turn is not None
+            ):
+                self._line_up(ref, reservation.turn)
 
     def returns(self, lane: str) -> SuspendedCall | None:
         """The call that goes on next in a lane, if it comes before all that has not begun.
@@ -96,7 +103,7 @@ class Yields:
         In its own class of work it may have to let another tenant go first; between the classes the place decides.
         """
         firsts = self._firsts(lane)
-        return self._next(lane, self._shelf.choose(lane) if firsts else None, firsts)
+        return self._next(lane, self._ready_index.choose(lane) if firsts else None, firsts)
 
     def _next(self, lane: str, window: ShardWindow | None, firsts: dict[int, SuspendedCall]) -> SuspendedCall | None:
         place = None if window is None else window.place()
@@ -110,9 +117,9 @@ class Yields:
 
     def _precedes(self, rest: SuspendedCall, place: tuple[int, int], tenant: str, lane: str) -> bool:
         """Whether a call goes on before a task of this tenant, of the same class of work, begins."""
-        seat, shares = self._shelf.slots.seat(rest.ref), self._shelf.lanes[lane].shares
-        if shares is not None and seat is not None and seat.turn is not None:
-            had, has = shares.counter(seat.turn.tenant), shares.counter(tenant)
+        reservation, shares = self._ready_index.slots.reservation(rest.ref), self._ready_index.lanes[lane].shares
+        if shares is not None and reservation is not None and reservation.turn is not None:
+            had, has = shares.counter(reservation.turn.tenant), shares.counter(tenant)
             if had != has:
                 return had < has
         return rest.place < place
@@ -124,7 +131,7 @@ class Yields:
             return span
         until, most = span
         # Among tenants that share, whose turn it is changes with every task.
-        most = 1 if self._shelf.lanes[lane].shares is not None else most
+        most = 1 if self._ready_index.lanes[lane].shares is not None else most
         return Span(rest.place if until is None else min(until, rest.place), most)
 
     def claim(self, lane: str, window: ShardWindow) -> SlotClaim:
@@ -132,20 +139,22 @@ class Yields:
         rest, head = self._next(lane, window, self._firsts(lane, free=False)), window.head()
         if rest is None:
             return SlotClaim(window.shard.grade, 0 if head is None else head.key, goes_on=False)
-        seat = self._shelf.slots.seat(rest.ref)
-        return SlotClaim(0 if seat is None or seat.turn is None else seat.turn.grade, rest.key, goes_on=True)
+        reservation = self._ready_index.slots.reservation(rest.ref)
+        return SlotClaim(
+            0 if reservation is None or reservation.turn is None else reservation.turn.grade, rest.key, goes_on=True
+        )
 
     def _firsts(self, lane: str, *, free: bool = True) -> dict[int, SuspendedCall]:
         """Of each class the call that goes on first; `free`: of those for which there is a slot."""
-        shares = self._shelf.lanes[lane].shares
+        shares = self._ready_index.lanes[lane].shares
         had = None if shares is None else shares.counter
-        return self._shelf.resting.firsts(lane, self._shelf.room_of(lane) if free else None, had)
+        return self._ready_index.suspended.firsts(lane, self._ready_index.room_of(lane) if free else None, had)
 
     def _line_up(self, ref: Ref, turn: YieldState) -> None:
-        seat = self._shelf.slots.seat(ref)
-        if seat is not None:
+        reservation = self._ready_index.slots.reservation(ref)
+        if reservation is not None:
             tenant = turn.tenant if self._ordering().fair is not None else ""
-            self._shelf.resting.add(seat.lane, turn.grade, tenant, SuspendedCall(turn.key, ref[0], ref))
+            self._ready_index.suspended.add(reservation.lane, turn.grade, tenant, SuspendedCall(turn.key, ref[0], ref))
 
     def quantum_us(self, level: int = 0) -> int | None:
         """How long a call of a level runs until it yields; None: until it is asked to."""

@@ -17,7 +17,7 @@ def assemble(
     rng: Rng,
     *,
     specs: Iterable[LaneSpec | HandlerSpec] = (),
-    hub: CoreComponents | None = None,
+    components: CoreComponents | None = None,
     died: bool = True,
     recover: bool = True,
 ) -> Core:
@@ -28,4 +28,4 @@ def assemble(
             executor.lane(spec)
         else:
             executor.handler(spec)
-    return Core(executor, opening, rng, hub=hub, died=died, recover=recover)
+    return Core(executor, opening, rng, components=components, died=died, recover=recover)

@@ -58,7 +58,7 @@ class Core:
         opening: RecoveryState,
         rng: Rng,
         *,
-        hub: CoreComponents | None = None,
+        components: CoreComponents | None = None,
         died: bool = True,
         recover: bool = True,
     ) -> None:
@@ -66,32 +66,32 @@ class Core:
 
         `recover` False: only to take in and to act; what ran, waits or was interrupted is left to the next owner.
 
-        `hub` are the five other components and what they changed; without it no goals are pursued.
+        `components` are the five other components and what they changed; without it no goals are pursued.
         """
-        self.book = book = TaskTable(executor, opening)
+        self.table = table = TaskTable(executor, opening)
         self.executor = executor
-        self.cycle = Cycle(book)
-        book.key_freed = book.standing.freed = self.cycle.wake_key
-        self._intake = Admission(book)
-        self._callbacks = Callbacks(book, self._intake)
-        self.reordering = Reordering(book)
-        self._batches = Batches(book, self.reordering)
-        self.bounds = LimitSettings(book)
+        self.cycle = Cycle(table)
+        table.key_freed = table.standing.freed = self.cycle.wake_key
+        self._intake = Admission(table)
+        self._callbacks = Callbacks(table, self._intake)
+        self.reordering = Reordering(table)
+        self._batches = Batches(table, self.reordering)
+        self.bounds = LimitSettings(table)
         self.bounds.recover(opening.facts)
-        self._reports = Reports(book, rng)
-        self._links = Dependencies(book)
-        self._verbs = TaskControl(book, opening.facts)
-        self._leftovers = ShardCleanup(book)
-        self._catalog = Catalog(book, opening.facts)
-        self.runs = Runs(book, self._intake, self._verbs, serves=recover)
-        self._pursuit: GoalLoop | None = None
-        if hub is not None:
-            self._pursuit = GoalLoop(book, self._intake, hub)
-        self._changes = hub.changes if hub is not None else None
-        starting = Launcher(book, self._intake, self._batches, self.runs, PlanCache(book, self._catalog, rng))
-        self.triggers = TriggerManager(book, starting, self._verbs, hub)
+        self._reports = Reports(table, rng)
+        self._links = Dependencies(table)
+        self._control = TaskControl(table, opening.facts)
+        self._shard_cleanup = ShardCleanup(table)
+        self._catalog = Catalog(table, opening.facts)
+        self.runs = Runs(table, self._intake, self._control, serves=recover)
+        self._goal_loop: GoalLoop | None = None
+        if components is not None:
+            self._goal_loop = GoalLoop(table, self._intake, components)
+        self._changes = components.changes if components is not None else None
+        starting = Launcher(table, self._intake, self._batches, self.runs, PlanCache(table, self._catalog, rng))
+        self.triggers = TriggerManager(table, starting, self._control, components)
         if recover:
-            self.triggers.events.listeners.append(self.runs.hearing)
+            self.triggers.events.listeners.append(self.runs.event_listener)
         else:
             self.triggers.load(opening.facts)
         self._waiting: deque[list[tuple[Any, Callable[[Answer], None]]]] = deque()
@@ -103,7 +103,7 @@ class Core:
         self.wanted_triggers: Sequence[TriggerSpec] = ()
         self.wanted_facts: list[tuple[str, str, Any]] = []
         self._settled = False
-        self.heritage = Handover()
+        self.handover = Handover()
         self._handle: dict[type, Callable[[Any], None]] = {
             ev.Submit: self._intake.submit,
             ev.AdmitTasks: self._intake.take_in,
@@ -122,7 +122,7 @@ class Core:
             ev.Reorder: self.reordering.change,
             ev.SetLimits: self.bounds.change,
             ev.LaneRegistered: lambda event: executor.lane(event.spec),
-            ev.Barrier: lambda event: book.reply(event.token),
+            ev.Barrier: lambda event: table.reply(event.token),
             ev.Hold: self._hold,
             ev.RestrictToBatch: self._only,
             ev.RequeueRunning: self._recall,
@@ -146,8 +146,8 @@ class Core:
         Not between effects that are `alone` and their answer: what is known must not be older than what is decided.
         Answers to effects that want a step `again` come one by one, in the order of their commits.
         """
-        book = self.book
-        book.begin(now_us)
+        table = self.table
+        table.begin(now_us)
         self._intake.begin()
         if self._opening is not None:
             self._recover(self._opening)
@@ -159,37 +159,37 @@ class Core:
             self.bounds.set(self.wanted_limits)
             self.wanted_limits = []
         if self.wanted_facts:
-            book.commit.facts += self.wanted_facts
+            table.commit.facts += self.wanted_facts
             self.wanted_facts = []
         if answer is not None:
             self._hear(answer)
-        self.runs.sifting.run()
+        self.runs.matcher.run()
         self._reports.learn(events)
         for event in events:
             token = getattr(event, "token", None)
             if token is not None:
-                book.unanswered.add(token)
+                table.unanswered.add(token)
             self._handle[type(event)](event)
         self._timers()
-        self.cycle.emptied, self.cycle.stalled = self._verbs.hasten()
+        self.cycle.emptied, self.cycle.stalled = self._control.hasten()
         self.triggers.events.tell()
         self.runs.run()
-        self.triggers.run(self._pursuit.run() if self._pursuit is not None else ())
+        self.triggers.run(self._goal_loop.run() if self._goal_loop is not None else ())
         self._start()
 
     def finish(self) -> ev.Effects:
         """Everything decided since the last `finish`: what to commit, and what may leave once that is durable."""
         if self._batches.purging:
             self._batches.purge()
-        if self.book.commit.releases:
+        if self.table.commit.releases:
             self._links.release()
         self.triggers.settle()
         self.runs.settle()
         self._refill()
-        usage = self.executor.slots.gates.usage
+        usage = self.executor.slots.limiters.usage
         if usage.any:
-            self.book.commit.facts += usage.kept(self.book.now_us)
-        effects, asked = self.book.finish()
+            self.table.commit.facts += usage.kept(self.table.now_us)
+        effects, asked = self.table.finish()
         if effects.again:
             self._waiting.append(asked)
         effects.wake_us = self.wake_us()
@@ -197,19 +197,19 @@ class Core:
 
     def handed(self, effects: ev.Effects) -> None:
         """The ledger has taken out of the commit what it writes: from here on the tasks in it may change again."""
-        self.book.handed(effects)
+        self.table.handed(effects)
         if self._changes is not None:
             self._changes.handed()
 
     def committed(self, effects: ev.Effects) -> None:
         """The commit of these effects is durable."""
         self._settled = True
-        if effects is self.book.effects:
+        if effects is self.table.effects:
             # They leave now: a core that takes over must not believe that its engine never heard of them.
-            self.book.effects = ev.Effects(self.book.commit)
-        self.heritage.landed()
+            self.table.effects = ev.Effects(self.table.commit)
+        self.handover.landed()
         for reply in effects.replies:
-            self.book.unanswered.discard(reply.token)
+            self.table.unanswered.discard(reply.token)
         if self._changes is not None:
             self._changes.kept()
 
@@ -221,18 +221,18 @@ class Core:
     @property
     def drafting(self) -> bool:
         """Whether something was taken in since the last `finish`."""
-        return self.book.drafting
+        return self.table.drafting
 
     @property
     def size(self) -> int:
         """About how many tasks the commit under construction writes."""
-        effects, commit = self.book.effects, self.book.commit
+        effects, commit = self.table.effects, self.table.commit
         return len(effects.works) + len(commit.payloads) + len(commit.ended)
 
     def wake_us(self) -> int | None:
         """When to step again without an event (µs UTC); None: not before one."""
         executor = self.executor
-        first = self._pursuit.next_us() if self._pursuit is not None else None
+        first = self._goal_loop.next_us() if self._goal_loop is not None else None
         own = (self.triggers.next_us(), self.runs.next_us())
         for at_us in (executor.due.next_us(), executor.expiring.next_us(), self.cycle.next_us(), *own):
             if at_us is not None and (first is None or at_us < first):
@@ -241,7 +241,7 @@ class Core:
 
     def unanswered(self) -> list[ev.Token]:
         """Those who still wait for a reply that needs the ledger's answer first."""
-        return list(self.book.unanswered)
+        return list(self.table.unanswered)
 
     def inherit(
         self,
@@ -259,11 +259,11 @@ class Core:
         if old.settled:
             # What was wanted at the start was said, and may have been changed since.
             self.wanted, self.wanted_limits, self.wanted_triggers, self._settled = None, [], (), True
-        self.heritage.take(old.heritage, old.executor, [old.book.effects, *failed], unsent, reports)
-        self._reports.sizes = self.heritage.sizes
+        self.handover.take(old.handover, old.executor, [old.table.effects, *failed], unsent, reports)
+        self._reports.sizes = self.handover.sizes
         self.executor.slots.inherit(old.executor.slots)
-        for lane, handler, rows in old.executor.lent.all():
-            self.executor.lent.lend(lane, handler, rows)
+        for lane, handler, rows in old.executor.prefetch.all():
+            self.executor.prefetch.lend(lane, handler, rows)
 
     def backlog(self) -> bool:
         """Whether some lane has work that waits for a slot."""
@@ -279,53 +279,53 @@ class Core:
 
     def _start(self) -> None:
         """Start whatever may start, calls that are owed among it."""
-        if self.book.owed:
+        if self.table.owed:
             self._callbacks.run()
         self.cycle.run()
         # It may have found heads that had expired.
-        if self.book.owed:
+        if self.table.owed:
             self._start()
 
     def _hear(self, answer: Committed) -> None:
         """Windows first: whether a task belongs into memory depends on what they cover."""
         self._batches.heard(answer.purged_rows)
         for shard in answer.shards:
-            self.book.shards.setdefault(shard.id, shard)
+            self.table.shards.setdefault(shard.id, shard)
         asked = self._waiting.popleft()
         told = list(zip(asked, answer.answers, strict=True))
         for first in (True, False):
             for (question, then), each in told:
                 if isinstance(question, _LOADS) is first:
                     then(each)
-        self.book.heard()
+        self.table.heard()
 
     def _recover(self, opening: RecoveryState) -> None:
-        book, executor = self.book, self.executor
+        table, executor = self.table, self.executor
         executor.due.reset()
         executor.expiring.reset()
-        for task in book.adopt(opening.running):
+        for task in table.adopt(opening.running):
             self._revive(task)
         self._note_stop(stops=False)
         for number in opening.ready_shards:
-            executor.open(book.shards[number], complete=False)
-        for batch in list(book.batches.values()):
+            executor.open(table.shards[number], complete=False)
+        for batch in list(table.batches.values()):
             if batch.state != BatchState.SEALED:
                 self._batches.discard(batch)
         self._links.recover(opening.releases)
         self.reordering.recover(opening.facts)
         # A pause that is written may never have been told to the engine.
-        book.effects.recalls |= bool(book.paused)
-        self._verbs.recover()
+        table.effects.recalls |= bool(table.paused)
+        self._control.recover()
         self.runs.recover(opening.runs)
-        if self._pursuit is not None:
-            self._pursuit.recover(opening.facts)
-        self.heritage.settle(book)
+        if self._goal_loop is not None:
+            self._goal_loop.recover(opening.facts)
+        self.handover.settle(table)
         self.triggers.recover(opening.facts, self.wanted_triggers)
 
     def _revive(self, task: Task) -> None:
         """A task that was in flight when its owner died or its core was thrown away."""
-        self.executor.open(self.book.shards[task.shard], complete=False)
-        if self.heritage.runs_on(task):
+        self.executor.open(self.table.shards[task.shard], complete=False)
+        if self.handover.runs_on(task):
             if task.body.deaths >= SUSPECT_DEATHS:
                 self.cycle.quarantine.group.append((task.id, task.fence))
             return
@@ -336,111 +336,111 @@ class Core:
             task.body.deaths += task.body.deaths < SUSPECT_DEATHS or not task.body.flags & Flag.GROUPED
             if task.body.deaths >= POISON_DEATHS:
                 reason = f"poison: its owner died or stood still {POISON_LOSSES} times while nothing ran beside it"
-                self.book.close(task, State.FAILED, reason, failure=Failure("Poison", reason), fence=True)
+                self.table.close(task, State.FAILED, reason, failure=Failure("Poison", reason), fence=True)
             else:
                 self._again(task, "its owner died while it ran")
-        elif (task.id, task.fence) in self.heritage.never:
+        elif (task.id, task.fence) in self.handover.never:
             self._again(task, "the core was rebuilt before it ran", ran=False)
         else:
             self._again(task, "the core was rebuilt while it ran")
 
     def _recall(self, _: ev.RequeueRunning) -> None:
-        self.runs.sifting.resting = True
-        for task in [task for task in self.book.tasks.values() if task.state == State.RUNNING]:
-            if self.book.cancel_attempt(task):
+        self.runs.matcher.suspended = True
+        for task in [task for task in self.table.tasks.values() if task.state == State.RUNNING]:
+            if self.table.cancel_attempt(task):
                 self._again(task, "the scheduler stopped before it ran", ran=False)
             else:
                 self._again(task, "the scheduler stopped while it ran")
 
     def _again(self, task: Task, reason: str, *, ran: bool = True) -> None:
         """Once more, or lost where that is not allowed."""
-        book, executor = self.book, self.executor
-        shard = book.shards[task.shard]
+        table, executor = self.table, self.executor
+        shard = table.shards[task.shard]
         if ran and (task.body.flags & Flag.ONCE or executor.options(task, shard.handler).at_most_once):
             reason = f"{reason}, and it may run at most once"
-            book.close(task, State.LOST, reason, failure=Failure("Lost", reason), fence=True)
+            table.close(task, State.LOST, reason, failure=Failure("Lost", reason), fence=True)
             return
         task.body.attempts -= 1
         task.body.flags |= Flag.STARTED
         task.due_us = None
-        book.move(task, State.READY, reason, fence=True)
+        table.move(task, State.READY, reason, fence=True)
         executor.offer(task, shard)
 
     def _act(self, event: ev.Act) -> None:
-        (self.runs if event.scope.kind == "run" else self._verbs).act(event)
+        (self.runs if event.scope.kind == "run" else self._control).act(event)
 
     def _reported(self, event: ev.Reported) -> None:
         self._reports.take(event.reports)
-        self.book.reply(event.token)
+        self.table.reply(event.token)
 
     def _handler_known(self, event: ev.HandlerRegistered) -> None:
         self.executor.handler(event.spec)
-        if self._pursuit is not None:
-            self._pursuit.stir()
+        if self._goal_loop is not None:
+            self._goal_loop.stir()
 
     def _hold(self, event: ev.Hold) -> None:
         self.cycle.held = event.held
-        self.book.effects.recalls |= event.held
+        self.table.effects.recalls |= event.held
         self._note_stop(stops=event.held and self.executor.slots.taken() > 0)
 
     def _note_stop(self, *, stops: bool) -> None:
         if stops != self._stops:
             self._stops = stops
-            self.book.commit.facts.append((*_STOPS, stops or None))
+            self.table.commit.facts.append((*_STOPS, stops or None))
 
     def _only(self, event: ev.RestrictToBatch) -> None:
         self.cycle.only = event.batch
         self.cycle.wake("only")
-        free_keys(self.book)
+        free_keys(self.table)
 
     def _timers(self) -> None:
-        book, executor = self.book, self.executor
-        for task in executor.due.due(book.now_us, _DUE_AT_ONCE):
+        table, executor = self.table, self.executor
+        for task in executor.due.due(table.now_us, _DUE_AT_ONCE):
             task.due_us = None
             if task.state == State.PENDING and task.body.dependencies_left:
-                book.touch(task)
+                table.touch(task)
                 continue
-            book.move(task, State.READY, "its time has come")
-            executor.offer(task, book.shards[task.shard])
-        for task in executor.expiring.due(book.now_us, _DUE_AT_ONCE):
-            book.close(task, State.EXPIRED, "not started by its expires_at")
+            table.move(task, State.READY, "its time has come")
+            executor.offer(task, table.shards[task.shard])
+        for task in executor.expiring.due(table.now_us, _DUE_AT_ONCE):
+            table.close(task, State.EXPIRED, "not started by its expires_at")
 
     def _refill(self) -> None:
         """Keep the best rows of every shard in memory, and no more than that."""
-        book, executor = self.book, self.executor
+        table, executor = self.table, self.executor
         touched = executor.touched()
         room = executor.room() if touched else 0
         for window in touched:
             wants = window.thirsty(room) and window.parked in {"", "fill", "key", "limit"}
-            if wants and not self._verbs.empties(window):
+            if wants and not self._control.empties(window):
                 window.asked = True
                 question = ReadyAfter(window.shard.id, *window.bound, room // 2)
-                book.ask(question, partial(self._loaded, window, room // 2))
+                table.ask(question, partial(self._loaded, window, room // 2))
             elif len(window) > room and not window.asked:
                 for task in window.trim(room):
-                    book.forget(task)
+                    table.forget(task)
         for timer, ask in ((executor.due, DueAfter), (executor.expiring, ExpiringAfter)):
             if timer.thirsty():
                 timer.asked = True
-                book.ask(ask(*timer.bound, timer.refill), partial(self._timed, timer))
+                table.ask(ask(*timer.bound, timer.refill), partial(self._timed, timer))
             for task in timer.trim():
-                book.forget(task)
-        self._leftovers.sweep()
+                table.forget(task)
+        self._shard_cleanup.sweep()
 
     def _loaded(self, window: ShardWindow, limit: int, answer: Answer) -> None:
         tasks, executor = answer.tasks, self.executor
         if executor.windows.get(window.shard.id) is not window:
             return
         bound = (tasks[-1].key, tasks[-1].id) if len(tasks) >= limit else None
-        for left in self.book.left:
+        for left in self.table.left:
             for task in tasks if left else ():
                 if task.id in left:
                     window.miss(task)
         if (missed := window.missed) is not None:
             tasks = [task for task in tasks if (task.key, task.id) < missed]
-        adopted = self.book.adopt(tasks)
+        adopted = self.table.adopt(tasks)
         if self.runs.some_held:
-            self.book.onward += [task for task in adopted if task.body.step is not None]
+            self.table.onward += [task for task in adopted if task.body.step is not None]
         window.extend([task for task in adopted if not executor.suspect(task)], bound)
         executor.touch(window)
         executor.awake(window)
@@ -450,4 +450,4 @@ class Core:
         if len(tasks) >= timer.refill:
             last = tasks[-1]
             bound = (last.due_us if timer is self.executor.due else last.expires_us) or 0, last.id
-        timer.extend(self.book.adopt(tasks), bound)
+        timer.extend(self.table.adopt(tasks), bound)

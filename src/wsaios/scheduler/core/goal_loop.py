@@ -38,11 +38,11 @@ class GoalLoop:
     It survives the owner, for it is a fact with the task it waits for.
     """
 
-    def __init__(self, book: TaskTable, intake: Admission, hub: CoreComponents) -> None:
-        self._book = book
+    def __init__(self, table: TaskTable, intake: Admission, components: CoreComponents) -> None:
+        self._table = table
         self._intake = intake
-        self._faculties = hub.faculties
-        self._changes = hub.changes
+        self._component_set = components.component_set
+        self._changes = components.changes
         self._plans: dict[str, GoalPlan] = {}
         self._by_task: dict[int, GoalPlan] = {}
         self._due: dict[str, int] = {}
@@ -57,15 +57,15 @@ class GoalLoop:
 
     def run(self) -> list[tuple[str, str, Any]]:
         """Carry plans on whose action ended in this step, and begin those that are due; returns what changed."""
-        for closed in list(self._book.effects.closed) if self._by_task else ():
+        for closed in list(self._table.effects.closed) if self._by_task else ():
             plan = self._by_task.pop(closed.outcome.id, None)
             if plan is not None:
                 self._carry_on(plan, closed)
         stirred = self._changes.count != self._heard
-        if stirred or any(due <= self._book.now_us for due in self._due.values()):
+        if stirred or any(due <= self._table.now_us for due in self._due.values()):
             self._begin()
         changes = self._changes.take()
-        self._book.commit.facts.extend(changes)
+        self._table.commit.facts.extend(changes)
         self._heard = self._changes.count
         return changes
 
@@ -78,8 +78,8 @@ class GoalLoop:
         return min(self._due.values(), default=None)
 
     def _begin(self) -> None:
-        now, due = self._book.now_us, {}
-        for goal in self._faculties.goals.open():
+        now, due = self._table.now_us, {}
+        for goal in self._component_set.goals.open():
             at = self._due.get(goal.id, now)
             if goal.id in self._plans:
                 continue
@@ -89,14 +89,14 @@ class GoalLoop:
         self._due = {goal: at for goal, at in due.items() if at > now}
 
     def _plan(self, goal: OpenGoal) -> bool:
-        faculties = self._faculties
+        component_set = self._component_set
         facts = {"id": goal.id, "desc": goal.desc, "priority": goal.priority, "done": False}
-        state = faculties.state.snapshot()
-        advice = faculties.rules.run(facts, state, faculties.relations.query())
-        strategy = faculties.optimizer.optimize(facts, state, advice, feasible=self._feasible)
+        state = component_set.state.snapshot()
+        advice = component_set.rules.run(facts, state, component_set.relations.query())
+        strategy = component_set.optimizer.optimize(facts, state, advice, feasible=self._feasible)
         if strategy is None:
             return False
-        plan = GoalPlan(goal.id, goal.tenant, goal.priority, list(strategy["params"]["actions"]), self._book.now_us)
+        plan = GoalPlan(goal.id, goal.tenant, goal.priority, list(strategy["params"]["actions"]), self._table.now_us)
         self._plans[goal.id] = plan
         self._act(plan, _MISSING)
         return True
@@ -104,7 +104,7 @@ class GoalLoop:
     def _feasible(self, template: Mapping[str, Any]) -> bool:
         """Whether every action is registered and every argument that it lacks can be bound."""
         for place, action in enumerate(template["actions"]):
-            spec = self._book.executor.handlers.get(action) if isinstance(action, str) else None
+            spec = self._table.executor.handlers.get(action) if isinstance(action, str) else None
             if spec is None:
                 return False
             lacking = [name for name in spec.required if self._last(action, name) is _MISSING]
@@ -115,7 +115,7 @@ class GoalLoop:
     def _act(self, plan: GoalPlan, before: object) -> None:
         """Submit the action at hand; `before` is the result of the one before it."""
         action = plan.actions[plan.at]
-        spec = self._book.executor.handlers.get(action)
+        spec = self._table.executor.handlers.get(action)
         arguments: dict[str, Any] = {}
         for name in spec.required if spec is not None else ():
             value = self._bind(action, name, before)
@@ -128,14 +128,14 @@ class GoalLoop:
         self._intake.submit(Submit(None, [new]))
         plan.task = new.id
         self._by_task[new.id] = plan
-        self._book.commit.facts.append((_PLAN, plan.goal, msgspec.to_builtins(plan)))
+        self._table.commit.facts.append((_PLAN, plan.goal, msgspec.to_builtins(plan)))
 
     def _bind(self, action: str, name: str, before: object) -> object:
         if before is _MISSING:
             return self._last(action, name)
         if isinstance(before, dict) and name in before:
             return before[name]
-        spec = self._book.executor.handlers[action]
+        spec = self._table.executor.handlers[action]
         lacking = [each for each in spec.required if self._last(action, each) is _MISSING]
         if len(spec.required) == 1 or lacking == [name]:
             return before
@@ -143,7 +143,7 @@ class GoalLoop:
 
     def _last(self, action: str, name: str) -> object:
         try:
-            return self._faculties.state.get(f"{_BOUND}.{action}.{name}", _MISSING)
+            return self._component_set.state.get(f"{_BOUND}.{action}.{name}", _MISSING)
         except InvalidInput:
             # Not every name of a handler can be part of a key.
             return _MISSING
@@ -156,7 +156,7 @@ class GoalLoop:
         for name, value in plan.bound.items():
             # What the state does not take, a later plan cannot have: this one goes on.
             with suppress(InvalidInput):
-                self._faculties.state.set(f"{_BOUND}.{action}.{name}", value)
+                self._component_set.state.set(f"{_BOUND}.{action}.{name}", value)
         plan.at += 1
         if plan.at < len(plan.actions):
             self._act(plan, msgspec.json.decode(closed.result))
@@ -164,11 +164,11 @@ class GoalLoop:
             self._end(plan, ok=True)
 
     def _end(self, plan: GoalPlan, *, ok: bool) -> None:
-        book = self._book
-        duration_s = (book.now_us - plan.begun_us) / 1e6
-        self._faculties.optimizer.tell(plan.actions, ok=ok, duration_s=duration_s)
+        table = self._table
+        duration_s = (table.now_us - plan.begun_us) / 1e6
+        self._component_set.optimizer.tell(plan.actions, ok=ok, duration_s=duration_s)
         self._plans.pop(plan.goal, None)
-        book.commit.facts.append((_PLAN, plan.goal, None))
-        for goal in self._faculties.goals.open():
+        table.commit.facts.append((_PLAN, plan.goal, None))
+        for goal in self._component_set.goals.open():
             if goal.id == plan.goal:
-                self._due[goal.id] = max(book.now_us + 1, plan.begun_us + int(goal.interval_s * 1e6))
+                self._due[goal.id] = max(table.now_us + 1, plan.begun_us + int(goal.interval_s * 1e6))

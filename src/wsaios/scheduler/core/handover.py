@@ -41,7 +41,7 @@ class Handover:
 
         `unsent` left and came to no engine; `reports` come once more.
         """
-        self.calls = before.calls or (executor.yields, executor.evictions)
+        self.calls = before.calls or (executor.yields, executor.preemption)
         works = [*unsent, *(work for effects in lost for work in effects.works)]
         never = {(attempt.task, attempt.fence) for work in works for attempt in work.attempts}
         for ref in never:
@@ -58,21 +58,21 @@ class Handover:
         """Whether what a task ran with still runs, or its end is still to be heard of."""
         return (task.id, task.fence) in self.alive
 
-    def settle(self, book: TaskTable) -> None:
+    def settle(self, table: TaskTable) -> None:
         """Once the tasks are known: what nobody waits for any more ends, and what rests stands in line again."""
-        executor, effects = book.executor, book.effects
+        executor, effects = table.executor, table.effects
         for ref in [*executor.slots]:
-            task, seat = book.tasks.get(ref[0]), executor.slots.seat(ref)
+            task, reservation = table.tasks.get(ref[0]), executor.slots.reservation(ref)
             if task is None or task.state != State.RUNNING or task.fence != ref[1]:
                 effects.cancels.append(AttemptRef(*ref))
-                if seat is not None and seat.away & SUSPENDED and not book.served(ref):
-                    self.resumed.append(seat.refs[0])
+                if reservation is not None and reservation.away & SUSPENDED and not table.served(ref):
+                    self.resumed.append(reservation.refs[0])
         for ref in dict.fromkeys(self.resumed):
-            effects.resumes.append(Resumed(AttemptRef(*ref), executor.yields.goes_on(ref, book.now_us)))
+            effects.resumes.append(Resumed(AttemptRef(*ref), executor.yields.goes_on(ref, table.now_us)))
         if self.calls is not None:
-            yields, evictions = self.calls
+            yields, preemption = self.calls
             executor.yields.inherit(yields)
-            executor.evictions.inherit(evictions)
+            executor.preemption.inherit(preemption)
         self.alive, self.resumed, self.calls = set(), [], None
 
     def landed(self) -> None:

@@ -49,43 +49,43 @@ class CommitPipeline:
         self._ledger = ledger
         self._thread = thread
         self._landed = landed
-        self._flights: deque[PendingCommit] = deque()
+        self._pending_commits: deque[PendingCommit] = deque()
         self._broken = False
 
-    def launch(self, flight: PendingCommit, write: Callable[[], Committed] | None) -> None:
+    def launch(self, pending: PendingCommit, write: Callable[[], Committed] | None) -> None:
         """Send it on its way; None: it writes nothing and has landed when those before it have."""
-        self._flights.append(flight)
+        self._pending_commits.append(pending)
         if write is not None:
-            flight.told = self._thread.call(self._fly, write)
-            flight.told.add_done_callback(self._came_back)
+            pending.told = self._thread.call(self._fly, write)
+            pending.told.add_done_callback(self._came_back)
 
     def landed(self) -> PendingCommit | None:
         """The first one, when it came back; it stays until `leave`."""
-        first = self._flights[0] if self._flights else None
+        first = self._pending_commits[0] if self._pending_commits else None
         return first if first is not None and first.over else None
 
     def leave(self) -> PendingCommit | None:
         """Take out the first one; None: there is none."""
-        return self._flights.popleft() if self._flights else None
+        return self._pending_commits.popleft() if self._pending_commits else None
 
     def empty(self) -> bool:
         """Whether nothing is on its way."""
-        return not self._flights
+        return not self._pending_commits
 
     def ends(self, number: int) -> bool:
         """Whether one is on its way with the end of this task."""
-        return any(number in flight.effects.ended for flight in self._flights)
+        return any(number in pending.effects.ended for pending in self._pending_commits)
 
     def closed(self) -> bool:
         """Whether one is on its way before whose answer nothing may be taken in."""
-        return any(flight.effects.alone for flight in self._flights)
+        return any(pending.effects.alone for pending in self._pending_commits)
 
     def open_for(self, size: int) -> bool:
         """Whether another one of `size` rows may follow at once: a small one waits, so that more gathers for it."""
-        flights = self._flights
-        if not flights:
+        pending_commits = self._pending_commits
+        if not pending_commits:
             return True
-        return size >= _FULL and len(flights) < _IN_THE_AIR and not self.closed()
+        return size >= _FULL and len(pending_commits) < _IN_THE_AIR and not self.closed()
 
     def _came_back(self, told: "asyncio.Future[Committed]") -> None:
         # Of several that fail only the first may be asked for its error: the others are no news.

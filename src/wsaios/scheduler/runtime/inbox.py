@@ -50,21 +50,21 @@ class Inbox:
         events, self._events = self._events, []
         return events
 
-    def take_some(self, flight: PendingCommit, running: int, backlog: Callable[[], bool]) -> list[Event]:
+    def take_some(self, pending: PendingCommit, running: int, backlog: Callable[[], bool]) -> list[Event]:
         """All of it; but when nearly everything that ran is over at once and more waits for its slots, only half.
 
         Then that half is committed, and the next tasks run, while the other half is stepped; otherwise handlers and
         ledger would take turns for ever. So would a crowd of callers who each submit again when they have their result:
         of very many ends it is half in any case. `running` is how many attempts were running.
 
-        It ends where the `flight` that it is for has no more room for results.
+        It ends where the `pending` that it is for has no more room for results.
         """
         events = self.take()
         reports = reports_in(events)
         room = len(reports)
         if room >= _SPLIT and room * 4 >= running * 3 and (room >= _CROWD or backlog()):
             room //= 2
-        room = _board(flight, reports[:room])
+        room = _board(pending, reports[:room])
         if room == len(reports):
             return events
         now: list[Event] = []
@@ -76,7 +76,7 @@ class Inbox:
                 if room:
                     now.append(Reported(None, event.reports[:room]))
                 self._events = [Reported(event.token, event.reports[room:]), *events[place + 1 :]]
-                return now if flight.room_bytes > 0 else now + self._submissions()
+                return now if pending.room_bytes > 0 else now + self._submissions()
             room -= len(event.reports)
             now.append(event)
         return now
@@ -94,11 +94,11 @@ class Inbox:
         return counted
 
 
-def _board(flight: PendingCommit, reports: list[Report]) -> int:
+def _board(pending: PendingCommit, reports: list[Report]) -> int:
     """Take room in a flight for results; for how many of these reports there was some."""
     for count, report in enumerate(reports):
-        if flight.room_bytes <= 0:
+        if pending.room_bytes <= 0:
             return count
         if type(report) is Ended:
-            flight.room_bytes -= len(report.result)
+            pending.room_bytes -= len(report.result)
     return len(reports)

@@ -28,9 +28,9 @@ class Linger:
         self._over = False
         watch.noticed = self._noticed
 
-    def holds(self, events: Sequence[Event], book: TaskTable) -> bool:
+    def holds(self, events: Sequence[Event], table: TaskTable) -> bool:
         """Whether the commit that these events led to waits; asked again after every wake."""
-        if self._over or not self._may(events, book):
+        if self._over or not self._may(events, table):
             self.end()
             return False
         if self._timer is None:
@@ -43,15 +43,15 @@ class Linger:
         if timer is not None:
             timer.cancel()
 
-    def _may(self, events: Sequence[Event], book: TaskTable) -> bool:
-        ended = book.commit.ended
+    def _may(self, events: Sequence[Event], table: TaskTable) -> bool:
+        ended = table.commit.ended
         if not 0 < len(ended) <= _MOST or any(type(event) is not Reported for event in events):
             return False
         # One that may run at most once would be lost by a death in that moment, and another one run again.
         # After the end of a step a run may have ended, which somebody may wait for.
         if any(outcome.body.flags & Flag.ONCE or outcome.body.step is not None for outcome in ended):
             return False
-        return not self._watch.waits_for(outcome.id for outcome in ended) and book.only_ends()
+        return not self._watch.waits_for(outcome.id for outcome in ended) and table.only_ends()
 
     def _noticed(self) -> None:
         if self._timer is not None:

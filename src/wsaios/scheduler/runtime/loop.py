@@ -76,7 +76,7 @@ class Loop:
         *,
         log: Log,
         failpoint: Failpoint = nothing,
-        notices: StateWatchers | None = None,
+        state_watchers: StateWatchers | None = None,
     ) -> None:
         """`build(opening, died)` makes a core from what the ledger says."""
         self.name = ledger.name
@@ -86,7 +86,7 @@ class Loop:
         self._build = build
         self._log = log
         self._failpoint = failpoint
-        self._notices = notices
+        self._state_watchers = state_watchers
         self._thread = CallThread("wsaios-ledger")
         self._inbox = Inbox()
         self._waker: asyncio.Future[None] | None = None
@@ -109,10 +109,10 @@ class Loop:
         self._home: asyncio.AbstractEventLoop | None = None
         self._home_thread = 0
         self._failures = 0
-        self._airway = CommitPipeline(ledger.name, self._thread, self._wake)
+        self._pipeline = CommitPipeline(ledger.name, self._thread, self._wake)
         self._next = self._landed = PendingCommit()
         self._linger = Linger(self.watch, self._wake)
-        self._chores = LedgerJobs(self._thread)
+        self._ledger_jobs = LedgerJobs(self._thread)
         self.ended: BaseException | None = None
         self._over = asyncio.Event()
 
@@ -155,7 +155,7 @@ class Loop:
         core = self.core
         if core is None:
             return False
-        return number in core.book.tasks or number in core.book.ended_now or self._airway.ends(number)
+        return number in core.table.tasks or number in core.table.ended_now or self._pipeline.ends(number)
 
     def wake(self) -> None:
         """Have a step taken soon; safe from any thread."""
@@ -183,7 +183,7 @@ class Loop:
         """
         if not self.running():
             raise self.not_running()
-        done = self._chores.add(function, arguments)
+        done = self._ledger_jobs.add(function, arguments)
         self._wake()
         return await done
 
@@ -277,8 +277,8 @@ class Loop:
         landed = None
         try:
             landed = self._land()
-            if self._chores and self._quiet():
-                await self._chores.do()
+            if self._ledger_jobs and self._quiet():
+                await self._ledger_jobs.do()
             if self._may_take():
                 self._take()
             if self._may_launch():
@@ -303,55 +303,55 @@ class Loop:
         lost, self._lost = self._lost, None
         if lost is not None:
             raise lost
-        flight = self._airway.landed()
-        if flight is None:
+        pending = self._pipeline.landed()
+        if pending is None:
             return None
-        self._landed, told = flight, None if flight.told is None else flight.told.result()
-        self._airway.leave()
-        self._settle(flight, told)
-        return flight
+        self._landed, told = pending, None if pending.told is None else pending.told.result()
+        self._pipeline.leave()
+        self._settle(pending, told)
+        return pending
 
-    def _settle(self, flight: PendingCommit, told: Committed | None) -> None:
+    def _settle(self, pending: PendingCommit, told: Committed | None) -> None:
         assert self.core is not None
-        if not flight.effects.again:
+        if not pending.effects.again:
             self._failures = 0
         self._failpoint("driver.after_commit")
-        self.core.committed(flight.effects)
-        if flight.effects.again:
+        self.core.committed(pending.effects)
+        if pending.effects.again:
             assert told is not None
             self._answers.append(told)
             self._again = True
-        self._unload(flight)
+        self._unload(pending)
 
-    def _unload(self, flight: PendingCommit) -> None:
+    def _unload(self, pending: PendingCommit) -> None:
         """Its rows count no longer: they are committed, or refused."""
-        self.pending_rows -= flight.rows
-        self.pending_bytes -= flight.size_bytes
+        self.pending_rows -= pending.rows
+        self.pending_bytes -= pending.size_bytes
         self._make_room()
 
     def _quiet(self) -> bool:
         """Whether nothing is on its way, being made, or told and not heard yet."""
-        return self._airway.empty() and not self._answers and not self._drafting()
+        return self._pipeline.empty() and not self._answers and not self._drafting()
 
     def _must_turn(self) -> bool:
         """Whether there is something to do beside taking events and launching commits."""
-        return self._lost is not None or bool(self._chores and self._quiet())
+        return self._lost is not None or bool(self._ledger_jobs and self._quiet())
 
     def _may_take(self) -> bool:
         """Whether there is something to step for, and nothing on its way that a step must hear first."""
-        if not self._airway.empty() and (self._chores or self._airway.closed()):
+        if not self._pipeline.empty() and (self._ledger_jobs or self._pipeline.closed()):
             return False
         return self._again or self._due() or (bool(self._inbox) and self._next.room_bytes > 0 and not self._gathers())
 
     def _gathers(self) -> bool:
         """Whether little came in while a commit is on its way: all of it is stepped for at once, when that lands."""
-        return not self._airway.empty() and self._airway.landed() is None and self._inbox.few()
+        return not self._pipeline.empty() and self._pipeline.landed() is None and self._inbox.few()
 
     def _may_launch(self) -> bool:
         core = self.core
-        if core is None or not core.drafting or not self._airway.open_for(core.size):
+        if core is None or not core.drafting or not self._pipeline.open_for(core.size):
             return False
-        return self._stopping or bool(self._chores) or not self._linger.holds(self._next.events, core.book)
+        return self._stopping or bool(self._ledger_jobs) or not self._linger.holds(self._next.events, core.table)
 
     def _due(self) -> bool:
         wake_us = self._wake_us
@@ -361,14 +361,14 @@ class Loop:
         return self.core is not None and self.core.drafting
 
     def _take(self) -> None:
-        core, flight = self.core, self._next
+        core, pending = self.core, self._next
         assert core is not None
-        events = [] if self._keeps_back() else self._inbox.take_some(flight, core.executor.slots.taken(), core.backlog)
+        events = [] if self._keeps_back() else self._inbox.take_some(pending, core.executor.slots.taken(), core.backlog)
         self._remember(events)
-        flight.events += events
+        pending.events += events
         rows, size = self._inbox.counted()
-        flight.rows += rows
-        flight.size_bytes += size
+        pending.rows += rows
+        pending.size_bytes += size
         answers, self._answers, self._again = self._answers, [], False
         now_us = self._clock.now_us()
         for answer in answers[:-1]:
@@ -377,32 +377,32 @@ class Loop:
         if answers:
             # Only now: what cannot be heard fails every time.
             self._failures = 0
-        if self._notices is not None:
-            flight.calls += self._notices.take()
+        if self._state_watchers is not None:
+            pending.calls += self._state_watchers.take()
         wake_us = core.wake_us()
         # A time that is over even now waits for what the commit asks.
         self._wake_us = None if wake_us is None or wake_us <= now_us else wake_us
 
     def _keeps_back(self) -> bool:
         """Whether what came in waits, so that a chore finds a moment: every other time, so that neither waits long."""
-        self._kept_back = bool(self._chores and self._answers) and not self._kept_back
+        self._kept_back = bool(self._ledger_jobs and self._answers) and not self._kept_back
         return self._kept_back
 
     def _launch(self) -> None:
         """Send the commit of what was taken on its way; a step with nothing to write only lets go."""
-        core, flight = self.core, self._next
+        core, pending = self.core, self._next
         assert core is not None
-        flight.effects = effects = core.finish()
+        pending.effects = effects = core.finish()
         self._wake_us = effects.wake_us
         commit, write = effects.commit, None
         if commit.writes() or commit.questions or commit.fetch:
             write = self._ledger.prepare(commit)
         core.handed(effects)
         self._next = PendingCommit()
-        self._airway.launch(flight, write)
+        self._pipeline.launch(pending, write)
 
-    async def _let_go(self, flight: PendingCommit) -> None:
-        effects = flight.effects
+    async def _let_go(self, pending: PendingCommit) -> None:
+        effects = pending.effects
         for reply in effects.replies:
             _answer(reply.token, reply.value, reply.error)
         self._failpoint("driver.after_acknowledge")
@@ -414,7 +414,7 @@ class Loop:
             self._failpoint("driver.before_dispatch")
             # After a long pause another owner may have started the same work: then the core will be thrown away.
             if self._ledger.holds() or await self._still_owns():
-                await self._dispatch(effects.works, None if flight.told is None else flight.told.result())
+                await self._dispatch(effects.works, None if pending.told is None else pending.told.result())
             else:
                 self._unsent += effects.works
             self._failpoint("driver.after_dispatch")
@@ -428,8 +428,8 @@ class Loop:
             self.watch.closed(effects.closed)
         if effects.batches or effects.runs or effects.begun:
             self.watch.finished([*effects.batches, *effects.runs], effects.begun)
-        if self._notices is not None:
-            self._notices.deliver(flight.calls)
+        if self._state_watchers is not None:
+            self._state_watchers.deliver(pending.calls)
 
     def _steer(self, effects: Effects) -> None:
         """Tell the engine what becomes of calls that it has."""
@@ -458,16 +458,16 @@ class Loop:
         """
         self._begin_less()
         lost: list[PendingCommit] = []
-        while (flight := self._airway.leave()) is not None:
+        while (pending := self._pipeline.leave()) is not None:
             try:
-                told = None if flight.told is None else await flight.told
+                told = None if pending.told is None else await pending.told
             except Fenced:
                 raise
             except Exception:  # noqa: BLE001  # of several that failed the first one is told
-                lost.append(flight)
+                lost.append(pending)
             else:
-                self._settle(flight, told)
-                await self._let_go(flight)
+                self._settle(pending, told)
+                await self._let_go(pending)
         await self._rebuild([*lost, self._next], error)
 
     async def _rebuild(self, lost: list[PendingCommit], error: Exception) -> None:
@@ -479,7 +479,7 @@ class Loop:
         self._failures += 1
         core, self.core = self.core, None
         reason = Unacknowledged(str(error))
-        events = [event for flight in lost for event in flight.events]
+        events = [event for pending in lost for event in pending.events]
         self._refuse(events, reason)
         if core is not None:
             for token in core.unanswered():
@@ -491,21 +491,21 @@ class Loop:
         heard = reports_in(events)
         if core is not None:
             coming = [*heard, *self._inbox.reports()]
-            self.core.inherit(core, [flight.effects for flight in lost], reports=coming, unsent=self._unsent)
+            self.core.inherit(core, [pending.effects for pending in lost], reports=coming, unsent=self._unsent)
         self._forget()
         # The change that a watcher is told of is written again.
-        self._next.calls = [call for flight in lost for call in flight.calls]
+        self._next.calls = [call for pending in lost for call in pending.calls]
         # Who yielded was given its place in line, and keeps it.
         again = Reported(None, [report for report in heard if type(report) is not Yielded])
         self._inbox.put_first([*self._standing.values(), again])
-        for flight in lost:
-            self._unload(flight)
+        for pending in lost:
+            self._unload(pending)
         self.watch.missed()
 
     def _forget(self) -> None:
         """What belonged to the core before belongs to nobody now."""
         self._unsent, self._answers, self._again, self._wake_us, self._lost = [], [], True, None, None
-        self._airway, self._next = CommitPipeline(self._ledger.name, self._thread, self._wake), PendingCommit()
+        self._pipeline, self._next = CommitPipeline(self._ledger.name, self._thread, self._wake), PendingCommit()
 
     async def _reopened(self) -> RecoveryState:
         """The ledger read again; a server that is away, or a full disk, is waited for as long as it takes."""
@@ -540,7 +540,7 @@ class Loop:
         self._refuse(self._inbox.take(), error)
         for token in self.core.unanswered() if self.core is not None else ():
             _answer(token, None, error)
-        self._chores.refuse(error)
+        self._ledger_jobs.refuse(error)
         self.watch.fail(error)
         self.pending_rows = self.pending_bytes = 0
         self._inbox.counted()
@@ -568,17 +568,17 @@ class Loop:
 
     async def _wait(self) -> bool:
         """Wait until there is something to do; False: there never will be, for it is to stop."""
-        airway = self._airway
-        if airway.landed() is not None or self._may_take() or self._may_launch() or self._must_turn():
+        pipeline = self._pipeline
+        if pipeline.landed() is not None or self._may_take() or self._may_launch() or self._must_turn():
             # Those who were just told may have more to say.
             await asyncio.sleep(0)
             return True
-        if airway.empty() and self._stopping:
+        if pipeline.empty() and self._stopping:
             return False
         loop = asyncio.get_running_loop()
         self._waker = waker = loop.create_future()
         # What comes in meanwhile need not wake anyone when nothing may be taken.
-        self._deaf = not airway.empty() and (bool(self._chores) or airway.closed())
+        self._deaf = not pipeline.empty() and (bool(self._ledger_jobs) or pipeline.closed())
         timer = None
         if self._wake_us is not None and not self._deaf:
             timer = loop.call_later(max(0, self._wake_us - self._clock.now_us()) / 1e6, self._wake)

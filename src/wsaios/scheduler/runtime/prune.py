@@ -79,7 +79,7 @@ class Pruning:
     def _prune(self, before_us: int) -> int:
         # Between two steps, so that the core stands still and what it holds is what it will go on with.
         core = self._loop.core
-        return self._ledger.prune(before_us, _ROWS, core.book.shards if core is not None else None)
+        return self._ledger.prune(before_us, _ROWS, core.table.shards if core is not None else None)
 
     async def _run(self) -> None:
         await asyncio.sleep(_FIRST_S)

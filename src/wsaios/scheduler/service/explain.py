@@ -39,10 +39,10 @@ _PARKED: Final = {
 def rests(core: Core, task: Task) -> tuple[Place, int] | None:
     """The place from which a call goes on that stopped at a checkpoint, and since when; None: it runs."""
     ref = task.id, task.fence
-    seat = core.executor.slots.seat(ref)
-    if ref not in core.executor.resting or seat is None or seat.turn is None:
+    reservation = core.executor.slots.reservation(ref)
+    if ref not in core.executor.suspended or reservation is None or reservation.turn is None:
         return None
-    return (seat.turn.key, task.id), seat.since_us
+    return (reservation.turn.key, task.id), reservation.since_us
 
 
 class Bottleneck(NamedTuple):
@@ -58,12 +58,12 @@ def bottlenecks(core: Core, view: TaskView, task: Task) -> list[Bottleneck]:
     own = executor.windows.get(view.shard.id)
     if own is None:
         return []
-    gates, key, handler = executor.slots.gates, own.shard.concurrency_key, own.shard.handler
+    limiters, key, handler = executor.slots.limiters, own.shard.concurrency_key, own.shard.handler
     options, found = executor.options(task, handler), []
-    names = [gate.name for gate in gates.of(own.shard, own.lane)]
+    names = [limiter.name for limiter in limiters.of(own.shard, own.lane)]
     if not (names or key):
         return []
-    waiting = [each for each in executor.windows.values() if each.parked in _IN_LINE and executor.queues.heeds(each)]
+    waiting = [each for each in executor.windows.values() if each.parked in _IN_LINE and executor.arbiter.heeds(each)]
     for name in names:
         scope, _, value = name.partition(":")
         under = [each for each in waiting if _SCOPES[scope](each) == value]
@@ -77,11 +77,11 @@ def bottlenecks(core: Core, view: TaskView, task: Task) -> list[Bottleneck]:
 def rivals(core: Core, lane: str) -> tuple[list[ShardWindow], list[tuple[Place, str]]]:
     """What may go before a task in a lane: the windows, and the calls that wait to go on, with places and tenants."""
     windows = core.executor.windows
-    seats = ((ref, core.executor.slots.seat(ref)) for ref in core.executor.resting.refs())
+    reservations = ((ref, core.executor.slots.reservation(ref)) for ref in core.executor.suspended.refs())
     rests = [
-        ((seat.turn.key, ref[0]), seat.turn.tenant)
-        for ref, seat in seats
-        if seat is not None and seat.turn is not None and seat.lane == lane
+        ((reservation.turn.key, ref[0]), reservation.turn.tenant)
+        for ref, reservation in reservations
+        if reservation is not None and reservation.turn is not None and reservation.lane == lane
     ]
     return [each for each in windows.values() if each.lane == lane and each.parked in {"", "fill"}], rests
 
@@ -128,13 +128,22 @@ def starts_in_s(core: Core, lane: str, grade: int, ahead: int, place: Place, now
     mean_us, usable = core.executor.lane_us(lane), slots.slots(lane) - kept - len(late)
     if mean_us is None or usable <= 0:
         return None
-    seats = {id(seat): seat for ref in slots if (seat := slots.seat(ref)) is not None}.values()
-    busy = [seat for seat in seats if seat.lane == lane and not seat.away and id(seat) not in late]
+    reservations = {
+        id(reservation): reservation for ref in slots if (reservation := slots.reservation(ref)) is not None
+    }.values()
+    busy = [
+        reservation
+        for reservation in reservations
+        if reservation.lane == lane and not reservation.away and id(reservation) not in late
+    ]
     at_hand = max(0, len(busy) + len(late) - slots.slots(lane))
     # Of calls that were handed out ahead it is not known when they began; together they have had the slots.
     crowd = max(1.0, len(busy) / slots.slots(lane))
     held_us = cache(lambda handler: max(1.0, core.executor.lane_us(lane, handler) or 0.0))
-    calls = [(held_us(seat.shard.handler), (now_us - seat.since_us) / (crowd if seat.ahead else 1.0)) for seat in busy]
+    calls = [
+        (held_us(reservation.shard.handler), (now_us - reservation.since_us) / (crowd if reservation.ahead else 1.0))
+        for reservation in busy
+    ]
     calls = calls or [(held_us(""), 0.0)]
     # One that hangs says little of the others: slots become free at the sum of their rates.
     rate = fmean(1 / max(each) for each in calls)
@@ -185,7 +194,7 @@ def in_time(core: Core, view: TaskView, task: Task, starts_in_s: float | None, n
 
 def missing(core: Core, view: TaskView, lane: str) -> tuple[str, str] | None:
     """What people switched off, or have not brought yet."""
-    paused = core.book.paused
+    paused = core.table.paused
     if "all:*" in paused:
         return "pause", "everything is paused"
     if f"lane:{lane}" in paused:
@@ -243,9 +252,11 @@ def parked(core: Core, view: TaskView, task: Task, now_us: int) -> tuple[str, st
         return None
     if window.parked == "key":
         key, slots = window.shard.concurrency_key, core.executor.slots
-        holders = [ref[0] for ref in slots if (seat := slots.seat(ref)) is not None and seat.key == key]
+        holders = [
+            ref[0] for ref in slots if (reservation := slots.reservation(ref)) is not None and reservation.key == key
+        ]
         return "limit", f"concurrency key {key!r} is at its limit{_held_by(holders)}"
-    queue = core.book.standing.after(view.shard) if window.parked == "queue" else None
+    queue = core.table.standing.after(view.shard) if window.parked == "queue" else None
     if queue is not None:
         there = amount(queue.taken + queue.coming, "row")
         missing = "" if queue.handler in core.executor.handlers else ", which is not registered"
@@ -267,13 +278,13 @@ def put_aside(core: Core | None, view: TaskView, task: Task, lane: str) -> str:
     spec = core.executor.handlers.get(view.shard.handler)
     shard = view.shard if spec is None else keyed(view.shard, spec)
     enough = "it asked for more than its limits had, and they have enough now: resume it"
-    return core.executor.queues.never(task, shard, lane) or enough
+    return core.executor.arbiter.never(task, shard, lane) or enough
 
 
 def limit(core: Core, view: TaskView, now_us: int) -> LimitBlock | None:
     """The limit that a task's shard waits for."""
     window = core.executor.windows.get(view.shard.id)
-    return None if window is None else core.executor.queues.why(window, max(now_us, core.book.now_us))
+    return None if window is None else core.executor.arbiter.why(window, max(now_us, core.table.now_us))
 
 
 def _held_by(numbers: Sequence[int]) -> str:
@@ -288,12 +299,12 @@ def _names(numbers: Collection[int]) -> str:
 
 def _late(core: Core, lane: str) -> dict[int, int]:
     """Tasks whose attempts are over while their calls hold slots, nobody knows for how long; by `id` of the seat."""
-    slots, tasks, found = core.executor.slots, core.book.tasks, {}
+    slots, tasks, found = core.executor.slots, core.table.tasks, {}
     for number, fence in slots:
-        seat, task = slots.seat((number, fence)), tasks.get(number)
+        reservation, task = slots.reservation((number, fence)), tasks.get(number)
         over = task is None or task.state != State.RUNNING or task.fence != fence
-        if seat is not None and seat.lane == lane and over and not seat.away:
-            found[id(seat)] = number
+        if reservation is not None and reservation.lane == lane and over and not reservation.away:
+            found[id(reservation)] = number
     return found
 
 

@@ -58,7 +58,7 @@ class Inspector:
         body = record.body
         state, staged = State(record.state), await self._staged(view)
         core = self._core()
-        note = core.book.notes.get(record.id) if core is not None else None
+        note = core.table.notes.get(record.id) if core is not None else None
         outcome = view.outcome
         # What a row waited for is over once its batch is sealed, which one row of the ledger says for all of them.
         sealed = state == State.READY and not staged and body.history[-1][0] == State.PENDING
@@ -150,7 +150,7 @@ class Inspector:
         for each in explain.bottlenecks(core, view, task):
             there = await self._ahead(view, place, each.windows)
             # The core went on while the ledger was read, and for a rate time must not go back.
-            ahead, wait_us = max(ahead, there[0]), each.wait_us(there, max(now_us, core.book.now_us))
+            ahead, wait_us = max(ahead, there[0]), each.wait_us(there, max(now_us, core.table.now_us))
             waits_s.append(None if wait_us is None else wait_us / 1e6)
         known = [wait_s for wait_s in waits_s if wait_s is not None]
         # Who waits although there is enough for it lets a better one go first, nobody knows for how long.
@@ -272,7 +272,7 @@ class Inspector:
         if view.live is None or view.live.state != State.READY or not view.shard.batch:
             return False
         core = self._core()
-        known = core.book.batches.get(view.shard.batch) if core is not None else None
+        known = core.table.batches.get(view.shard.batch) if core is not None else None
         batch = known or await self._read(self._reads.batch, view.shard.batch)
         return batch is not None and batch.state == BatchState.STAGING
 
@@ -280,7 +280,7 @@ class Inspector:
         """The place of a task in its batch, from 1."""
         batch, core = self._sealed, self._core()
         if batch is None or batch.id != batch_number:
-            known = core.book.batches.get(batch_number) if core is not None else None
+            known = core.table.batches.get(batch_number) if core is not None else None
             batch = known or await self._read(self._reads.batch, batch_number)
             if batch is None:
                 return None

@@ -502,7 +502,7 @@ class Service(Submissions):
         asked = list(places.first_left())
         for place in range(0, len(asked), _PAGE):
             core = self._loop.core
-            tasks = {} if core is None else core.book.tasks
+            tasks = {} if core is None else core.table.tasks
             doubtful = [number for number in asked[place : place + _PAGE] if number not in tasks]
             _, missing = await patiently(self._loop, self._read, self._reads.ends, doubtful) if doubtful else ((), ())
             if missing:

@@ -226,7 +226,7 @@ class WorkflowService:
         for at in plan.order:
             step = plan.steps[at]
             view = _waiting(step, _step_view(step, rows.get(at, []), tasks, over=over), views, run)
-            views[step.id] = _hearing(step, view, kept)
+            views[step.id] = _event_listener(step, view, kept)
         return list(views.values())
 
     async def plan(self, version: str) -> WorkflowPlan:
@@ -384,7 +384,7 @@ def _waiting(step: Step, view: StepView, before: Mapping[str, StepView], run: Ru
     return msgspec.structs.replace(view, began_at=max(ends, default=moment(run.created_us)))
 
 
-def _hearing(step: Step, view: StepView, kept: Counter[tuple[str, str]]) -> StepView:
+def _event_listener(step: Step, view: StepView, kept: Counter[tuple[str, str]]) -> StepView:
     """The view with what the step waits for, or will; `kept` are events by their step, or else their name."""
     if step.wait_for is None or view.state not in {"pending", "waiting"}:
         return view

@@ -26,7 +26,7 @@ async def refuse_paused(parts: Wiring, url: str, plan: BatchPlan, batch: Batch) 
     core, name = parts.loop.core, encode(batch.id, "batch")
     places = {"all:*": "all", **{f"lane:{spec.lane}": f"lane:{spec.lane}" for spec in plan.specs}}
     places[f"batch:{batch.id}"] = name
-    for key in places.keys() & (core.book.paused if core is not None else set()):
+    for key in places.keys() & (core.table.paused if core is not None else set()):
         call = f"Client({url!r}).resume({places[key]!r})"
         ends = f"wsaios batch resume {name}" if places[key] == name else call
         raise NotPossible("run", name, "paused", f"end that first with `{ends}`, or use another --ledger")
@@ -58,8 +58,8 @@ async def why_still(parts: Wiring, batch: Batch) -> str:
     core = parts.loop.core
     if core is None:
         return ""
-    shards = core.book.shards
-    rows = [task for task in core.book.tasks.values() if shards[task.shard].batch == batch.id]
+    shards = core.table.shards
+    rows = [task for task in core.table.tasks.values() if shards[task.shard].batch == batch.id]
     # Those that are tried again soonest are in memory, and not all where they are many.
     again = [task for task in rows if task.state == State.RETRYING]
     if again:

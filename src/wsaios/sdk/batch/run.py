@@ -223,7 +223,7 @@ class BatchRun:
     def _summary(self) -> Summary:
         batch, core = self._batch, self._parts.loop.core
         if batch is not None and core is not None:
-            batch = core.book.batches.get(batch.id, batch)
+            batch = core.table.batches.get(batch.id, batch)
         whole = self._work is not None and not self._work.cancelled()
         seconds = time.monotonic() - self._began_s
         return summary_of(self._plan, batch, self._before, whole=whole, seconds=seconds, ledger=self._url)

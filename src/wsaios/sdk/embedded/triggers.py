@@ -30,7 +30,7 @@ class Declares:
     triggers: Triggers
     _declarations: Declarations
     _handlers: Handlers
-    _desk: Dispatcher
+    _dispatcher: Dispatcher
 
     @overload
     def cron(
@@ -136,7 +136,7 @@ class Declares:
             NotPossible: too much waits already in a trigger that would hear it.
             Unacknowledged: nobody knows whether it was told.
         """
-        return encode(await self._desk.ask(ask.EmitEvent(name, data, "")), "event")
+        return encode(await self._dispatcher.ask(ask.EmitEvent(name, data, "")), "event")
 
     def _declare(self, when: When, handler: str | None, arguments: Arguments, options: dict[str, Any]) -> Any:
         if handler is not None or options.get("workflow") is not None:
@@ -159,7 +159,7 @@ class Declares:
 
     def _keep_triggers(self, service: Service, log: Log) -> None:
         """Be ready to declare."""
-        self._desk = Dispatcher(service)
+        self._dispatcher = Dispatcher(service)
         self._declarations = Declarations(
             service.triggers.declare,
             lambda name, error: log.error("a trigger could not be declared", trigger=name, reason=str(error)),
@@ -173,4 +173,4 @@ class Declares:
         standby = self.standby
         if standby is not None and standby.waiting:
             return await standby.client.asked(question)
-        return await self._desk.ask(question)
+        return await self._dispatcher.ask(question)

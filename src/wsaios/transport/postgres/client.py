@@ -146,7 +146,7 @@ class PostgresClient:
         self._link = link = self._ends.link
         reads: Any = AsyncReads(link)
         self._afar = RemoteLoop(watch)
-        self._desk = Dispatcher(Service(cast("Any", self._afar), reads, _awaited, self._clock, limits))
+        self._dispatcher = Dispatcher(Service(cast("Any", self._afar), reads, _awaited, self._clock, limits))
         self._calls = TaskBuilder(limits.payload_bytes)
         self._results = Results(link, watch)
         self._bell = Notifier(lambda: link.ring("in"))
@@ -190,15 +190,15 @@ class PostgresClient:
             NoOwner: nobody lives, and not all have ended.
             InvalidInput: the client is closed, or was meanwhile.
         """
-        places, desk = IdSet(ranges), self._desk
+        places, dispatcher = IdSet(ranges), self._dispatcher
         with self._afar:
             async with self._insisting(self._ends.heard):
-                handle = await desk.ask(FollowOpen(ranges))
+                handle = await dispatcher.ask(FollowOpen(ranges))
                 try:
                     while places.left:
                         self._afar.check()
                         page = await self._attended(
-                            lambda: desk.ask(FollowNext(handle, _PAGE)),
+                            lambda: dispatcher.ask(FollowNext(handle, _PAGE)),
                             lambda: f"{places.left} of the tasks have not ended",
                         )
                         fresh = [each for each in page if places.mark(each[0])]
@@ -207,7 +207,7 @@ class PostgresClient:
                         if not page:
                             return
                 finally:
-                    await desk.ask(FollowEnd(handle))
+                    await dispatcher.ask(FollowEnd(handle))
 
     async def outgoing(self, opening: BatchOpen) -> PostgresBatchUpload:
         """A batch that is open for rows.
@@ -260,7 +260,7 @@ class PostgresClient:
         async def work() -> Any:
             if isinstance(ask, ResultOf):
                 return await self._insist(lambda: self._results.awaited(ask.task))
-            return await self._insist(lambda: self._desk.ask(ask))
+            return await self._insist(lambda: self._dispatcher.ask(ask))
 
         async with self._insisting(self._ends.heard):
             if patient or self.expects_owner:
@@ -269,7 +269,7 @@ class PostgresClient:
 
     async def _read(self, ask: Request[A]) -> A:
         """An answer out of the ledger itself."""
-        return await self._insist(lambda: self._desk.ask(ask))
+        return await self._insist(lambda: self._dispatcher.ask(ask))
 
     async def _attended(self, work: Callable[[], Awaitable[T]], what: Callable[[], str]) -> T:
         """Wait for what an owner must do; when none lives for too long, no more. `what` is what it was, for people."""

@@ -90,7 +90,7 @@ class IntakeReader:
         if core is None:
             return []
         for window in core.executor.windows.values():
-            batch = core.book.batches.get(window.shard.batch)
+            batch = core.table.batches.get(window.shard.batch)
             if batch is not None and batch.ended and window.complete and window.shard.handler == batch.handler:
                 waiting[batch.id] = len(window)
         return sorted(waiting, key=waiting.__getitem__)
@@ -140,11 +140,11 @@ class IntakeReader:
         if core is None:
             return sum(row.length for row in rows if row.kind != IntakeKind.BATCH)
         # Whoever takes them in may not know in which lane a handler was.
-        for name, places in _by_handler(found, core.book.batches).items():
+        for name, places in _by_handler(found, core.table.batches).items():
             if (spec := core.executor.handlers.get(name)) is not None and spec.lane == scope.name:
                 await link.change("intake_call_off_at", scope=LANE_OF + name, reason=reason, places=places)
         # Rows of one batch are alike; where its head was taken in before them, some are known.
-        lanes = {shard.batch: lane_of(shard, core.executor.handlers) for shard in core.book.shards.values()}
+        lanes = {shard.batch: lane_of(shard, core.executor.handlers) for shard in core.table.shards.values()}
         count = 0
         for row in sorted(rows, key=lambda row: row.kind):
             tasks = tasks_like(row)

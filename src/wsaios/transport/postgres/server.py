@@ -41,7 +41,7 @@ class IntakeServer:
         self._loop = parts.loop
         self._clock = parts.clock
         self._log = parts.log
-        self._desk = Dispatcher(parts.service)
+        self._dispatcher = Dispatcher(parts.service)
         self._alarm = Wakeup()
         self._link = SharedConnection(url, heard=self._alarm.ring, channel="in")
         self._bell = Notifier(lambda: self._link.ring("out"))
@@ -93,7 +93,7 @@ class IntakeServer:
             await asyncio.gather(self._task, return_exceptions=True)
         self._bell.press()
         await self._bell.close()
-        self._desk.close()
+        self._dispatcher.close()
         await self._outbox.close()
         await self._own.close()
         await self._link.close()
@@ -199,7 +199,7 @@ class IntakeServer:
             ask = self._decoder.decode(body)
             if isinstance(ask, StatusOf | WhyOf):
                 await self._taken_in(ask.task)
-            answer = self._encode(Done(number, msgspec.Raw(self._encode(await self._desk.ask(ask)))))
+            answer = self._encode(Done(number, msgspec.Raw(self._encode(await self._dispatcher.ask(ask)))))
         except Exception as error:  # noqa: BLE001  # whatever it is, this client is told and the others do not notice
             answer = self._encode(Failed(number, fault_of(self._heard_of(error))))
         await self._tell(number, answer)

@@ -96,7 +96,7 @@ class SocketBatchUpload:
                 wire = await self._line.reach()
                 if wire is not None:
                     return await self._push(wire, spool)
-                return await self._line.alone.visit(lambda desk: self._push(desk, spool))
+                return await self._line.alone.visit(lambda dispatcher: self._push(dispatcher, spool))
             except (ConnectionLost, NotRunning, LedgerOwned, Unacknowledged) as again:
                 error = again
             await trouble.meet(error)
@@ -123,7 +123,7 @@ class SocketBatchUpload:
                 wire = await self._line.reach()
                 if wire is None:
                     # Who holds the lock knows that no owner is about to seal it.
-                    found = await self._line.alone.visit(lambda desk: desk.ask(find))
+                    found = await self._line.alone.visit(lambda dispatcher: dispatcher.ask(find))
                     return found if found is not None and found.state == BatchState.SEALED else None
                 found = await wire.ask(find)
                 if found is None or found.state == BatchState.SEALED:

@@ -33,7 +33,7 @@ class SessionLimits(msgspec.Struct, frozen=True):
 class SessionHost(msgspec.Struct):
     """What every session of a door needs: a new desk, who may come in, and the others that are in."""
 
-    desk: Callable[[], Dispatcher]
+    dispatcher: Callable[[], Dispatcher]
     admit: Callable[[Hello], Welcome]
     rules: SessionLimits
     log: Log
@@ -46,7 +46,7 @@ class ClientSession(asyncio.Protocol):
     def __init__(self, host: SessionHost) -> None:
         self._host = host
         self._rules = host.rules
-        self._desk = host.desk()
+        self._dispatcher = host.dispatcher()
         self._frames = FrameReader(_HELLO_BYTES)
         self._open: dict[int, asyncio.Future[Any]] = {}
         self._unanswered: dict[int, bool] = {}
@@ -93,7 +93,7 @@ class ClientSession(asyncio.Protocol):
         self._host.sessions.discard(self)
         self._stop_timer()
         self._out.go_on()
-        self._desk.close()
+        self._dispatcher.close()
         for task in self._open.values():
             task.cancel()
         self._gone.set_result(None)
@@ -158,7 +158,7 @@ class ClientSession(asyncio.Protocol):
         self._unanswered[call.id] = waits
         self._waits += waits
         try:
-            quick = self._desk.quick(cast("Request[object]", call.ask))
+            quick = self._dispatcher.quick(cast("Request[object]", call.ask))
         except Exception as error:  # noqa: BLE001  # as in `_serve`
             self._settle(call.id)
             self._out.put(self._encode(Failed(call.id, self._fault(call, error))))
@@ -213,7 +213,7 @@ class ClientSession(asyncio.Protocol):
 
     async def _serve(self, call: RequestFrame) -> None:
         try:
-            body = self._answer(call.id, await self._desk.ask(cast("Request[object]", call.ask)))
+            body = self._answer(call.id, await self._dispatcher.ask(cast("Request[object]", call.ask)))
         except Exception as error:  # noqa: BLE001  # whatever it is, this client is told and the others do not notice
             body = self._encode(Failed(call.id, self._fault(call, error)))
         await self._hand_out(call.id, body)

@@ -4,16 +4,21 @@ from wsaios.components.executor.prefetch import PrefetchAllowance
 
 
 def test_the_last_word_counts_for_each_handler_of_each_lane() -> None:
-    lent = PrefetchAllowance()
-    assert (lent.rows("a", "f"), lent.most("a")) == (0, 0)
-    lent.lend("a", "f", 5)
-    lent.lend("a", "g", 9)
-    lent.lend("b", "f", 2)
-    assert (lent.rows("a", "f"), lent.rows("a", "g"), lent.rows("b", "f"), lent.rows("b", "g")) == (5, 9, 2, 0)
-    assert (lent.most("a"), lent.most("b")) == (9, 2)
-    assert sorted(lent.all()) == [("a", "f", 5), ("a", "g", 9), ("b", "f", 2)]
-    lent.lend("a", "g", 0)
-    lent.lend("a", "f", 3)
-    assert (lent.rows("a", "f"), lent.rows("a", "g"), lent.most("a")) == (3, 0, 3)
-    lent.lend("a", "f", 0)
-    assert lent.most("a") == 0
+    prefetch = PrefetchAllowance()
+    assert (prefetch.rows("a", "f"), prefetch.most("a")) == (0, 0)
+    prefetch.lend("a", "f", 5)
+    prefetch.lend("a", "g", 9)
+    prefetch.lend("b", "f", 2)
+    assert (prefetch.rows("a", "f"), prefetch.rows("a", "g"), prefetch.rows("b", "f"), prefetch.rows("b", "g")) == (
+        5,
+        9,
+        2,
+        0,
+    )
+    assert (prefetch.most("a"), prefetch.most("b")) == (9, 2)
+    assert sorted(prefetch.all()) == [("a", "f", 5), ("a", "g", 9), ("b", "f", 2)]
+    prefetch.lend("a", "g", 0)
+    prefetch.lend("a", "f", 3)
+    assert (prefetch.rows("a", "f"), prefetch.rows("a", "g"), prefetch.most("a")) == (3, 0, 3)
+    prefetch.lend("a", "f", 0)
+    assert prefetch.most("a") == 0

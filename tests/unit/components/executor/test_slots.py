@@ -47,19 +47,19 @@ class SlotsMachine(RuleBasedStateMachine):
         self.calls.append((lane, key, set(refs)))
         self.key_limits.append(most)
 
-        seat = self.slots.seat(refs[0])
-        assert seat is not None
-        assert (seat.key, seat.size) == (key, size)
+        reservation = self.slots.reservation(refs[0])
+        assert reservation is not None
+        assert (reservation.key, reservation.size) == (key, size)
 
     @precondition(lambda self: any(left for _, _, left in self.calls))
     @rule(data=st.data())
     def an_attempt_leaves(self, data: st.DataObject) -> None:
         sitting = sorted(ref for _, _, left in self.calls for ref in left)
         ref = data.draw(st.sampled_from(sitting))
-        seat = self.slots.leave(ref, 0)
+        reservation = self.slots.leave(ref, 0)
 
-        assert seat is not None
-        assert self.slots.seat(ref) is None
+        assert reservation is not None
+        assert self.slots.reservation(ref) is None
         for _, _, left in self.calls:
             left.discard(ref)
         self.gone.append(ref)
@@ -115,8 +115,8 @@ TestSlots = SlotsMachine.TestCase
 
 
 def test_calls_at_hand_beyond_the_slots_count_with_their_part_of_them() -> None:
-    meter = Timings(lambda _: None)
-    one = Slots(meter)
+    timings = Timings(lambda _: None)
+    one = Slots(timings)
     one.limit("thread", 1, {})
     shard = Shard(1, "thread", "t", "h", 0, "")
     for number in range(8):
@@ -125,25 +125,25 @@ def test_calls_at_hand_beyond_the_slots_count_with_their_part_of_them() -> None:
     for number in range(8, 500):
         one.leave((number - 8, 1), (number - 7) * 1000)
         one.take("thread", shard, [(number, 1)], options(1), (number - 7) * 1000)
-    assert 950 < meter.run_us("h") < 1050
+    assert 950 < timings.run_us("h") < 1050
 
 
 def test_a_long_call_that_had_a_slot_from_the_first_counts_wholly_beside_short_ones_at_hand() -> None:
-    meter = Timings(lambda _: None)
-    two = Slots(meter)
+    timings = Timings(lambda _: None)
+    two = Slots(timings)
     two.limit("thread", 2, {})
     long, short = (Shard(number, "thread", "t", name, 0, "") for number, name in ((1, "long"), (2, "short")))
     two.take("thread", long, [(0, 1)], options(1), 0)
     for number in range(1, 101):
         two.take("thread", short, [(number, 1)], options(1), 0)
     two.leave((0, 1), 1_000_000)
-    assert meter.run_us("long") == 1_000_000
+    assert timings.run_us("long") == 1_000_000
 
 
 def test_a_tenant_has_had_what_its_calls_ran_and_not_what_they_waited_behind_others() -> None:
-    meter = Timings(lambda _: None)
-    meter.uses = True
-    one = Slots(meter)
+    timings = Timings(lambda _: None)
+    timings.uses = True
+    one = Slots(timings)
     one.limit("thread", 1, {})
     long, short = (Shard(number, "thread", name, name, 0, "") for number, name in ((1, "long"), (2, "short")))
     one.take("thread", long, [(0, 1)], options(1), 0)
@@ -152,20 +152,20 @@ def test_a_tenant_has_had_what_its_calls_ran_and_not_what_they_waited_behind_oth
     one.leave((0, 1), 5_000, 5_000)
     for number in range(1, 11):
         one.leave((number, 1), 5_000 + 100 * number, 100)
-    assert (meter.run_us("long"), meter.run_us("short")) == (5_000, 100)
-    assert round(meter.share("short", 6_000), 3) == round(1_000 / 6_000, 3)
+    assert (timings.run_us("long"), timings.run_us("short")) == (5_000, 100)
+    assert round(timings.share("short", 6_000), 3) == round(1_000 / 6_000, 3)
 
 
 def test_a_tenant_has_not_had_the_time_that_its_receivers_let_pass() -> None:
-    meter = Timings(lambda _: None)
-    meter.uses = True
-    one = Slots(meter)
+    timings = Timings(lambda _: None)
+    timings.uses = True
+    one = Slots(timings)
     one.limit("thread", 9, {})
     for number, (tenant, handler) in enumerate([("a", "work"), ("a", CALLBACK_HANDLER), ("b", "work")]):
         one.take("thread", Shard(number, "thread", tenant, handler, 0, ""), [(number, 1)], options(1), 0)
     for number, ran_us in enumerate([1_000, 15_000_000, 1_000]):
         one.leave((number, 1), ran_us, ran_us)
-    assert round(meter.share("a", 1_000), 3) == 0.5
+    assert round(timings.share("a", 1_000), 3) == 0.5
 
 
 @pytest.mark.parametrize("limit", [Limit("key:*", {"tasks": 3}), Limit("key:*", rates={"requests": Rate(3, 1.0)})])
@@ -173,10 +173,10 @@ def test_limits_of_keys_that_are_met_once_do_not_stay(limit: Limit, monkeypatch:
     monkeypatch.setattr(limiters, "_KEPT", 64)
     here, now_us = slots(), 1_700_000_000_000_000
     here.limit("default", 1, {})
-    here.gates.set([limit])
+    here.limiters.set([limit])
     for number in range(1000):
         here.take("default", Shard(number, "", "t", "echo", 0, f"customer {number}"), [(number, 1)], options(1), now_us)
-        here.gates.usage.kept(now_us)
+        here.limiters.usage.kept(now_us)
         now_us += 100_000
         here.leave((number, 1), now_us)
-    assert len(here.gates.gates) <= 64 + 20
+    assert len(here.limiters.limiters) <= 64 + 20

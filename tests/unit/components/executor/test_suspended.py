@@ -16,7 +16,7 @@ class RestingMachine(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.resting = SuspendedCalls()
+        self.suspended = SuspendedCalls()
         self.inside: dict[Ref, tuple[str, int, str, SuspendedCall]] = {}
 
     @rule(
@@ -32,13 +32,13 @@ class RestingMachine(RuleBasedStateMachine):
         # A call keeps its lane and its class; whether tenants share may change.
         lane, grade = (lane, grade) if known is None else known[:2]
         rest = SuspendedCall(key, number, ref)
-        self.resting.add(lane, grade, tenant, rest)
+        self.suspended.add(lane, grade, tenant, rest)
         self.inside[ref] = lane, grade, tenant, rest
 
     @rule(number=st.integers(1, 6))
     def a_call_goes_on(self, number: int) -> None:
         ref = number, 1
-        assert self.resting.leave(ref) is (self.inside.pop(ref, None) is not None)
+        assert self.suspended.leave(ref) is (self.inside.pop(ref, None) is not None)
 
     @rule(lane=st.sampled_from(LANES), least=st.integers(0, 3), shares=st.booleans())
     def the_best_is_asked_for(self, lane: str, least: int, shares: bool) -> None:
@@ -53,14 +53,14 @@ class RestingMachine(RuleBasedStateMachine):
             firsts += [min(may)[1]] if may else []
         expected = min(firsts, default=None)
         had = HAD.__getitem__ if shares else None
-        assert self.resting.best(lane, lambda grade: int(grade >= least), had) == expected
+        assert self.suspended.best(lane, lambda grade: int(grade >= least), had) == expected
 
     @invariant()
     def everybody_is_known(self) -> None:
-        assert sorted(self.resting.refs()) == sorted(self.inside)
-        assert len(self.resting) == len(self.inside)
-        assert all(ref in self.resting for ref in self.inside)
-        assert {lane for lane, *_ in self.inside.values()} <= set(self.resting.lanes())
+        assert sorted(self.suspended.refs()) == sorted(self.inside)
+        assert len(self.suspended) == len(self.inside)
+        assert all(ref in self.suspended for ref in self.inside)
+        assert {lane for lane, *_ in self.inside.values()} <= set(self.suspended.lanes())
 
 
 TestResting = RestingMachine.TestCase

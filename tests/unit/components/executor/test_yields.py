@@ -36,7 +36,7 @@ class Hall:
         task, shard = ready(number, key), self.shard(grade, tenant)
         task.state, task.shard = State.RUNNING, shard.id
         self.executor.slots.take("lane", shard, [(number, FENCE)], effective(None, None), at_us)
-        self.executor.evictions.add("lane", (number, FENCE), key)
+        self.executor.preemption.add("lane", (number, FENCE), key)
         return task
 
     def rests(self, task: Task, now_us: int = 0, *, used_up: bool = False) -> None:
@@ -51,16 +51,16 @@ class Hall:
 
     def asked(self, now_us: int) -> list[int]:
         """The numbers of those that are asked to make room now."""
-        self.executor.evictions.begin()
-        window = next(self.executor.evictions.waiting("lane", now_us), None)
+        self.executor.preemption.begin()
+        window = next(self.executor.preemption.waiting("lane", now_us), None)
         if window is None:
             return []
-        refs, _ = self.executor.evictions.victims("lane", window, 0, window.ready(10), now_us)
+        refs, _ = self.executor.preemption.victims("lane", window, 0, window.ready(10), now_us)
         for ref in refs:
-            seat = self.executor.slots.seat(ref)
-            assert seat is not None
-            assert seat.turn is not None
-            seat.turn.asked_us = now_us
+            reservation = self.executor.slots.reservation(ref)
+            assert reservation is not None
+            assert reservation.turn is not None
+            reservation.turn.asked_us = now_us
         return [number for number, _ in refs]
 
 
@@ -204,14 +204,14 @@ def test_a_coroutine_that_does_not_react_keeps_no_other_from_being_asked_and_a_p
     hall.sits(2, 50, BULK, at_us=2)
     hall.waits(3, 10, INTERACTIVE)
     assert hall.asked(1000) == [2]
-    assert hall.executor.evictions.next_us() == (1000 + PATIENCE_US if kind == "async" else None)
+    assert hall.executor.preemption.next_us() == (1000 + PATIENCE_US if kind == "async" else None)
 
     assert hall.asked(999 + PATIENCE_US) == []
-    assert hall.executor.evictions.next_us() == (1000 + PATIENCE_US if kind == "async" else None)
+    assert hall.executor.preemption.next_us() == (1000 + PATIENCE_US if kind == "async" else None)
     assert hall.asked(1000 + PATIENCE_US) == ([1] if kind == "async" else [])
     # There is nobody else to ask.
     assert hall.asked(1001 + PATIENCE_US) == []
-    assert hall.executor.evictions.next_us() is None
+    assert hall.executor.preemption.next_us() is None
 
 
 def test_who_was_asked_and_stopped_may_be_asked_again() -> None:
@@ -229,10 +229,10 @@ def test_calls_that_are_over_are_forgotten() -> None:
     for number in range(1, 1000):
         hall.sits(number, 50, BULK)
         hall.executor.slots.leave((number, FENCE), 1)
-    assert len(hall.executor.evictions.preemptible["lane"]) < 100
+    assert len(hall.executor.preemption.preemptible["lane"]) < 100
     hall.waits(1000, 10, INTERACTIVE)
     assert hall.asked(0) == []
-    assert not hall.executor.evictions.preemptible["lane"]
+    assert not hall.executor.preemption.preemptible["lane"]
 
 
 def test_another_executor_takes_over_who_rests_and_who_may_be_asked() -> None:
@@ -241,7 +241,7 @@ def test_another_executor_takes_over_who_rests_and_who_may_be_asked() -> None:
     before.sits(2, 60, BULK)
     after.executor.slots.inherit(before.executor.slots)
     after.yields.inherit(before.yields)
-    after.executor.evictions.inherit(before.executor.evictions)
+    after.executor.preemption.inherit(before.executor.preemption)
 
     assert after.executor.slots.free("lane") == 1
     rest = after.yields.returns("lane")

@@ -18,10 +18,10 @@ def test_ends_that_come_all_at_once_are_taken_in_two_waves(ends: int, running: i
 
 
 def test_large_results_are_spread_over_commits_and_acknowledged_with_the_last() -> None:
-    inbox, flight, result = Inbox(), PendingCommit(), bytes(RESULT_BYTES // 4)
+    inbox, pending, result = Inbox(), PendingCommit(), bytes(RESULT_BYTES // 4)
     told = Reported("token", [Ended(task, 1, Verdict.SUCCEEDED, result) for task in range(6)])
     inbox.post(told, 0, 0)
     inbox.post(Submit("later", []), 0, 0)
-    assert inbox.take_some(flight, 6, bool) == [Reported(None, told.reports[:4]), Submit("later", [])]
-    assert inbox.take_some(flight, 2, bool) == []
+    assert inbox.take_some(pending, 6, bool) == [Reported(None, told.reports[:4]), Submit("later", [])]
+    assert inbox.take_some(pending, 2, bool) == []
     assert inbox.take_some(PendingCommit(), 2, bool) == [Reported("token", told.reports[4:])]

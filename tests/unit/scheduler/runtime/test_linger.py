@@ -33,7 +33,7 @@ class Waiting:
 
     def holds(self, *events: Event) -> bool:
         """Whether what these events led to may wait."""
-        return self.linger.holds(events, self.core.book)
+        return self.linger.holds(events, self.core.table)
 
 
 async def test_an_end_that_nobody_waits_for_lingers_until_its_moment_is_over() -> None:

@@ -124,8 +124,8 @@ def test_a_deadline_is_for_all_handlers_that_a_task_goes_through() -> None:
     said = []
     for then in ((), (Stage("judge"),)):
         (number,) = rig.submit(NewTask("clean", b"{}", deadline_us=soon_us, then=then))
-        task = rig.core.book.tasks[number]
-        view = TaskView(rig.core.book.shards[task.shard], task)
+        task = rig.core.table.tasks[number]
+        view = TaskView(rig.core.table.shards[task.shard], task)
         said.append(in_time(rig.core, view, task, 0.0, rig.now_us))
     assert said == [True, False]
 
@@ -136,9 +136,9 @@ def test_what_another_one_asks_for_is_said_to_be_its_own() -> None:
     for gpu in (1.0, 0.25, 0.25, 1.0):
         options = Options(resources=amounts({"gpu": gpu}))
         rig.submit(NewTask("embed", b"{}", options=options))
-    for task in rig.core.book.tasks.values():
-        view = TaskView(rig.core.book.shards[task.shard], task)
+    for task in rig.core.table.tasks.values():
+        view = TaskView(rig.core.table.shards[task.shard], task)
         told.append((parked(rig.core, view, task, rig.now_us) or ("", ""))[1])
-    first = f"{encode(list(rig.core.book.tasks)[1])} goes before it, and waits: "
+    first = f"{encode(list(rig.core.table.tasks)[1])} goes before it, and waits: "
     lack = "limit 'lane:default' has 0 of 1 gpu left, and it asks for 0.25"
     assert [said.partition(";")[0] for said in told[1:]] == [lack, lack, f"{first}{lack}"]

@@ -59,10 +59,10 @@ async def test_a_ledger_that_cannot_be_read_is_told_to_everyone_and_asked_anew_n
 
 @pytest.mark.parametrize("number, expected", [(7, True), (8, False)])
 def test_an_end_is_on_its_way_from_launch_until_the_flight_has_left(number: int, *, expected: bool) -> None:
-    airway, flight = CommitPipeline("work.db", CallThread("never started"), lambda: None), PendingCommit()
-    flight.effects.ended = {7: 6}
-    assert not airway.ends(number)
-    airway.launch(flight, None)
-    assert airway.ends(number) is expected
-    airway.leave()
-    assert not airway.ends(number)
+    pipeline, pending = CommitPipeline("work.db", CallThread("never started"), lambda: None), PendingCommit()
+    pending.effects.ended = {7: 6}
+    assert not pipeline.ends(number)
+    pipeline.launch(pending, None)
+    assert pipeline.ends(number) is expected
+    pipeline.leave()
+    assert not pipeline.ends(number)

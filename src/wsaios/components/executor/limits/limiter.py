@@ -51,7 +51,7 @@ class Limiter:
         self.used: dict[str, int] = {}
         self.rates: dict[str, SlidingWindow | TokenBucket] = {}
         self.learner: AdaptiveLimit | None = None
-        self.seats: dict[Reservation, None] = {}
+        self.reservations: dict[Reservation, None] = {}
         self.queue: dict[int, LimitWait] = {}
         self.loose: dict[int, None] = {}
         self.varied = self.returns = False
@@ -133,41 +133,41 @@ class Limiter:
         known = [time for time in times if time is not None]
         return max(known) if known and len(known) == len(times) and max(known) > now_us else None
 
-    def sit(self, seat: Reservation) -> None:
+    def sit(self, reservation: Reservation) -> None:
         """A call holds its part from now on."""
-        self.seats[seat] = None
-        self.running += _counted(self, seat)
-        for unit, amount in seat.options.resources:
+        self.reservations[reservation] = None
+        self.running += _counted(self, reservation)
+        for unit, amount in reservation.options.resources:
             if unit in self.capacities:
                 self.used[unit] = self.used.get(unit, 0) + amount
 
-    def pay(self, seat: Reservation, now_us: int) -> None:
+    def pay(self, reservation: Reservation, now_us: int) -> None:
         """A call starts: that is taken of the rates."""
         for unit, rate in self.rates.items():
-            cost = cost_of(seat.options, unit)
+            cost = cost_of(reservation.options, unit)
             if cost:
-                seat.paid = seat.paid or {}
-                seat.paid[self.name, unit] = rate.take(cost, now_us), cost
+                reservation.paid = reservation.paid or {}
+                reservation.paid[self.name, unit] = rate.take(cost, now_us), cost
 
-    def rise(self, seat: Reservation) -> None:
+    def rise(self, reservation: Reservation) -> None:
         """An attempt of a call left; with the last one all that the call held is free."""
-        if seat.left or seat not in self.seats:
+        if reservation.left or reservation not in self.reservations:
             return
-        self.running -= _counted(self, seat)
-        del self.seats[seat]
-        for unit, amount in seat.options.resources:
+        self.running -= _counted(self, reservation)
+        del self.reservations[reservation]
+        for unit, amount in reservation.options.resources:
             if unit in self.capacities:
                 self.used[unit] -= amount
 
-    def settle(self, seat: Reservation, now_us: int | None) -> bool:
+    def settle(self, reservation: Reservation, now_us: int | None) -> bool:
         """A call is over: what was taken of the rates for it is put right; True: the ledger must hear of it now.
 
         `now_us` None: it never began.
         """
         changed = False
         for unit, rate in self.rates.items():
-            cell, amount = (seat.paid or {}).get((self.name, unit), (0, 0))
-            spent = 0 if now_us is None else amount if unit == REQUESTS else (seat.spent or {}).get(unit, amount)
+            cell, amount = (reservation.paid or {}).get((self.name, unit), (0, 0))
+            spent = 0 if now_us is None else amount if unit == REQUESTS else (reservation.spent or {}).get(unit, amount)
             if spent < amount:
                 rate.give_back(amount - spent, cell)
             elif spent > amount and now_us is not None:
@@ -175,9 +175,9 @@ class Limiter:
             changed |= spent != amount
         return changed
 
-    def stand(self, seat: Reservation, *, aside: bool) -> None:
+    def stand(self, reservation: Reservation, *, aside: bool) -> None:
         """A call awaits other tasks, or does no longer: it counts as little as its slot does, but keeps its key."""
-        if seat in self.seats and not self.keyed:
+        if reservation in self.reservations and not self.keyed:
             self.running += -1 if aside else 1
 
 
@@ -190,12 +190,12 @@ def _counter(rate: Rate, used: Used | None) -> SlidingWindow | TokenBucket:
     )
 
 
-def _counted(gate: Limiter, seat: Reservation) -> int:
+def _counted(limiter: Limiter, reservation: Reservation) -> int:
     """1 for a call that counts as running."""
-    return 0 if seat.away & AWAITING and not gate.keyed else 1
+    return 0 if reservation.away & AWAITING and not limiter.keyed else 1
 
 
-def gathered(gate: Limiter, options: Effective, rows: int) -> Effective:
+def gathered(limiter: Limiter, options: Effective, rows: int) -> Effective:
     """What a micro-batch of so many such rows waits for: of buckets enough for all, within bounds.
 
     Else each row would start alone, as soon as its own cost has trickled in. The other rows may cost less, or be
@@ -206,7 +206,7 @@ def gathered(gate: Limiter, options: Effective, rows: int) -> Effective:
     costs = dict(options.costs)
     buckets = {
         unit: min(rate.limit - rate.held, rate.amount * GATHER_US // rate.per_us) // costs[unit]
-        for unit, rate in gate.rates.items()
+        for unit, rate in limiter.rates.items()
         if isinstance(rate, TokenBucket) and costs.get(unit)
     }
     rows = max(1, min([rows, *buckets.values()]))
@@ -222,10 +222,14 @@ def cost_of(options: Effective, unit: str) -> int:
     return next((amount for name, amount in options.costs if name == unit), 0)
 
 
-def fits_after(gate: Limiter, options: Effective, over: Collection[object]) -> bool:
+def fits_after(limiter: Limiter, options: Effective, over: Collection[object]) -> bool:
     """Whether there is enough for such a task when these calls have ended."""
-    stay, kept = [seat for seat in gate.seats if seat not in over], Counter[str]()
-    for seat in stay:
-        kept.update(dict(seat.options.resources))
-    enough = all(kept[unit] + amount <= gate.capacities.get(unit, MANY) for unit, amount in options.resources)
-    return enough and gate.never(options) is None and sum(_counted(gate, seat) for seat in stay) < gate.most
+    stay, kept = [reservation for reservation in limiter.reservations if reservation not in over], Counter[str]()
+    for reservation in stay:
+        kept.update(dict(reservation.options.resources))
+    enough = all(kept[unit] + amount <= limiter.capacities.get(unit, MANY) for unit, amount in options.resources)
+    return (
+        enough
+        and limiter.never(options) is None
+        and sum(_counted(limiter, reservation) for reservation in stay) < limiter.most
+    )

@@ -21,19 +21,19 @@ class Limiters:
     the limits of which something became free.
     """
 
-    def __init__(self, seats: Mapping[Ref, Reservation], run_us: Callable[[str], int]) -> None:
-        """`seats` are those who sit; `run_us` as in `Limiter`."""
+    def __init__(self, reservations: Mapping[Ref, Reservation], run_us: Callable[[str], int]) -> None:
+        """`reservations` are those who sit; `run_us` as in `Limiter`."""
         self.any = False
         self.learns = False
-        self.gates: dict[str, Limiter] = {}
+        self.limiters: dict[str, Limiter] = {}
         self.stirred: dict[str, None] = {}
-        self._seats = seats
+        self._reservations = reservations
         self.run_us = run_us
         self._set: dict[str, Limit] = {}
         self._own: dict[str, Limit] = {}
         self._former: dict[str, Limiter] = {}
         self._of: dict[Under, tuple[Limiter, ...]] = {}
-        self.usage = Usage(self.gates)
+        self.usage = Usage(self.limiters)
 
     def set(self, limits: Iterable[Limit]) -> None:
         """Have these limits from now on; one that bounds nothing removes the one of its name."""
@@ -69,120 +69,128 @@ class Limiters:
                 names.append(f"tenant:{shard.tenant}")
             if shard.concurrency_key:
                 names.append(f"key:{shard.concurrency_key}")
-            gates = [self._gate(name) for name in names]
-            found = self._of[under] = tuple(gate for gate in gates if gate is not None)
+            limiters = [self._limiter(name) for name in names]
+            found = self._of[under] = tuple(limiter for limiter in limiters if limiter is not None)
         return found
 
     def timed(self, shard: Shard, lane: str) -> bool:
         """Whether one of these limits counts when a call begins."""
-        return any(gate.rates or gate.learner is not None for gate in self.of(shard, lane))
+        return any(limiter.rates or limiter.learner is not None for limiter in self.of(shard, lane))
 
     def take(self, ref: Ref, now_us: int) -> None:
         """The call of an attempt starts."""
-        seat = self._seats[ref]
-        for gate in self.of(seat.shard, seat.lane):
-            gate.sit(seat)
-            if gate.rates:
-                gate.pay(seat, now_us)
-                self.usage.paid[gate.name] = None
+        reservation = self._reservations[ref]
+        for limiter in self.of(reservation.shard, reservation.lane):
+            limiter.sit(reservation)
+            if limiter.rates:
+                limiter.pay(reservation, now_us)
+                self.usage.paid[limiter.name] = None
 
     def delay(self, ref: Ref, begins_us: int | None) -> None:
         """The call of an attempt waits for a worker (None), or begins at last: rates count it from then."""
-        seat = self._seats.get(ref)
-        if seat is None:
+        reservation = self._reservations.get(ref)
+        if reservation is None:
             return
-        if not seat.delayed:
-            for gate in self.of(seat.shard, seat.lane):
-                gate.settle(seat, None)
-                _hold(gate, seat, 1)
-                if gate.queue:
-                    self.stirred[gate.name] = None
-            seat.delayed, seat.paid = True, None
+        if not reservation.delayed:
+            for limiter in self.of(reservation.shard, reservation.lane):
+                limiter.settle(reservation, None)
+                _hold(limiter, reservation, 1)
+                if limiter.queue:
+                    self.stirred[limiter.name] = None
+            reservation.delayed, reservation.paid = True, None
         if begins_us is not None:
-            self._release(seat, begins_us)
+            self._release(reservation, begins_us)
 
-    def leave(self, seat: Reservation, now_us: int | None) -> None:
+    def leave(self, reservation: Reservation, now_us: int | None) -> None:
         """An attempt of a call left; `now_us` None: it never began."""
-        if seat.delayed and not seat.left:
-            self._release(seat, None)
-        for gate in self.of(seat.shard, seat.lane):
-            gate.rise(seat)
-            if gate.rates and not seat.left and gate.settle(seat, now_us):
-                self.usage.paid[gate.name] = None
-            if gate.queue and (gate.returns or now_us is None or seat.spent):
-                self.stirred[gate.name] = None
+        if reservation.delayed and not reservation.left:
+            self._release(reservation, None)
+        for limiter in self.of(reservation.shard, reservation.lane):
+            limiter.rise(reservation)
+            if limiter.rates and not reservation.left and limiter.settle(reservation, now_us):
+                self.usage.paid[limiter.name] = None
+            if limiter.queue and (limiter.returns or now_us is None or reservation.spent):
+                self.stirred[limiter.name] = None
 
-    def stand(self, seat: Reservation, *, aside: bool) -> None:
+    def stand(self, reservation: Reservation, *, aside: bool) -> None:
         """A call awaits other tasks, or does no longer."""
-        for gate in self.of(seat.shard, seat.lane):
-            gate.stand(seat, aside=aside)
-            if aside and gate.queue and gate.returns:
-                self.stirred[gate.name] = None
+        for limiter in self.of(reservation.shard, reservation.lane):
+            limiter.stand(reservation, aside=aside)
+            if aside and limiter.queue and limiter.returns:
+                self.stirred[limiter.name] = None
 
     def told(self, ref: Ref, wait_us: int | None, now_us: int) -> None:
         """The call of an attempt ended well (None), or was refused and asked to wait so long."""
-        seat = self._seats.get(ref)
-        if seat is None or (wait_us is None and ref != seat.refs[0]):
+        reservation = self._reservations.get(ref)
+        if reservation is None or (wait_us is None and ref != reservation.refs[0]):
             return
-        for gate in self.of(seat.shard, seat.lane):
-            if gate.learner is None:
+        for limiter in self.of(reservation.shard, reservation.lane):
+            if limiter.learner is None:
                 continue
             if wait_us is None:
-                gate.learner.succeeded(gate.running)
+                limiter.learner.succeeded(limiter.running)
             else:
-                gate.learner.refused(seat.since_us, now_us, wait_us)
-            if gate.queue:
-                self.stirred[gate.name] = None
+                limiter.learner.refused(reservation.since_us, now_us, wait_us)
+            if limiter.queue:
+                self.stirred[limiter.name] = None
 
     def recount(self) -> None:
         """Count anew from who sits."""
-        for gate in self.gates.values():
-            gate.running, gate.used, gate.seats = 0, {}, {}
-            for rate in gate.rates.values():
+        for limiter in self.limiters.values():
+            limiter.running, limiter.used, limiter.reservations = 0, {}, {}
+            for rate in limiter.rates.values():
                 rate.held = 0
-        for seat in dict.fromkeys(self._seats.values()):
-            for gate in self.of(seat.shard, seat.lane):
-                gate.sit(seat)
-                if seat.delayed:
-                    _hold(gate, seat, 1)
+        for reservation in dict.fromkeys(self._reservations.values()):
+            for limiter in self.of(reservation.shard, reservation.lane):
+                limiter.sit(reservation)
+                if reservation.delayed:
+                    _hold(limiter, reservation, 1)
 
     def views(self, now_us: int) -> list[LimitView]:
         """All limits by name, and each one at work under a limit for all of a kind."""
-        names = {*self._set, *self._own, *(name for name, gate in self.gates.items() if gate.seats or gate.queue)}
+        names = {
+            *self._set,
+            *self._own,
+            *(name for name, limiter in self.limiters.items() if limiter.reservations or limiter.queue),
+        }
         return [self._view(name, now_us) for name in sorted(names)]
 
     def inherit(self, old: "Limiters") -> None:
         """Go on with what another one has learned and taken of rates; the rest is counted from who sits."""
         self.usage.inherit(old.usage, self._per_us)
         # The limits of handlers are not known yet.
-        self._former = {name: gate for name, gate in old.gates.items() if gate.seats}
-        for name, gate in old.gates.items():
-            own = self._gate(name)
-            if own is not None and own.learner is not None and gate.learner is not None:
-                own.learner.inherit(gate.learner)
+        self._former = {name: limiter for name, limiter in old.limiters.items() if limiter.reservations}
+        for name, limiter in old.limiters.items():
+            own = self._limiter(name)
+            if own is not None and own.learner is not None and limiter.learner is not None:
+                own.learner.inherit(limiter.learner)
 
-    def _release(self, seat: Reservation, now_us: int | None) -> None:
+    def _release(self, reservation: Reservation, now_us: int | None) -> None:
         """What was held for a delayed call is taken now, or (None) free."""
-        seat.delayed = False
-        for gate in self.of(seat.shard, seat.lane):
-            _hold(gate, seat, -1)
+        reservation.delayed = False
+        for limiter in self.of(reservation.shard, reservation.lane):
+            _hold(limiter, reservation, -1)
             if now_us is not None:
-                gate.pay(seat, now_us)
-            if gate.rates:
-                self.usage.paid[gate.name] = None
-            if gate.queue:
-                self.stirred[gate.name] = None
+                limiter.pay(reservation, now_us)
+            if limiter.rates:
+                self.usage.paid[limiter.name] = None
+            if limiter.queue:
+                self.stirred[limiter.name] = None
 
     def _view(self, name: str, now_us: int) -> LimitView:
-        limit, gate = self._limit(name) or Limit(name), None if name.endswith(f":{EACH}") else self._gate(name)
-        if gate is None:
+        limit, limiter = self._limit(name) or Limit(name), None if name.endswith(f":{EACH}") else self._limiter(name)
+        if limiter is None:
             return LimitView(limit)
-        counted = {unit: gate.used.get(unit, 0) / MILLION for unit in limit.running if gate.capacity(unit) is not None}
-        used = {unit: (rate.limit - rate.room(now_us)) / MILLION for unit, rate in gate.rates.items()}
-        learner = gate.learner
+        counted = {
+            unit: limiter.used.get(unit, 0) / MILLION for unit in limit.running if limiter.capacity(unit) is not None
+        }
+        used = {unit: (rate.limit - rate.room(now_us)) / MILLION for unit, rate in limiter.rates.items()}
+        learner = limiter.learner
         closed_us = 0 if learner is None else max(0, learner.closed_us - now_us)
         allowed = None if learner is None else learner.allowed
-        return LimitView(limit, {TASKS: gate.running, **counted}, used, allowed, closed_us / MILLION, len(gate.queue))
+        return LimitView(
+            limit, {TASKS: limiter.running, **counted}, used, allowed, closed_us / MILLION, len(limiter.queue)
+        )
 
     def _limit(self, name: str) -> Limit | None:
         own, chosen = self._own.get(name), self._set.get(name)
@@ -196,46 +204,46 @@ class Limiters:
         rate = None if limit is None else limit.rates.get(unit)
         return None if rate is None else round(rate.per_s * MILLION)
 
-    def _gate(self, name: str) -> Limiter | None:
-        limit, gate = self._limit(name), self.gates.get(name)
+    def _limiter(self, name: str) -> Limiter | None:
+        limit, limiter = self._limit(name), self.limiters.get(name)
         if limit is None:
             return None
-        if gate is None:
-            gate = self.gates[name] = Limiter(name)
-        gate.change(limit, lambda unit: self.usage.take(f"{name} {unit}"))
+        if limiter is None:
+            limiter = self.limiters[name] = Limiter(name)
+        limiter.change(limit, lambda unit: self.usage.take(f"{name} {unit}"))
         if (former := self._former.pop(name, None)) is not None:
-            _take_over(gate, former)
-        return gate
+            _take_over(limiter, former)
+        return limiter
 
     def _changed(self) -> None:
         """Other limits hold: all that was counted is counted by these."""
         self._of.clear()
-        for name in [name for name in self.gates if self._limit(name) is None]:
-            del self.gates[name]
+        for name in [name for name in self.limiters if self._limit(name) is None]:
+            del self.limiters[name]
             self.stirred.pop(name, None)
         limits = (*self._set.values(), *self._own.values())
         self.any = bool(limits)
         self.learns = any(limit.learn is not None for limit in limits)
         self.recount()
-        self.stirred.update(dict.fromkeys(self.gates))
+        self.stirred.update(dict.fromkeys(self.limiters))
 
     def _prune(self) -> None:
         """Limits of which nothing is taken and for which nobody waits come back when they are needed."""
         self._of.clear()
-        for name, gate in list(self.gates.items()):
-            idle = not gate.seats and not gate.queue and gate.learner is None
-            if idle and not any(rate.used() for rate in gate.rates.values()):
-                del self.gates[name]
+        for name, limiter in list(self.limiters.items()):
+            idle = not limiter.reservations and not limiter.queue and limiter.learner is None
+            if idle and not any(rate.used() for rate in limiter.rates.values()):
+                del self.limiters[name]
 
 
-def _take_over(gate: Limiter, former: Limiter) -> None:
+def _take_over(limiter: Limiter, former: Limiter) -> None:
     """A bucket knows more than is kept of it: how much each call that runs may give back."""
     for unit, rate in former.limit.rates.items():
-        if rate.burst is not None and gate.limit.rates.get(unit) == rate:
-            former.rates[unit].held = gate.rates[unit].held
-            gate.rates[unit] = former.rates[unit]
+        if rate.burst is not None and limiter.limit.rates.get(unit) == rate:
+            former.rates[unit].held = limiter.rates[unit].held
+            limiter.rates[unit] = former.rates[unit]
 
 
-def _hold(gate: Limiter, seat: Reservation, times: int) -> None:
-    for unit, rate in gate.rates.items():
-        rate.held += times * cost_of(seat.options, unit)
+def _hold(limiter: Limiter, reservation: Reservation, times: int) -> None:
+    for unit, rate in limiter.rates.items():
+        rate.held += times * cost_of(reservation.options, unit)

@@ -7,37 +7,37 @@ from wsaios.kernel.task import Effective
 from wsaios.kernel.views import about
 
 
-def words(gate: Limiter, options: Effective, now_us: int) -> str:
+def words(limiter: Limiter, options: Effective, now_us: int) -> str:
     """Why a task with these options cannot start under a limit now; "": nothing of it is lacking."""
-    if gate.learner is not None and gate.learner.closed_us > now_us:
-        wait_s = (gate.learner.closed_us - now_us) / MILLION
-        return f"limit {gate.name!r} is closed for {about(wait_s)} more: the service asked to wait"
-    parts = [_lack(gate, options, unit, now_us) for unit in gate.lacks(options, now_us)]
-    return f"limit {gate.name!r} {'; '.join(parts)}" if parts else ""
+    if limiter.learner is not None and limiter.learner.closed_us > now_us:
+        wait_s = (limiter.learner.closed_us - now_us) / MILLION
+        return f"limit {limiter.name!r} is closed for {about(wait_s)} more: the service asked to wait"
+    parts = [_lack(limiter, options, unit, now_us) for unit in limiter.lacks(options, now_us)]
+    return f"limit {limiter.name!r} {'; '.join(parts)}" if parts else ""
 
 
-def behind(gate: Limiter, lack: str) -> str:
+def behind(limiter: Limiter, lack: str) -> str:
     """That a better task goes first under a limit, and what that one lacks."""
-    return f"a better one goes first under limit {gate.name!r}{lack and f', and waits itself: {lack}'}"
+    return f"a better one goes first under limit {limiter.name!r}{lack and f', and waits itself: {lack}'}"
 
 
-def too_much(gate: Limiter, options: Effective, unit: str) -> str:
+def too_much(limiter: Limiter, options: Effective, unit: str) -> str:
     """That a task asks for more of a unit than there is at all."""
-    capacity = gate.capacity(unit)
-    most = gate.rates[unit].limit if capacity is None else capacity
+    capacity = limiter.capacity(unit)
+    most = limiter.rates[unit].limit if capacity is None else capacity
     asked = dict(options.resources)[unit] if capacity is not None else cost_of(options, unit)
-    return f"asks for {shown(asked)} {unit} of limit {gate.name!r}, which has {shown(most)}: {TOO_MUCH}"
+    return f"asks for {shown(asked)} {unit} of limit {limiter.name!r}, which has {shown(most)}: {TOO_MUCH}"
 
 
-def _lack(gate: Limiter, options: Effective, unit: str, now_us: int) -> str:
-    capacity = gate.capacity(unit)
+def _lack(limiter: Limiter, options: Effective, unit: str, now_us: int) -> str:
+    capacity = limiter.capacity(unit)
     if unit == TASKS:
-        learned = gate.learner is not None and gate.most == gate.learner.allowed
-        return f"lets {gate.most} run at a time{' (as it has learned)' if learned else ''}, and {gate.running} do"
+        learned = limiter.learner is not None and limiter.most == limiter.learner.allowed
+        return f"lets {limiter.most} run at a time{' (as it has learned)' if learned else ''}, and {limiter.running} do"
     if capacity is not None:
-        free, asked = capacity - gate.used.get(unit, 0), dict(options.resources)[unit]
+        free, asked = capacity - limiter.used.get(unit, 0), dict(options.resources)[unit]
         return f"has {shown(free)} of {shown(capacity)} {unit} left, and it asks for {shown(asked)}"
-    rate = gate.rates[unit]
+    rate = limiter.rates[unit]
     when_us = rate.when_us(max(1, cost_of(options, unit)), now_us)
     wait = "" if when_us is None else f"; enough is free in {about((when_us - now_us) / MILLION)}"
     if rate.held:

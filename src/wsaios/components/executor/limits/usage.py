@@ -19,10 +19,10 @@ class Usage:
     `paid` are the limits of which something was taken since the last commit, `stored` what nobody has asked for yet.
     """
 
-    def __init__(self, gates: Mapping[str, Limiter]) -> None:
+    def __init__(self, limiters: Mapping[str, Limiter]) -> None:
         self.paid: dict[str, None] = {}
         self.stored: dict[str, Window] = {}
-        self._gates = gates
+        self._limiters = limiters
         self._inherited: dict[str, None] = {}
         self._ends: list[tuple[int, str]] = []
 
@@ -52,8 +52,8 @@ class Usage:
     def windows(self) -> Iterator[tuple[str, Window]]:
         """All that is known to have been taken, by limit and unit."""
         yield from self.stored.items()
-        for name, gate in self._gates.items():
-            for unit, rate in gate.rates.items():
+        for name, limiter in self._limiters.items():
+            for unit, rate in limiter.rates.items():
                 yield f"{name} {unit}", (rate.per_us, rate.used())
 
     def take(self, key: str) -> Used | None:
@@ -66,8 +66,8 @@ class Usage:
         facts: dict[str, Any] = {key: self._window(key, now_us) for key in self._inherited}
         self._inherited.clear()
         for name in self.paid:
-            gate = self._gates.get(name)
-            for unit, rate in gate.rates.items() if gate is not None else ():
+            limiter = self._limiters.get(name)
+            for unit, rate in limiter.rates.items() if limiter is not None else ():
                 key = f"{name} {unit}"
                 facts[key] = window = _written(rate, now_us)
                 heappush(self._ends, (_empty_us(*window), key))
@@ -87,8 +87,8 @@ class Usage:
 
     def _rate(self, key: str) -> SlidingWindow | TokenBucket | None:
         name, _, unit = key.rpartition(" ")
-        gate = self._gates.get(name)
-        return None if gate is None else gate.rates.get(unit)
+        limiter = self._limiters.get(name)
+        return None if limiter is None else limiter.rates.get(unit)
 
     def _window(self, key: str, now_us: int) -> Window | None:
         rate = self._rate(key)

@@ -33,36 +33,36 @@ class WaitList:
     """
 
     def __init__(
-        self, gates: Limiters, windows: Mapping[int, ShardWindow], options: Callable[[Task, str], Effective]
+        self, limiters: Limiters, windows: Mapping[int, ShardWindow], options: Callable[[Task, str], Effective]
     ) -> None:
         self.at: dict[int, Limiter] = {}
         self.had: Had | None = None
-        self._gates = gates
+        self._limiters = limiters
         self._windows = windows
         self._options = options
         self._lines: dict[Limiter, dict[WaitGroup, dict[str, list[Place]]]] = {}
         self._filed: dict[int, tuple[WaitGroup, str, Place]] = {}
         self._stale: dict[Limiter, dict[int, None]] = {}
 
-    def add(self, gate: Limiter, number: int) -> None:
+    def add(self, limiter: Limiter, number: int) -> None:
         """A shard in the queue of a limit is parked for it."""
         self.remove(number)
-        self.at[number] = gate
-        gate.loose.pop(number, None)
+        self.at[number] = limiter
+        limiter.loose.pop(number, None)
         self.changed(number)
 
     def remove(self, number: int) -> None:
         """A shard is parked no longer; it keeps its place in the queue of that limit."""
-        gate = self.at.pop(number, None)
-        if gate is None:
+        limiter = self.at.pop(number, None)
+        if limiter is None:
             return
-        self._unfile(gate, number)
-        stale = self._stale.get(gate, {})
+        self._unfile(limiter, number)
+        stale = self._stale.get(limiter, {})
         stale.pop(number, None)
         if not stale:
-            self._stale.pop(gate, None)
-        if number in gate.queue:
-            gate.loose[number] = None
+            self._stale.pop(limiter, None)
+        if number in limiter.queue:
+            limiter.loose[number] = None
 
     def changed(self, number: int) -> None:
         """Another task may be the first of a shard that is parked."""
@@ -74,18 +74,18 @@ class WaitList:
         for number in self.at:
             self.changed(number)
 
-    def lines(self, gate: Limiter) -> Iterator[Iterator[ShardWindow]]:
+    def lines(self, limiter: Limiter) -> Iterator[Iterator[ShardWindow]]:
         """For each sort the windows that are parked for a limit, as their lane would choose among them."""
-        for number in self._stale.pop(gate, ()):
-            self._file(gate, number)
-        return (self._line(sort.lane, tenants) for sort, tenants in self._lines.get(gate, {}).items())
+        for number in self._stale.pop(limiter, ()):
+            self._file(limiter, number)
+        return (self._line(sort.lane, tenants) for sort, tenants in self._lines.get(limiter, {}).items())
 
-    def tidy(self, gate: Limiter) -> None:
+    def tidy(self, limiter: Limiter) -> None:
         """Those that were woken for a limit, and have nothing left to start, leave its queue."""
-        for number in list(gate.loose):
+        for number in list(limiter.loose):
             window = self._windows.get(number)
             if window is None or window.place() is None:
-                self._forget(gate, number)
+                self._forget(limiter, number)
 
     def _line(self, lane: str, tenants: dict[str, list[Place]]) -> Iterator[ShardWindow]:
         for tenant in tenants if self.had is None else sorted(sorted(tenants), key=self.had(lane)):
@@ -97,11 +97,11 @@ class WaitList:
                 if window is not None and now is not None:
                     yield window
 
-    def _file(self, gate: Limiter, number: int) -> None:
-        self._unfile(gate, number)
+    def _file(self, limiter: Limiter, number: int) -> None:
+        self._unfile(limiter, number)
         window = self._windows.get(number)
         if window is None or (place := window.place()) is None:
-            self._forget(gate, number)
+            self._forget(limiter, number)
             return
         if window.parked != LIMIT:
             self.remove(number)
@@ -112,20 +112,22 @@ class WaitList:
             self.changed(number)
         else:
             options = self._options(head, shard.handler)
-            resources = tuple((unit, _about(amount)) for unit, amount in options.resources if unit in gate.capacities)
-            needs = resources, tuple(unit for unit, cost in options.costs if cost), gate.never(options)
+            resources = tuple(
+                (unit, _about(amount)) for unit, amount in options.resources if unit in limiter.capacities
+            )
+            needs = resources, tuple(unit for unit, cost in options.costs if cost), limiter.never(options)
         sort, tenant = (
             WaitGroup(window.lane, shard.grade, shard.handler, needs),
             "" if self.had is None else shard.tenant,
         )
         self._filed[number] = sort, tenant, (place, number)
-        insort(self._lines.setdefault(gate, {}).setdefault(sort, {}).setdefault(tenant, []), (place, number))
+        insort(self._lines.setdefault(limiter, {}).setdefault(sort, {}).setdefault(tenant, []), (place, number))
 
-    def _unfile(self, gate: Limiter, number: int) -> None:
+    def _unfile(self, limiter: Limiter, number: int) -> None:
         if number not in self._filed:
             return
         sort, tenant, place = self._filed.pop(number)
-        sorts = self._lines[gate]
+        sorts = self._lines[limiter]
         places = sorts[sort][tenant]
         del places[bisect_left(places, place)]
         if not places:
@@ -133,13 +135,13 @@ class WaitList:
         if not sorts[sort]:
             del sorts[sort]
         if not sorts:
-            del self._lines[gate]
+            del self._lines[limiter]
 
-    def _forget(self, gate: Limiter, number: int) -> None:
+    def _forget(self, limiter: Limiter, number: int) -> None:
         """A shard has nothing to start: it waits for no limit, and what comes into it must be looked at."""
         window = self._windows.get(number)
-        others = () if window is None else self._gates.of(window.shard, window.lane)
-        for each in (gate, self.at.get(number, gate), *others):
+        others = () if window is None else self._limiters.of(window.shard, window.lane)
+        for each in (limiter, self.at.get(number, limiter), *others):
             each.forget(number)
         self.remove(number)
         if window is not None and window.parked == LIMIT:

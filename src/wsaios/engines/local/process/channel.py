@@ -89,23 +89,23 @@ class Channel:
 class CallContext(Context):
     """A context whose logger hands its events to the scheduler's process."""
 
-    __slots__ = ("_tail", "_voice")
+    __slots__ = ("_channel", "_tail")
 
     def __init__(
-        self, run: Execution, attempts: Sequence[Attempt], voice: Channel, tail: Tail, writer: JsonWriter
+        self, run: Execution, attempts: Sequence[Attempt], channel: Channel, tail: Tail, writer: JsonWriter
     ) -> None:
-        super().__init__(run, attempts, run.handler.name, voice.post, writer)
-        self._voice = voice
+        super().__init__(run, attempts, run.handler.name, channel.post, writer)
+        self._channel = channel
         self._tail = tail
 
     def save(self, data: object) -> None:
         """As in any lane."""
         super().save(data)
-        self._voice.keep(self)
+        self._channel.keep(self)
 
     @property
     def logger(self) -> Any:
         """As that of any handler."""
         if self._logger is None:
-            forward_events(self._voice.send, self._tail)
+            forward_events(self._channel.send, self._tail)
         return super().logger

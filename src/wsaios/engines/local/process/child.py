@@ -90,7 +90,7 @@ class Child:
         wake, woken = os.pipe()
         os.set_blocking(woken, False)
         self._wake = wake
-        self._voice = Channel(answers, woken)
+        self._channel = Channel(answers, woken)
         self._unforked = ForkGuard()
         self._tail = Tail(tail)
         self._kept = OutputTail(self._tail)
@@ -111,11 +111,11 @@ class Child:
 
     def serve(self) -> None:
         """Until the pipe of jobs is closed, or this worker has done enough."""
-        self._twins.install(ForwardingHandler(self._voice.send, self._tail, self._twins))
+        self._twins.install(ForwardingHandler(self._channel.send, self._tail, self._twins))
         for name, level in self._boot.log_levels.items():
             logging.getLogger(name).setLevel(level)
         threading.Thread(target=self._listen, name="wsaios-orders", daemon=True).start()
-        self._voice.send(WorkerReady())
+        self._channel.send(WorkerReady())
         while (job := self._next()) is not None:
             if self._do(job):
                 return
@@ -160,13 +160,13 @@ class Child:
             # What the module printed is no output of a call.
             self._kept.end()
             self._run = None
-            self._voice.send(Imported(job.seq))
+            self._channel.send(Imported(job.seq))
             return False
         began = time.perf_counter_ns()
         try:
             ended = self._called(run, handler)
         finally:
-            self._voice.flush()
+            self._channel.flush()
         output = self._kept.end()
         spent_us = (time.perf_counter_ns() - began) // 1000
         self._run = None
@@ -174,11 +174,11 @@ class Child:
         tired = self._tired(ended)
         over = JobFinished(job.seq, spent_us, tired, [_end(end) for end in ended], output)
         try:
-            self._voice.send(over)
+            self._channel.send(over)
         except Exception as error:  # noqa: BLE001  # whatever it is that no frame can carry, the call must have an end
             message = f"what the call answered could not be sent on: {type(error).__name__}: {error}"
             over.ends = [_end(end) for end in failed(run.attempts, "AnswerNotSent", message)]
-            self._voice.send(over)
+            self._channel.send(over)
         return tired
 
     def _handler(self, job: Job) -> Handler | Failure | None:
@@ -186,7 +186,7 @@ class Child:
         known = self._handlers[job.handler]
         if isinstance(known, Handler):
             if job.timeout_s is not None:
-                self._voice.send(JobStarted(job.seq))
+                self._channel.send(JobStarted(job.seq))
             return known
         self._twins.theirs = set(known.log_handlers)
         try:
@@ -259,7 +259,7 @@ class Child:
 
     def _context(self, run: Execution, attempts: Sequence[Attempt]) -> dict[str, Context]:
         name = run.handler.context
-        return {} if name is None else {name: CallContext(run, attempts, self._voice, self._tail, self._writer)}
+        return {} if name is None else {name: CallContext(run, attempts, self._channel, self._tail, self._writer)}
 
     def _tired(self, ended: Iterable[Ended]) -> bool:
         boot = self._boot
@@ -290,7 +290,7 @@ class Child:
             if self._wake in ready:
                 time.sleep(GAP_S)
                 os.read(self._wake, 4096)
-                self._voice.flush()
+                self._channel.flush()
 
     def _obey(self, order: CancelJob) -> None:
         with self._lock:

@@ -66,7 +66,7 @@ class ProcessLane:
         self._pace = PrefetchEstimator(spec, self._most)
         self._shortage = Shortage(spec.processes)
         self._delays = Delays(register)
-        self._attendant: WorkerMonitor | None = None
+        self._monitor: WorkerMonitor | None = None
         self._buried = register.mailbox(self._lay_to_rest)
         self._occupied = 0
         self._longer: dict[str, bool] = {}
@@ -194,8 +194,8 @@ class ProcessLane:
             with suppress(RuntimeError):
                 loop.call_soon_threadsafe(_settle, over)
 
-        if self._attendant is not None:
-            self._attendant.stop([worker.body for worker in workers], wait_s, told)
+        if self._monitor is not None:
+            self._monitor.stop([worker.body for worker in workers], wait_s, told)
             await over
 
     def _end(self, worker: Worker, run: Execution) -> None:
@@ -219,15 +219,15 @@ class ProcessLane:
 
     def _start(self) -> Worker | None:
         try:
-            if self._attendant is None:
-                self._attendant = WorkerMonitor(self._spec.name)
+            if self._monitor is None:
+                self._monitor = WorkerMonitor(self._spec.name)
             worker = Worker(self._register.loop, self._spec, self._max_result_bytes, self._grace_s, self._hear)
         except Exception as error:  # noqa: BLE001  # what is wrong with one lane must not end the others
             self._trouble = message_of(error)
             self._register.warn("a worker process could not be started", lane=self._spec.name, reason=self._trouble)
             return None
         self._workers.append(worker)
-        self._attendant.watch(worker.body)
+        self._monitor.watch(worker.body)
         return worker
 
     def _soon(self) -> None:
@@ -383,8 +383,8 @@ class ProcessLane:
                 worker.up, worker.since_s = True, time.monotonic()
                 self._false_starts = 0
                 self._register.loop.call_soon(self._end_late)
-            elif isinstance(answer, (LogMessage, StructlogEvent)) and self._attendant is not None:
-                self._attendant.log(answer)
+            elif isinstance(answer, (LogMessage, StructlogEvent)) and self._monitor is not None:
+                self._monitor.log(answer)
         if worker.dead and worker in self._workers:
             self._bury(worker, self._grace_s if worker.tired else _DYING_S)
         elif self._queue or self._late is not None:
@@ -402,8 +402,8 @@ class ProcessLane:
     def _bury(self, worker: Worker, wait_s: float) -> None:
         self._workers.remove(worker)
         self._dying.append(worker)
-        if self._attendant is not None:
-            self._attendant.bury(worker.body, wait_s, lambda: self._buried.post(worker))
+        if self._monitor is not None:
+            self._monitor.bury(worker.body, wait_s, lambda: self._buried.post(worker))
 
     def _see_idle(self, after_s: float) -> None:
         if self._spec.processes.idle_s and not self._closed:

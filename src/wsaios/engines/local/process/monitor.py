@@ -34,7 +34,7 @@ class WorkerOutput:
         self._rest = ""
         os.set_blocking(descriptor, False)
 
-    def read(self, outlet: LogRelay) -> bool:
+    def read(self, log_relay: LogRelay) -> bool:
         """Hand on what is there; False when nothing will come any more."""
         try:
             data = os.read(self.descriptor, _READ)
@@ -44,16 +44,16 @@ class WorkerOutput:
         whole, newline, self._rest = text.rpartition("\n")
         if not data or len(self._rest) > _LINE_CHARS:
             whole, newline, self._rest = text, "", ""
-        outlet.print(self._name, whole + newline)
+        log_relay.print(self._name, whole + newline)
         return bool(data)
 
-    def close(self, outlet: LogRelay) -> None:
+    def close(self, log_relay: LogRelay) -> None:
         """Read the rest; who else still holds the other end is not waited for."""
         with suppress(OSError):
             before = -1
-            while self.read(outlet) and before != len(self._rest):
+            while self.read(log_relay) and before != len(self._rest):
                 before = len(self._rest)
-        outlet.print(self._name, self._rest)
+        log_relay.print(self._name, self._rest)
         self._rest = ""
         os.close(self.descriptor)
 
@@ -133,11 +133,11 @@ class WorkerMonitor:
         try:
             # Records may go to a file while nobody reads the output.
             outlets.extend(LogRelay(f"{name}-{what}", lambda: self._call(_nothing)) for what in ("prints", "logs"))
-            self._outlet, self._records = outlets
+            self._log_relay, self._records = outlets
             threading.Thread(target=self._serve, name=f"wsaios-{name}-output", daemon=True).start()
         except RuntimeError:
-            for outlet in outlets:
-                outlet.close(time.monotonic())
+            for log_relay in outlets:
+                log_relay.close(time.monotonic())
             self._close()
             raise
 
@@ -169,7 +169,7 @@ class WorkerMonitor:
             for body in bodies:
                 _safely(partial(self._see_off, body, until_s))
             told_s = max(until_s, time.monotonic() + _LAST_WORDS_S)
-            self._outlet.close(told_s)
+            self._log_relay.close(told_s)
             self._records.close(told_s)
             self._open = False
             then()
@@ -184,14 +184,14 @@ class WorkerMonitor:
     def _serve(self) -> None:
         while self._open:
             look_s = _LOOK_S if self._leaving else None
-            if self._outlet.full:
+            if self._log_relay.full:
                 # Workers wait until there is room for what they print, and still end when they should.
                 self._calls_only.poll(look_s and 1000 * look_s)
             for key, _ in self._selector.select(look_s):
                 stream: WorkerOutput | None = key.data
                 if stream is None:
                     os.read(self._wake, 4096)
-                elif not self._outlet.full and not stream.read(self._outlet):
+                elif not self._log_relay.full and not stream.read(self._log_relay):
                     self._selector.unregister(stream.descriptor)
             while self._calls:
                 _safely(self._calls.popleft())
@@ -214,8 +214,8 @@ class WorkerMonitor:
     def _see_off(self, body: WorkerProcess, until_s: float) -> None:
         # Its output is read meanwhile: a worker that writes while it ends would wait for ever for a full pipe.
         while not body.ended() and time.monotonic() < until_s:
-            for stream in () if self._outlet.full else body.streams:
-                stream.read(self._outlet)
+            for stream in () if self._log_relay.full else body.streams:
+                stream.read(self._log_relay)
             time.sleep(_LOOK_S)
         body.stayed = not body.ended()
         body.kill()
@@ -223,7 +223,7 @@ class WorkerMonitor:
         for stream in body.streams:
             with suppress(KeyError, ValueError):
                 self._selector.unregister(stream.descriptor)
-            stream.close(self._outlet)
+            stream.close(self._log_relay)
 
 
 def _safely(call: Callable[[], None]) -> None:

@@ -39,9 +39,9 @@ class Cycle:
     something may stand behind it in the ledger.
     """
 
-    def __init__(self, book: TaskTable) -> None:
-        self._book = book
-        self._executor = book.executor
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
+        self._executor = table.executor
         self._fills: dict[int, int] = {}
         self._keyed: dict[Key, list[int]] = {}
         self._freed: dict[str, tuple[int, int]] = {}
@@ -52,13 +52,13 @@ class Cycle:
         self.stalled: frozenset[str] = frozenset()
         self.only = 0
         self.first = 0
-        self.quarantine = Quarantine(book, self._start_alone, self._resume, self._lets)
+        self.quarantine = Quarantine(table, self._start_alone, self._resume, self._lets)
         self._stands = self._waits = False
-        self._lifting = PriorityInheritance(book)
-        self._gates, self._queues = self._executor.slots.gates, self._executor.queues
+        self._inheritance = PriorityInheritance(table)
+        self._limiters, self._arbiter = self._executor.slots.limiters, self._executor.arbiter
         self._rows = self._places = MANY
         self._looks = _LOOKS
-        self._queues.heeds = self._heeds
+        self._arbiter.heeds = self._heeds
 
     def run(self) -> None:
         """Start whatever may start."""
@@ -72,27 +72,27 @@ class Cycle:
         if self._fills:
             self._filled()
         first = self._lanes_freed()
-        if self._gates.any:
+        if self._limiters.any:
             first += self._woken()
-        if executor.evictions.any:
-            executor.evictions.begin()
+        if executor.preemption.any:
+            executor.preemption.begin()
             # Before anything starts: who loses its slot may be better than what would start elsewhere.
             for lane in self._open():
                 self._preempt(lane)
         for lane in dict.fromkeys((*first, *self._open())) if first else self._open():
             self._fill(lane)
-        while self._queues.moved or self._freed or (self._gates.any and self._displace()):
+        while self._arbiter.moved or self._freed or (self._limiters.any and self._displace()):
             # What started, or could not, may have stood before others under a limit of which there is some left.
-            for lane in dict.fromkeys((*self._lanes_freed(), *(self._woken() if self._queues.moved else ()))):
+            for lane in dict.fromkeys((*self._lanes_freed(), *(self._woken() if self._arbiter.moved else ()))):
                 self._fill(lane)
-        if self._waits and executor.resting:
+        if self._waits and executor.suspended:
             self._lift_again()
-        self._queues.rest(self._book.now_us)
+        self._arbiter.rest(self._table.now_us)
 
     def _lift_again(self) -> None:
         """What was parked in this step may wait for what a call keeps that could go on."""
         self._waits = False
-        self._lifting.run()
+        self._inheritance.run()
         for lane in self._open():
             self._fill(lane)
 
@@ -100,10 +100,10 @@ class Cycle:
         """When a micro-batch has waited long enough to start under-filled; None while nothing may start anyway."""
         if self._stands:
             return self.quarantine.again_us
-        if not (self._fills or self._gates.any or self._executor.evictions.any):
+        if not (self._fills or self._limiters.any or self._executor.preemption.any):
             return self.quarantine.again_us
-        asked = self._executor.evictions.next_us() if self._executor.evictions.any else None
-        freed = self._queues.next_us() if self._gates.any else None
+        asked = self._executor.preemption.next_us() if self._executor.preemption.any else None
+        freed = self._arbiter.next_us() if self._limiters.any else None
         times = [each for each in (asked, freed, self.quarantine.again_us) if each is not None]
         return min((*self._fills.values(), *times), default=None)
 
@@ -136,7 +136,7 @@ class Cycle:
         if not (self.promised or self._freed):
             return []
         for key, (refs, number) in list(self.promised.items()):
-            if not any(self._executor.slots.seat(ref) for ref in refs):
+            if not any(self._executor.slots.reservation(ref) for ref in refs):
                 del self.promised[key]
                 self.wake_key(key)
                 window = self._executor.windows.get(number)
@@ -148,8 +148,8 @@ class Cycle:
 
     def _woken(self) -> list[str]:
         """Let the best of those that wait for a limit look at it again, and the lane of the best go first."""
-        executor, self._queues.moved = self._executor, False
-        windows = self._queues.wake(self._book.now_us)
+        executor, self._arbiter.moved = self._executor, False
+        windows = self._arbiter.wake(self._table.now_us)
         for window in windows:
             executor.unpark(window)
         lanes = dict.fromkeys(window.lane for window in windows)
@@ -169,15 +169,15 @@ class Cycle:
     def _fill(self, lane: str) -> None:
         """Start what finds a slot, and have calls make room for what does not."""
         self._lane(lane)
-        if self._executor.evictions.any:
+        if self._executor.preemption.any:
             self._preempt(lane)
             # What began in this step and is to end has not left yet: its slot is free.
             self._lane(lane)
 
     def _lane(self, lane: str) -> None:
         executor = self._executor
-        slots, lent = executor.slots, executor.lent
-        while slots.free(lane, lent.most(lane)):
+        slots, prefetch = executor.slots, executor.prefetch
+        while slots.free(lane, prefetch.most(lane)):
             window = self._best(lane)
             if window is None:
                 return
@@ -189,7 +189,7 @@ class Cycle:
                 return
             shard = window.shard
             spec = executor.handlers[shard.handler]
-            rows, queue = lent.rows(lane, shard.handler) // spec.batch_size, executor.queue_slots.get(lane, 0)
+            rows, queue = prefetch.rows(lane, shard.handler) // spec.batch_size, executor.queue_slots.get(lane, 0)
             waits = (rows or queue) and self._may_wait(task, shard, lane)
             if not waits:
                 rows = 0 if lane in slots.reserved else -queue
@@ -200,16 +200,16 @@ class Cycle:
             executor.touch(window)
             if spec.batch_size == 1 and not shard.concurrency_key:
                 span = executor.span(lane, shard.handler)
-                until, most = executor.yields.within(lane, span) if executor.resting else span
+                until, most = executor.yields.within(lane, span) if executor.suspended else span
                 most = min(room, self._rows, self._places, room if most is None else most)
                 # Of what stands under limits it is known how many of such may start, not of others.
-                tasks = window.run(most, until, self._book.now_us, lasting=bool(waits) or self._rows < MANY)
+                tasks = window.run(most, until, self._table.now_us, lasting=bool(waits) or self._rows < MANY)
                 if tasks:
                     self._dispatch_each(tasks, lane, shard)
-                    if self._gates.any:
-                        self._queues.started(window)
+                    if self._limiters.any:
+                        self._arbiter.started(window)
                     continue
-            self._start(window, task, lane, lent=bool(waits))
+            self._start(window, task, lane, prefetch=bool(waits))
 
     def _may_wait(self, task: Task, shard: Shard, lane: str) -> bool:
         """Whether a short call may be handed out before there is a slot for it, or a worker for its slot.
@@ -221,40 +221,40 @@ class Cycle:
         slots, body = self._executor.slots, task.body
         if shard.concurrency_key or body.deaths or task.expires_us is not None or lane in slots.reserved:
             return False
-        if self._rows < MANY and slots.gates.timed(shard, lane):
+        if self._rows < MANY and slots.limiters.timed(shard, lane):
             return False
         return not self._executor.options(task, shard.handler).at_most_once
 
     def _best(self, lane: str) -> ShardWindow | None:
         """The window whose head starts next, after calls that go on before it."""
-        if self._executor.resting:
+        if self._executor.suspended:
             self._go_on(lane)
         return self._executor.choose(lane)
 
     def _go_on(self, lane: str, *, whatever_waits: bool = False) -> None:
         """Resume calls that stopped at a checkpoint, as long as they are better than all that has not begun."""
         executor = self._executor
-        best = executor.resting.best if whatever_waits else executor.yields.returns
+        best = executor.suspended.best if whatever_waits else executor.yields.returns
         while executor.slots.free(lane) and (rest := best(lane)) is not None:
             self._resume(rest.ref)
 
     def _resume(self, ref: Ref) -> None:
-        quantum = self._executor.yields.goes_on(ref, self._book.now_us)
-        self._book.effects.resumes.append(Resumed(AttemptRef(*ref), quantum))
+        quantum = self._executor.yields.goes_on(ref, self._table.now_us)
+        self._table.effects.resumes.append(Resumed(AttemptRef(*ref), quantum))
 
     def _set_going(self) -> None:
         """Put calls that stopped where they belong now."""
-        resting, yields = self._executor.resting, self._executor.yields
-        if yields.lifted or ((self._waits or yields.rested) and resting):
-            self._lifting.run()
-        if resting:
+        suspended, yields = self._executor.suspended, self._executor.yields
+        if yields.lifted or ((self._waits or yields.rested) and suspended):
+            self._inheritance.run()
+        if suspended:
             self._let_run()
         self._waits = yields.rested = False
 
     def _let_run(self) -> None:
         """Where nothing may start, what runs already goes on, or it could never end."""
         paused = self._paused() | self.stalled
-        for lane in self._executor.resting.lanes():
+        for lane in self._executor.suspended.lanes():
             if self.held or f"lane:{lane}" in paused or "all:*" in paused:
                 self._go_on(lane, whatever_waits=True)
 
@@ -269,10 +269,10 @@ class Cycle:
             gave_way = sum(entry[3] == GAVE_WAY for entry in head.body.history)
             if len(tasks) > 1 or options.at_most_once or gave_way >= MOST_INTERRUPTIONS:
                 return
-        self._executor.evictions.add(lane, (head.id, head.fence), head.key)
+        self._executor.preemption.add(lane, (head.id, head.fence), head.key)
 
     def _paused(self) -> AbstractSet[str]:
-        return self._book.paused | self.emptied if self.emptied else self._book.paused
+        return self._table.paused | self.emptied if self.emptied else self._table.paused
 
     def _open(self) -> list[str]:
         """The lanes with something to start that nobody has paused."""
@@ -286,11 +286,11 @@ class Cycle:
         executor = self._executor
         asked, claims = Counter[object](), list[ShardWindow]()
         ahead, slots = 0, executor.slots.slots(lane)
-        for window in executor.evictions.waiting(lane, self._book.now_us):
+        for window in executor.preemption.waiting(lane, self._table.now_us):
             calls = 0 if self._blocked(window) else self._calls(window, lane, asked)
             if not calls:
                 continue
-            refs, enough = executor.evictions.victims(lane, window, ahead, calls, self._book.now_us)
+            refs, enough = executor.preemption.victims(lane, window, ahead, calls, self._table.now_us)
             for ref in refs:
                 self._interrupt(lane, ref)
             if refs and executor.kinds[lane] != "async":
@@ -301,21 +301,21 @@ class Cycle:
             if not enough or ahead >= slots or executor.slots.room(lane, window.shard.grade) > 0:
                 # What is behind it would not have the next slot.
                 break
-        for window in claims if self._gates.any else ():
-            self._queues.claim(window, self._book.now_us)
+        for window in claims if self._limiters.any else ():
+            self._arbiter.claim(window, self._table.now_us)
 
     def _displace(self) -> bool:
         """End processes that hold what a better task of a higher class lacks of a limit; whether there were any."""
-        evictions, now_us = self._executor.evictions, self._book.now_us
-        found = evictions.displaced(now_us) if evictions.any else None
+        preemption, now_us = self._executor.preemption, self._table.now_us
+        found = preemption.displaced(now_us) if preemption.any else None
         if found is None:
             return False
         window, victims = found
-        self._queues.claim(window, now_us)
+        self._arbiter.claim(window, now_us)
         for lane, ref in victims:
             self._interrupt(lane, ref)
         # One that began in this very step has left already.
-        self._queues.moved = True
+        self._arbiter.moved = True
         return True
 
     def _calls(self, window: ShardWindow, lane: str, asked: Counter[object]) -> int:
@@ -323,10 +323,10 @@ class Cycle:
         executor, shard, head, key = self._executor, window.shard, window.head(), window.shard.concurrency_key
         if head is None:
             return 0
-        spec, gates = executor.handlers[shard.handler], self._gates.of(shard, lane)
+        spec, limiters = executor.handlers[shard.handler], self._limiters.of(shard, lane)
         options, size, rows = executor.options(head, shard.handler), spec.batch_size, min(self._places, self._rows)
-        for gate in gates:
-            rows = min(rows, size * (gate.rows(options, self._book.now_us) - asked[gate]))
+        for limiter in limiters:
+            rows = min(rows, size * (limiter.rows(options, self._table.now_us) - asked[limiter]))
         if key:
             room = executor.slots.key_room(key, options.concurrency_limit)
             rows, self._waits = min(rows, room - asked[key]), self._waits or room <= 0
@@ -334,31 +334,31 @@ class Cycle:
             return 0
         rows = window.ready(max(0, min(rows, size * executor.slots.slots(lane))))
         calls = -(-rows // size)
-        asked.update(dict.fromkeys(gates, calls))
+        asked.update(dict.fromkeys(limiters, calls))
         asked[key] += rows
         return calls
 
     def _interrupt(self, lane: str, ref: tuple[int, int]) -> None:
         """A coroutine is asked to stop at its next checkpoint; a process ends, and its task waits again."""
-        book, executor = self._book, self._executor
-        seat, task = executor.slots.seat(ref), book.tasks.get(ref[0])
-        if seat is None or seat.turn is None:
+        table, executor = self._table, self._executor
+        reservation, task = executor.slots.reservation(ref), table.tasks.get(ref[0])
+        if reservation is None or reservation.turn is None:
             return
         # Also one that was cancelled and has not left yet: it must not be chosen again and again.
-        seat.turn.asked_us = book.now_us
+        reservation.turn.asked_us = table.now_us
         if executor.kinds[lane] == "async":
-            book.effects.preempts += [AttemptRef(*ref)] if book.served(ref) else []
+            table.effects.preempts += [AttemptRef(*ref)] if table.served(ref) else []
             return
         if task is None or task.fence != ref[1] or task.state != State.RUNNING:
             return
         # Its attempt is not used up, and it keeps its place.
         task.body.attempts -= 1
-        book.cancel_attempt(task)
-        book.move(task, State.READY, GAVE_WAY, fence=True)
-        executor.offer(task, book.shards[task.shard])
+        table.cancel_attempt(task)
+        table.move(task, State.READY, GAVE_WAY, fence=True)
+        executor.offer(task, table.shards[task.shard])
 
     def _blocked(self, window: ShardWindow) -> bool:
-        paused, shard = self._book.paused, window.shard
+        paused, shard = self._table.paused, window.shard
         self._places = self._places_after(shard) if shard.batch else MANY
         if paused and shard.batch and f"batch:{shard.batch}" in paused:
             window.parked = "pause"
@@ -366,11 +366,11 @@ class Cycle:
             window.parked = "only"
         elif not self._places:
             window.parked = "queue"
-        elif self._gates.any and self._key_is_taken(window):
+        elif self._limiters.any and self._key_is_taken(window):
             # Before its limits, which takes long to find out where many wait.
             self._wait_for_key(window)
-        elif self._gates.any:
-            self._rows = self._queues.rows(window, self._executor.handlers[shard.handler], self._book.now_us)
+        elif self._limiters.any:
+            self._rows = self._arbiter.rows(window, self._executor.handlers[shard.handler], self._table.now_us)
             if self._rows > 0:
                 return False
             if self._rows == NEVER:
@@ -380,7 +380,7 @@ class Cycle:
         else:
             return False
         if window.parked != "limit":
-            self._queues.left(shard.id)
+            self._arbiter.left(shard.id)
         return True
 
     def _hides(self, lane: str) -> bool:
@@ -405,7 +405,7 @@ class Cycle:
         if not self._lets(shard, lane) or (shard.batch and not self._places_after(shard)):
             return False
         options = executor.options(head, shard.handler)
-        if self._gates.any and not self._queues.fits(shard, lane, options, self._book.now_us):
+        if self._limiters.any and not self._arbiter.fits(shard, lane, options, self._table.now_us):
             return False
         key = shard.concurrency_key
         return not key or executor.slots.key_room(key, options.concurrency_limit) > 0
@@ -415,7 +415,7 @@ class Cycle:
 
         A micro-batch waits until half of it would, as long as there is something to do behind it.
         """
-        queue = self._book.standing.after(shard)
+        queue = self._table.standing.after(shard)
         if queue is None:
             return MANY
         size = self._executor.handlers[shard.handler].batch_size
@@ -426,17 +426,17 @@ class Cycle:
 
     def _set_aside(self, window: ShardWindow) -> None:
         """The first asks for more than there is."""
-        (task,) = window.take(1, self._book.now_us)
-        pause_for_want(self._book, task, self._queues.never(task, window.shard, window.lane))
+        (task,) = window.take(1, self._table.now_us)
+        pause_for_want(self._table, task, self._arbiter.never(task, window.shard, window.lane))
 
-    def _start(self, window: ShardWindow, head: Task, lane: str, *, lent: bool) -> None:
-        book, executor, shard = self._book, self._executor, window.shard
+    def _start(self, window: ShardWindow, head: Task, lane: str, *, prefetch: bool) -> None:
+        table, executor, shard = self._table, self._executor, window.shard
         spec = executor.handlers[shard.handler]
         options = executor.options(head, shard.handler)
         most = spec.batch_size
-        if head.expires_us is not None and head.expires_us <= book.now_us and not head.body.flags & _STARTED:
-            window.take(1, book.now_us)
-            book.close(head, State.EXPIRED, "not started by its expires_at")
+        if head.expires_us is not None and head.expires_us <= table.now_us and not head.body.flags & _STARTED:
+            window.take(1, table.now_us)
+            table.close(head, State.EXPIRED, "not started by its expires_at")
             return
         room = self._room_of_key(window, head)
         if not room:
@@ -444,11 +444,11 @@ class Cycle:
         most = min(most, room, self._rows, self._places)
         if most > 1 and self._fills_up(window, most, spec.max_wait_us):
             return
-        purse = BatchBudget(executor, shard.handler, options, self._rows) if most > 1 and options.costs else None
-        tasks = window.take(most, book.now_us, lasting=lent, admits=None if purse is None else purse.admits)
-        self._dispatch(tasks, lane, shard, options if purse is None else purse.options)
-        if self._gates.any:
-            self._queues.started(window)
+        budget = BatchBudget(executor, shard.handler, options, self._rows) if most > 1 and options.costs else None
+        tasks = window.take(most, table.now_us, lasting=prefetch, admits=None if budget is None else budget.admits)
+        self._dispatch(tasks, lane, shard, options if budget is None else budget.options)
+        if self._limiters.any:
+            self._arbiter.started(window)
 
     def _room_of_key(self, window: ShardWindow, head: Task) -> int:
         """How many may start under the concurrency key of a window; 0: it waits for that."""
@@ -460,7 +460,7 @@ class Cycle:
         if room > 0 and not self._after_others(shard.concurrency_key, head):
             return room
         self._wait_for_key(window)
-        self._queues.left(shard.id)
+        self._arbiter.left(shard.id)
         return 0
 
     def _key_is_taken(self, window: ShardWindow) -> bool:
@@ -493,24 +493,24 @@ class Cycle:
 
     def _dispatch(self, tasks: list[Task], lane: str, shard: Shard, options: Effective) -> None:
         """One slot for all of these tasks; the costs in `options` are those of all."""
-        book, handler = self._book, shard.handler
-        attempts = book.start(tasks, shard)
+        table, handler = self._table, shard.handler
+        attempts = table.start(tasks, shard)
         if options.at_most_once:
             _mark_once(tasks)
         self._heed_units(shard, lane, options)
         refs = [(task.id, task.fence) for task in tasks]
-        self._executor.slots.take(lane, shard, refs, options, book.now_us)
+        self._executor.slots.take(lane, shard, refs, options, table.now_us)
         quantum = self._executor.yields.quantum_us()
         work = Work(handler, lane, attempts, options.timeout_s, options.at_most_once, None, quantum)
         work.metered = self._metered(shard, lane)
-        book.effects.works.append(work)
+        table.effects.works.append(work)
         if self._executor.handlers[handler].preemptible:
             self._may_yield(lane, tasks, options)
 
     def _dispatch_each(self, tasks: list[Task], lane: str, shard: Shard) -> None:
         """A slot for each of these tasks."""
-        executor, works, handler = self._executor, self._book.effects.works, shard.handler
-        take, attempts, now_us = executor.slots.take, self._book.start(tasks, shard), self._book.now_us
+        executor, works, handler = self._executor, self._table.effects.works, shard.handler
+        take, attempts, now_us = executor.slots.take, self._table.start(tasks, shard), self._table.now_us
         known = tasks[0].body.options
         options = executor.options(tasks[0], handler)
         self._heed_units(shard, lane, options)
@@ -531,7 +531,7 @@ class Cycle:
                 self._may_yield(lane, [task], options)
 
     def _metered(self, shard: Shard, lane: str) -> bool:
-        return self._gates.any and any(gate.limit.rates for gate in self._gates.of(shard, lane))
+        return self._limiters.any and any(limiter.limit.rates for limiter in self._limiters.of(shard, lane))
 
     def _heed_units(self, shard: Shard, lane: str, options: Effective) -> None:
         """Say once of a resource or cost that nothing limits it: its name may be misspelt."""
@@ -539,30 +539,34 @@ class Cycle:
             if (shard.handler, unit) in self._units or len(self._units) >= _UNITS:
                 continue
             self._units.add((shard.handler, unit))
-            known = {name for gate in self._gates.of(shard, lane) for name in (*gate.limit.running, *gate.limit.rates)}
+            known = {
+                name
+                for limiter in self._limiters.of(shard, lane)
+                for name in (*limiter.limit.running, *limiter.limit.rates)
+            }
             if unit not in known:
-                self._book.warn(UNLIMITED, handler=shard.handler, unit=unit, limited=sorted(known))
+                self._table.warn(UNLIMITED, handler=shard.handler, unit=unit, limited=sorted(known))
 
     def _fills_up(self, window: ShardWindow, most: int, max_wait_us: int) -> bool:
         """Whether an under-filled micro-batch should still wait for more rows."""
         if not window.complete or len(window) >= most * 2 or window.ready(most) >= most:
             return False
-        if not self._book.standing.more_come(window.shard):
+        if not self._table.standing.more_come(window.shard):
             return False
         head = window.head()
         if head is None or head.body.cap:
             return False
-        since = min(window.oldest_us(most), self._book.now_us)
+        since = min(window.oldest_us(most), self._table.now_us)
         until = since + max_wait_us
-        if until <= self._book.now_us:
+        if until <= self._table.now_us:
             return False
         window.parked = "fill"
         self._fills[window.shard.id] = until
-        self._queues.left(window.shard.id)
+        self._arbiter.left(window.shard.id)
         return True
 
     def _filled(self) -> None:
-        now = self._book.now_us
+        now = self._table.now_us
         for number in [number for number, until in self._fills.items() if until <= now]:
             del self._fills[number]
             window = self._executor.windows.get(number)

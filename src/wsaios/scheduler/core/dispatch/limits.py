@@ -21,26 +21,26 @@ def unlike(wanted: Iterable[Limit], facts: Iterable[tuple[str, str, Any]]) -> li
 class LimitSettings:
     """Sets limits and keeps them; those of lanes and handlers in code come with their specs."""
 
-    def __init__(self, book: TaskTable) -> None:
-        self._book = book
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
 
     def change(self, event: SetLimits) -> None:
         """Have these limits from now on; the reply, once that is durable, are all that hold, with what is taken."""
-        book = self._book
+        table = self._table
         self.set(event.limits)
-        book.reply(event.token, book.executor.slots.gates.views(book.now_us))
+        table.reply(event.token, table.executor.slots.limiters.views(table.now_us))
 
     def set(self, limits: Iterable[Limit]) -> None:
         """As `change`, without anyone who waits for it."""
-        book, limits = self._book, list(limits)
+        table, limits = self._table, list(limits)
         if not limits:
             return
-        book.executor.limit(limits)
+        table.executor.limit(limits)
         for limit in limits:
             value = msgspec.to_builtins(limit) if limit.bounds else None
-            book.commit.facts.append((LIMITS, limit.on, value))
+            table.commit.facts.append((LIMITS, limit.on, value))
 
     def recover(self, facts: list[tuple[str, str, Any]]) -> None:
         """Know what an owner before has set, and how much of the rates it has taken."""
-        self._book.executor.limit([msgspec.convert(value, Limit) for part, _, value in facts if part == LIMITS])
-        self._book.executor.slots.gates.usage.load(facts)
+        self._table.executor.limit([msgspec.convert(value, Limit) for part, _, value in facts if part == LIMITS])
+        self._table.executor.slots.limiters.usage.load(facts)

@@ -16,33 +16,38 @@ class PriorityInheritance:
     Rajkumar and Lehoczky (1990), https://doi.org/10.1109/12.57058
     """
 
-    def __init__(self, book: TaskTable) -> None:
-        self._book = book
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
 
     def run(self) -> None:
         """Look at all that rest and all that wait for a limit or a concurrency key."""
-        executor, wanted = self._book.executor, self._wanted()
+        executor, wanted = self._table.executor, self._wanted()
         yields = executor.yields
         for ref in list(yields.lifted):
-            kept = self._keeps(executor.slots.seat(ref))
+            kept = self._keeps(executor.slots.reservation(ref))
             if not any(wanted[thing][0] < yields.lifted[ref] for thing in kept if thing in wanted):
                 yields.let_down(ref)
-            elif ref not in executor.resting:
+            elif ref not in executor.suspended:
                 # It is on its way to give this back.
                 for thing in kept:
                     wanted.pop(thing, None)
         for thing, (_, ref) in self._kept().items() if wanted else ():
-            seat = executor.slots.seat(ref)
-            if thing in wanted and seat is not None and seat.turn is not None and wanted[thing][0] < seat.turn.key:
+            reservation = executor.slots.reservation(ref)
+            if (
+                thing in wanted
+                and reservation is not None
+                and reservation.turn is not None
+                and wanted[thing][0] < reservation.turn.key
+            ):
                 yields.lift(ref, *wanted[thing])
 
     def _wanted(self) -> dict[object, Place]:
         """The best tasks that wait, by limit or concurrency key."""
-        book, executor, found = self._book, self._book.executor, dict[object, Place]()
+        table, executor, found = self._table, self._table.executor, dict[object, Place]()
         for window in executor.windows.values():
             thing: object = None
             if window.parked == "limit":
-                thing = executor.queues.lacks(window, book.now_us)
+                thing = executor.arbiter.lacks(window, table.now_us)
             elif window.parked in {"", "key"}:
                 # One that found no slot yet has not been looked at.
                 thing = window.shard.concurrency_key or None
@@ -55,22 +60,26 @@ class PriorityInheritance:
 
     def _fits(self, shard: Shard, head: Task) -> bool:
         """Whether there is a place under its concurrency key."""
-        executor = self._book.executor
+        executor = self._table.executor
         return (
             executor.slots.key_room(shard.concurrency_key, executor.options(head, shard.handler).concurrency_limit) > 0
         )
 
-    def _keeps(self, seat: Reservation | None) -> tuple[object, ...]:
+    def _keeps(self, reservation: Reservation | None) -> tuple[object, ...]:
         """What a call holds of limits, and its concurrency key."""
-        return () if seat is None else (seat.key, *self._book.executor.slots.gates.of(seat.shard, seat.lane))
+        return (
+            ()
+            if reservation is None
+            else (reservation.key, *self._table.executor.slots.limiters.of(reservation.shard, reservation.lane))
+        )
 
     def _kept(self) -> dict[object, tuple[int, Ref]]:
         """Of those that rest the first that holds something, by limit or concurrency key."""
-        slots, found = self._book.executor.slots, dict[object, tuple[int, Ref]]()
-        for ref in self._book.executor.resting.refs():
-            seat = slots.seat(ref)
-            if seat is not None and seat.turn is not None:
-                each = seat.turn.key, ref
-                for thing in self._keeps(seat):
+        slots, found = self._table.executor.slots, dict[object, tuple[int, Ref]]()
+        for ref in self._table.executor.suspended.refs():
+            reservation = slots.reservation(ref)
+            if reservation is not None and reservation.turn is not None:
+                each = reservation.turn.key, ref
+                for thing in self._keeps(reservation):
                     found[thing] = min(each, found.get(thing, each))
         return found

@@ -15,11 +15,11 @@ TRIAL_US: Final = 30_000_000
 """For so long at most nothing starts beside a task that may have ended its owner; what runs longer did not."""
 
 
-def pause_for_want(book: TaskTable, task: Task, reason: str) -> None:
+def pause_for_want(table: TaskTable, task: Task, reason: str) -> None:
     """A ready task asks for more than there is: paused it hides nobody, and says why."""
     task.body.resume_to = State.READY
-    book.move(task, State.PAUSED, reason)
-    book.warn("task is paused: it asks for more than there is", task=encode(task.id), reason=reason)
+    table.move(task, State.PAUSED, reason)
+    table.warn("task is paused: it asks for more than there is", task=encode(task.id), reason=reason)
 
 
 class Quarantine:
@@ -32,14 +32,14 @@ class Quarantine:
 
     def __init__(
         self,
-        book: TaskTable,
+        table: TaskTable,
         start: Callable[[Task, str, Shard], None],
         resume: Callable[[Ref], None],
         lets: Callable[[Shard, str], bool],
     ) -> None:
         """`start` and `resume` give a slot of the lane; `lets` says whether people let tasks of a shard start there."""
-        self._book = book
-        self._executor = book.executor
+        self._table = table
+        self._executor = table.executor
         self._start, self._resume, self._lets = start, resume, lets
         self._size = 1
         self._began_us: int | None = None
@@ -51,11 +51,11 @@ class Quarantine:
         """Start what is next, unless nothing may start; the task that all others wait for, 0: none."""
         self.again_us = None
         if self._began_us is None:
-            self._began_us = self._book.now_us
+            self._began_us = self._table.now_us
         if held or not (self._aside or self.group or self._executor.suspects):
             return 0
         for ref, until_us in list(self._aside.items()):
-            if not self._book.served(ref) or not self._later(until_us):
+            if not self._table.served(ref) or not self._later(until_us):
                 self._pardon(ref)
                 del self._aside[ref]
         self.group = [ref for ref in self.group if self._on_trial(ref)]
@@ -64,31 +64,35 @@ class Quarantine:
         return self._next() if self._executor.suspects else 0
 
     def _on_trial(self, ref: Ref) -> bool:
-        seat = self._executor.slots.seat(ref)
-        if seat is None:
+        reservation = self._executor.slots.reservation(ref)
+        if reservation is None:
             return False
-        if seat.away & ~SUSPENDED:
+        if reservation.away & ~SUSPENDED:
             # What it awaits may start beside it; it has as long to show that it is innocent.
-            self._aside[ref] = self._book.now_us + TRIAL_US
+            self._aside[ref] = self._table.now_us + TRIAL_US
             self._later(self._aside[ref])
             return False
-        if seat.away:
+        if reservation.away:
             self._resume(ref)
-        if self._young(seat):
+        if self._young(reservation):
             return True
         self._pardon(ref)
         return False
 
     def _pardon(self, ref: Ref) -> None:
         """This process has lived with it for long enough."""
-        for task in self._book.served(ref):
+        for task in self._table.served(ref):
             task.body.deaths = 0
-            self._book.touch(task)
+            self._table.touch(task)
 
     def _next(self) -> int:
         """The next group starts, or waits for calls that may be the reason themselves."""
         slots = self._executor.slots
-        young = [seat for ref in slots if (seat := slots.seat(ref)) and not seat.away and self._young(seat)]
+        young = [
+            reservation
+            for ref in slots
+            if (reservation := slots.reservation(ref)) and not reservation.away and self._young(reservation)
+        ]
         for task in list(self._executor.suspects.values()):
             alone = task.body.deaths > SUSPECT_DEATHS
             lane = None if alone and (self.group or self._aside) else self._lane(task)
@@ -106,26 +110,26 @@ class Quarantine:
         self._note_group()
         first, self._size = self.group[0][0], max(self._size, 2 * len(self.group))
         why = "tasks run with nothing else beside them: they were in flight at several deaths of their owner"
-        self._book.warn(why, first=encode(first), tasks=len(self.group))
+        self._table.warn(why, first=encode(first), tasks=len(self.group))
         return first
 
     def _note_group(self) -> None:
         """Whoever takes over must know who was tried with others, or only stood by."""
         for ref in (*self.group, *self._aside):
             together = len(self.group) > 1 or ref in self._aside
-            for task in self._book.served(ref):
+            for task in self._table.served(ref):
                 task.body.flags = task.body.flags | Flag.GROUPED if together else task.body.flags & ~Flag.GROUPED
-                self._book.touch(task)
+                self._table.touch(task)
 
-    def _young(self, seat: Reservation) -> bool:
+    def _young(self, reservation: Reservation) -> bool:
         """Whether a call may still be what ends this process; then this looks again when it no longer may."""
-        now_us = self._book.now_us
-        return self._later(now_us + TRIAL_US - seat.ran(now_us, None))
+        now_us = self._table.now_us
+        return self._later(now_us + TRIAL_US - reservation.ran(now_us, None))
 
     def alone_us(self, task: Task) -> int | None:
         """Until when this process must live without a task that died alone before: its program may be the reason."""
         until_us = (self._began_us or 0) + TRIAL_US
-        return until_us if task.body.deaths > SUSPECT_DEATHS and until_us > self._book.now_us else None
+        return until_us if task.body.deaths > SUSPECT_DEATHS and until_us > self._table.now_us else None
 
     def _proven(self, task: Task) -> bool:
         until_us = self.alone_us(task)
@@ -133,44 +137,46 @@ class Quarantine:
 
     def _later(self, until_us: int) -> bool:
         """Whether that is still to come; then this looks again at that time."""
-        if until_us <= self._book.now_us:
+        if until_us <= self._table.now_us:
             return False
         self.again_us = min(until_us, self.again_us or until_us)
         return True
 
     def _lane(self, task: Task) -> str | None:
         """Where it may start, as far as people let it."""
-        shard = self._book.shards[task.shard]
+        shard = self._table.shards[task.shard]
         lane = lane_of(shard, self._executor.handlers)
         known = shard.handler in self._executor.handlers and lane in self._executor.lanes
         return lane if known and self._lets(shard, lane) else None
 
     def _set_aside(self, task: Task, lane: str) -> bool:
         """Pause a task that asks for more than there is; whether it does."""
-        reason = self._executor.queues.never(task, self._shard(task), lane)
+        reason = self._executor.arbiter.never(task, self._shard(task), lane)
         if reason:
             del self._executor.suspects[task.id]
-            pause_for_want(self._book, task, reason)
+            pause_for_want(self._table, task, reason)
         return bool(reason)
 
     def _fits(self, task: Task, lane: str, young: list[Reservation]) -> bool:
         """Whether slots and limits let it, or will when these calls have ended; they may not even then."""
-        shard, slots, now_us = self._shard(task), self._executor.slots, self._book.now_us
+        shard, slots, now_us = self._shard(task), self._executor.slots, self._table.now_us
         options, key = self._executor.options(task, shard.handler), shard.concurrency_key
-        if not slots.free(lane) + sum(seat.lane == lane for seat in young):
+        if not slots.free(lane) + sum(reservation.lane == lane for reservation in young):
             return False
-        stay = [seat for ref in slots if key and (seat := slots.seat(ref)) and seat not in young]
-        if sum(seat.key == key for seat in stay) >= options.concurrency_limit:
+        stay = [
+            reservation for ref in slots if key and (reservation := slots.reservation(ref)) and reservation not in young
+        ]
+        if sum(reservation.key == key for reservation in stay) >= options.concurrency_limit:
             return False
-        queues = self._executor.queues
-        return not slots.gates.any or queues.fits(shard, lane, options, now_us, after=young)
+        arbiter = self._executor.arbiter
+        return not slots.limiters.any or arbiter.fits(shard, lane, options, now_us, after=young)
 
     def _try(self, task: Task, lane: str) -> None:
         del self._executor.suspects[task.id]
         self._start(task, lane, self._shard(task))
         self.group.append((task.id, task.fence))
-        self._later(self._book.now_us + TRIAL_US)
+        self._later(self._table.now_us + TRIAL_US)
 
     def _shard(self, task: Task) -> Shard:
-        shard = self._book.shards[task.shard]
+        shard = self._table.shards[task.shard]
         return keyed(shard, self._executor.handlers[shard.handler])

@@ -25,8 +25,8 @@ class Reordering:
     put them.
     """
 
-    def __init__(self, book: TaskTable) -> None:
-        self._book = book
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
         self._spans: list[tuple[int, int]] = []
         self._changed_us = -1
 
@@ -37,34 +37,34 @@ class Reordering:
 
     def change(self, event: Reorder) -> None:
         """Order by another policy from now on; the reply comes once that is durable."""
-        book, ordering = self._book, event.ordering
+        table, ordering = self._table, event.ordering
         self.set(ordering)
-        book.reply(event.token, ordering)
+        table.reply(event.token, ordering)
 
     def set(self, ordering: Ordering) -> None:
         """As `change`, without anyone who waits for it."""
-        book = self._book
-        before = book.executor.ordering
-        book.executor.order(ordering)
+        table = self._table
+        before = table.executor.ordering
+        table.executor.order(ordering)
         self._running(timed=ordering.policy != before.policy)
-        book.commit.facts.append((*ORDER, msgspec.to_builtins(ordering)))
-        self._changed_us = book.now_us
-        self._walk([(0, book.id_high)])
+        table.commit.facts.append((*ORDER, msgspec.to_builtins(ordering)))
+        self._changed_us = table.now_us
+        self._walk([(0, table.id_high)])
 
     def _running(self, *, timed: bool) -> None:
         """Calls that rest or may have to make room stand by the new policy too, and learn their time from it."""
-        book, executor = self._book, self._book.executor
+        table, executor = self._table, self._table.executor
         timed = timed and executor.yields.quantum_us() is not None
         for ref in executor.slots:
-            seat = executor.slots.seat(ref)
-            served = book.served(ref) if seat is not None and ref == seat.refs[0] else ()
-            if seat is None or not served:
+            reservation = executor.slots.reservation(ref)
+            served = table.served(ref) if reservation is not None and ref == reservation.refs[0] else ()
+            if reservation is None or not served:
                 continue
-            if seat.turn is not None:
-                executor.yields.renew(ref, executor.place(seat.shard, served[0].body, book.now_us))
-            if timed and executor.kinds.get(seat.lane) == "async" and not seat.away & SUSPENDED:
+            if reservation.turn is not None:
+                executor.yields.renew(ref, executor.place(reservation.shard, served[0].body, table.now_us))
+            if timed and executor.kinds.get(reservation.lane) == "async" and not reservation.away & SUSPENDED:
                 # They learn it when they are resumed. What rests already is told then.
-                book.effects.preempts.append(AttemptRef(*ref))
+                table.effects.preempts.append(AttemptRef(*ref))
 
     def sealed(self, batch: Batch) -> None:
         """Rows that were staged before the policy changed exist from now on."""
@@ -74,11 +74,11 @@ class Reordering:
     def recover(self, facts: list[tuple[str, str, Any]]) -> None:
         """Go on with what a dead owner began."""
         if any((component, key) == _MOVING and value for component, key, value in facts):
-            self._walk([(0, self._book.id_high)])
+            self._walk([(0, self._table.id_high)])
 
     def _walk(self, spans: list[tuple[int, int]]) -> None:
         if not self._spans:
-            self._book.commit.facts.append((*_MOVING, True))
+            self._table.commit.facts.append((*_MOVING, True))
         busy, self._spans = self.busy, [*self._spans, *spans]
         if not busy:
             self._next()
@@ -86,27 +86,27 @@ class Reordering:
     def _next(self) -> None:
         if self._spans:
             first, last = self._spans[0]
-            self._book.ask(LiveAfter(first - 1, last, _PIECE), self._piece)
+            self._table.ask(LiveAfter(first - 1, last, _PIECE), self._piece)
         else:
-            self._book.commit.facts.append((*_MOVING, None))
+            self._table.commit.facts.append((*_MOVING, None))
 
     def _piece(self, answer: Answer) -> None:
-        book = self._book
-        for task in book.adopt(answer.tasks):
-            shard = book.shards[task.shard]
-            key = book.executor.place(shard, task.body, book.now_us)
+        table = self._table
+        for task in table.adopt(answer.tasks):
+            shard = table.shards[task.shard]
+            key = table.executor.place(shard, task.body, table.now_us)
             if key != task.key:
                 ref, was = (task.id, task.fence), task.key
-                book.executor.move(task, shard, key)
-                book.touch(task)
-                seat = book.executor.slots.seat(ref)
-                if seat is not None and seat.turn is not None and seat.turn.key == was:
+                table.executor.move(task, shard, key)
+                table.touch(task)
+                reservation = table.executor.slots.reservation(ref)
+                if reservation is not None and reservation.turn is not None and reservation.turn.key == was:
                     # It began while the policy changed.
-                    book.executor.yields.renew(ref, key)
+                    table.executor.yields.renew(ref, key)
         # Who let a better one under the same key go first may be the better one now.
-        for window in list(book.executor.windows.values()):
+        for window in list(table.executor.windows.values()):
             if window.parked == "key":
-                book.executor.unpark(window)
+                table.executor.unpark(window)
         ids = [task.id for task in answer.tasks]
         if len(ids) < _PIECE:
             self._spans.pop(0)

@@ -12,23 +12,23 @@ _SHARDS: Final = 4096
 class ShardCleanup:
     """Looks at everything only when there is twice as much as it left the last time, so that each costs little."""
 
-    def __init__(self, book: TaskTable) -> None:
-        self._book = book
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
         self._windows = _WINDOWS
         self._shards = _SHARDS
 
     def sweep(self) -> None:
         """Drop what nobody needs, when there is enough of it."""
-        book = self._book
-        shards = len(book.shards) > self._shards
-        if shards or len(book.executor.windows) > self._windows:
+        table = self._table
+        shards = len(table.shards) > self._shards
+        if shards or len(table.executor.windows) > self._windows:
             self._drop_windows()
         if shards:
             self._drop_shards()
 
     def _drop_windows(self) -> None:
         """Those with nothing in them, and those of batches that are finished."""
-        batches, executor = self._book.batches, self._book.executor
+        batches, executor = self._table.batches, self._table.executor
         for window in list(executor.windows.values()):
             over = window.shard.batch and window.shard.batch not in batches
             empty = window.complete and window.head() is None and window.parked != "seal"
@@ -38,12 +38,12 @@ class ShardCleanup:
 
     def _drop_shards(self) -> None:
         """Those of which nothing is in memory; an answer of the ledger that names one brings it back."""
-        book = self._book
-        needed = {task.shard for task in book.tasks.values()}
-        needed.update(book.executor.windows)
-        for shard in list(book.shards.values()):
-            if shard.id not in needed and shard.batch not in book.batches:
-                del book.shards[shard.id]
-                if book.shard_ids.get(shard_key(shard)) == shard.id:
-                    del book.shard_ids[shard_key(shard)]
-        self._shards = max(_SHARDS, 2 * len(book.shards))
+        table = self._table
+        needed = {task.shard for task in table.tasks.values()}
+        needed.update(table.executor.windows)
+        for shard in list(table.shards.values()):
+            if shard.id not in needed and shard.batch not in table.batches:
+                del table.shards[shard.id]
+                if table.shard_ids.get(shard_key(shard)) == shard.id:
+                    del table.shard_ids[shard_key(shard)]
+        self._shards = max(_SHARDS, 2 * len(table.shards))

@@ -218,19 +218,19 @@ class TaskTable(WorkingSet):
         if task.body.history[-1][1] >= self._begun_us and self._take_back(ref):
             return True
         self.effects.cancels.append(ref)
-        seat = self.executor.slots.seat(ref)
+        reservation = self.executor.slots.reservation(ref)
         others = any(other is not task for other in self.served(ref))
-        if seat is not None and seat.refs[0] in self.executor.resting and not others:
+        if reservation is not None and reservation.refs[0] in self.executor.suspended and not others:
             # An engine that misses the first must not keep it for ever.
-            first = AttemptRef(*seat.refs[0])
+            first = AttemptRef(*reservation.refs[0])
             self.executor.yields.goes_on(first, self.now_us)
             self.effects.resumes.append(Resumed(first, None))
         return False
 
     def served(self, ref: Ref) -> list[Task]:
         """The tasks that the call of an attempt still runs for, those of its micro-batch; none: it runs in vain."""
-        seat, found = self.executor.slots.seat(ref), []
-        for number, fence in (ref,) if seat is None else seat.refs:
+        reservation, found = self.executor.slots.reservation(ref), []
+        for number, fence in (ref,) if reservation is None else reservation.refs:
             task = self.tasks.get(number)
             if task is not None and task.state == _RUNNING and task.fence == fence:
                 found.append(task)
@@ -242,14 +242,14 @@ class TaskTable(WorkingSet):
         `ran_us` as in `Ended`; nothing is measured by one that had not `begun`.
         """
         executor = self.executor
-        seat = executor.slots.leave(ref, self.now_us if begun else None, ran_us)
-        if executor.resting:
-            executor.resting.leave(ref)
-        if seat is not None and seat.key:
-            self.key_freed(seat.key)
-        if seat is not None and seat.size > 1:
-            self.effects.sizes[AttemptRef(*ref)] = seat.size
-        return seat
+        reservation = executor.slots.leave(ref, self.now_us if begun else None, ran_us)
+        if executor.suspended:
+            executor.suspended.leave(ref)
+        if reservation is not None and reservation.key:
+            self.key_freed(reservation.key)
+        if reservation is not None and reservation.size > 1:
+            self.effects.sizes[AttemptRef(*ref)] = reservation.size
+        return reservation
 
     def replay(self, outcome: Outcome) -> Task:
         """Make a live task of a failed one again; what it failed with goes into its history.
@@ -324,8 +324,8 @@ class TaskTable(WorkingSet):
 
     def _left_line(self, task: Task) -> None:
         """Who waits for a limit or a concurrency key behind a task that is ready no longer is looked at again."""
-        if self.executor.slots.gates.any:
-            self.executor.queues.left(task.shard)
+        if self.executor.slots.limiters.any:
+            self.executor.arbiter.left(task.shard)
         shard = self.shards[task.shard]
         spec = self.executor.handlers.get(shard.handler)
         key = "" if spec is None else keyed(shard, spec).concurrency_key
@@ -356,8 +356,8 @@ class TaskTable(WorkingSet):
         task.body.spilled += 1
 
 
-def free_keys(book: TaskTable) -> None:
+def free_keys(table: TaskTable) -> None:
     """What people hold back holds nobody back who waits behind it for a concurrency key."""
-    windows = book.executor.windows.values()
+    windows = table.executor.windows.values()
     for key in {window.shard.concurrency_key for window in windows if window.parked == "key"}:
-        book.key_freed(key)
+        table.key_freed(key)

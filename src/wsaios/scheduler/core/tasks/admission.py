@@ -30,8 +30,8 @@ class Admission:
     What needs the ledger's word first (keys, dependencies) is looked up and taken up again.
     """
 
-    def __init__(self, book: TaskTable) -> None:
-        self._book = book
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
         self._keys: dict[Pair, IdempotencyRow] = {}
         self._depths: dict[int, int] = {}
 
@@ -51,7 +51,7 @@ class Admission:
                 pairs.add((new.tenant, new.idempotency_key))
         refused = self._refusal(event.tasks)
         if refused is not None:
-            self._book.reply(event.token, error=refused)
+            self._table.reply(event.token, error=refused)
         elif pairs or parents:
             self._look_up(event, parents, pairs)
         else:
@@ -59,23 +59,23 @@ class Admission:
 
     def accept(self, new: NewTask, depth: int, step: tuple[int, int, int]) -> int:
         """Accept the work of a step of a run, whose depth is known; returns its id."""
-        book = self._book
-        number = new.id = book.ids.one(book.now_us)
-        task = make(book, new, depth=depth)
+        table = self._table
+        number = new.id = table.ids.one(table.now_us)
+        task = make(table, new, depth=depth)
         task.body.step = step
-        start(task, book.now_us)
+        start(task, table.now_us)
         self._add(task, new)
         return number
 
     def take_batch(self, event: AdmitBatch) -> None:
         """Accept the head of a batch that a client left; its rows follow one by one."""
-        book, batch = self._book, event.batch
-        book.id_high = max(book.id_high, batch.id)
-        book.batches[batch.id] = batch
-        book.touch_batch(batch)
-        book.whole(batch)
-        book.commit.taken.append(event.place)
-        book.reply(event.token)
+        table, batch = self._table, event.batch
+        table.id_high = max(table.id_high, batch.id)
+        table.batches[batch.id] = batch
+        table.touch_batch(batch)
+        table.whole(batch)
+        table.commit.taken.append(event.place)
+        table.reply(event.token)
 
     def take_in(self, event: AdmitTasks) -> None:
         """Accept what a client left; it was acknowledged then, so what cannot be accepted fails and says why."""
@@ -86,8 +86,8 @@ class Admission:
         self._with_parents(parents, lambda live, over: self._take_in(event, live, over))
 
     def _take_in(self, event: AdmitTasks, live: dict[int, Task], over: dict[int, State]) -> None:
-        book = self._book
-        book.commit.taken.append(event.place)
+        table = self._table
+        table.commit.taken.append(event.place)
         for new in event.tasks:
             called_off = self._called_off(new, event)
             gone = _refused(new, None, live, over) if new.depends_on else None
@@ -99,14 +99,14 @@ class Admission:
                 self._turn_away(new, event, State.FAILED, reason, lacking)
             else:
                 self._take(new, live, over, event.batch, event.at_us)
-        book.reply(event.token)
+        table.reply(event.token)
 
     def _called_off(self, new: NewTask, event: AdmitTasks) -> str | None:
         """Why a task was cancelled before it was taken in; None: it was not."""
-        reason = self._book.called_off.get(event.batch)
+        reason = self._table.called_off.get(event.batch)
         if reason is not None or not event.called_off:
             return reason
-        lane = lane_of(new, self._book.executor.handlers)
+        lane = lane_of(new, self._table.executor.handlers)
         keys = {scope.key for scope in (Scope("all"), Scope("lane", name=lane), Scope("batch", event.batch))}
         if not new.lane:
             keys.add(LANE_OF + new.handler)
@@ -114,12 +114,12 @@ class Admission:
 
     def _turn_away(self, new: NewTask, event: AdmitTasks, state: State, reason: str, lacking: int) -> None:
         """End a task that never was ready; `lacking` is how many had not succeeded that it depends on."""
-        book, failure = self._book, Failure("InvalidInput", reason) if state == State.FAILED else None
-        task = make(book, new, event.batch, event.at_us)
+        table, failure = self._table, Failure("InvalidInput", reason) if state == State.FAILED else None
+        task = make(table, new, event.batch, event.at_us)
         task.state, task.body.reason, task.body.dependencies_left = _PENDING, LEFT, lacking
-        start(task, book.now_us)
-        book.add(task, Payload(task.id, new.codec, new.payload))
-        book.close(task, state, reason, failure=failure)
+        start(task, table.now_us)
+        table.add(task, Payload(task.id, new.codec, new.payload))
+        table.close(task, state, reason, failure=failure)
 
     def _with_parents(self, parents: set[int], then: Callable[[dict[int, Task], dict[int, State]], None]) -> None:
         live: dict[int, Task] = {}
@@ -129,22 +129,22 @@ class Admission:
             self._found(answer, live, over)
             for parent in parents - live.keys() - over.keys():
                 # With parents of its own it was taken in a moment ago, in this very step: the answer is older.
-                task = self._book.tasks.get(parent)
+                task = self._table.tasks.get(parent)
                 if task is not None:
                     live[parent], self._depths[parent] = task, task.body.depth
             then(live, over)
 
-        self._book.ask(ById(tuple(sorted(parents))), found)
+        self._table.ask(ById(tuple(sorted(parents))), found)
 
     def _found(self, answer: Answer, live: dict[int, Task], over: dict[int, State]) -> None:
-        live.update((task.id, task) for task in self._book.adopt(answer.tasks))
+        live.update((task.id, task) for task in self._table.adopt(answer.tasks))
         over.update((outcome.id, State(outcome.state)) for outcome in answer.outcomes)
-        over.update(self._book.ended_now)
+        over.update(self._table.ended_now)
         self._depths.update((task.id, task.body.depth) for task in answer.tasks)
         self._depths.update((outcome.id, outcome.body.depth) for outcome in answer.outcomes)
 
     def _refusal(self, tasks: Sequence[NewTask]) -> Exception | None:
-        lanes = self._book.executor.lanes
+        lanes = self._table.executor.lanes
         for new in tasks:
             if new.lane and new.lane not in lanes and lanes:
                 return UnknownLane(new.lane, list(lanes))
@@ -167,27 +167,27 @@ class Admission:
             self._accept(event, live, over)
 
         if parents:
-            self._book.ask(ById(tuple(sorted(parents))), found)
-        self._book.ask(IdempotencyOf(tuple(sorted(pairs)), self._book.now_us), told)
+            self._table.ask(ById(tuple(sorted(parents))), found)
+        self._table.ask(IdempotencyOf(tuple(sorted(pairs)), self._table.now_us), told)
 
     def _accept_plain(self, event: Submit) -> None:
-        book = self._book
+        table = self._table
         ids: list[int] = []
         for new in event.tasks:
-            new.id = book.ids.one(book.now_us)
+            new.id = table.ids.one(table.now_us)
             ids.append(new.id)
-            task = make(book, new)
-            start(task, book.now_us)
+            task = make(table, new)
+            start(task, table.now_us)
             self._add(task, new)
         if event.client_token:
-            book.commit.keys.extend(self._kept(event, ids))
-        book.reply(event.token, ids)
+            table.commit.keys.extend(self._kept(event, ids))
+        table.reply(event.token, ids)
 
     def _accept(self, event: Submit, live: dict[int, Task], over: dict[int, State]) -> None:
-        book = self._book
+        table = self._table
         sent = [self._keys[pair] for pair in _sent_as(event) if pair in self._keys]
         if sent:
-            book.reply(event.token, [row.task for row in sent])
+            table.reply(event.token, [row.task for row in sent])
             return
         ids: list[int] = []
         fresh: list[NewTask] = []
@@ -197,75 +197,75 @@ class Admission:
             known = (rows.get(pair) or self._keys.get(pair)) if new.idempotency_key else None
             refused = _refused(new, known, live, over)
             if refused is not None:
-                book.reply(event.token, error=refused)
+                table.reply(event.token, error=refused)
                 return
             if known is not None:
                 ids.append(known.task)
                 continue
-            new.id = book.ids.one(book.now_us)
+            new.id = table.ids.one(table.now_us)
             ids.append(new.id)
             fresh.append(new)
             if new.idempotency_key:
-                rows[pair] = IdempotencyRow(*pair, new.id, new.digest, book.now_us + new.idempotency_window_us)
+                rows[pair] = IdempotencyRow(*pair, new.id, new.digest, table.now_us + new.idempotency_window_us)
         rows.update(((row.tenant, row.key), row) for row in self._kept(event, ids))
         self._keys.update(rows)
-        book.commit.keys.extend(rows.values())
+        table.commit.keys.extend(rows.values())
         for new in fresh:
             self._take(new, live, over)
-        book.reply(event.token, ids)
+        table.reply(event.token, ids)
 
     def _kept(self, event: Submit, ids: Sequence[int]) -> list[IdempotencyRow]:
         """What a repeat of this submission will be told."""
-        until_us = self._book.now_us + CLIENT_WINDOW_US
+        until_us = self._table.now_us + CLIENT_WINDOW_US
         return [IdempotencyRow(*pair, task, "", until_us) for pair, task in zip(_sent_as(event), ids, strict=False)]
 
     def _take(
         self, new: NewTask, live: dict[int, Task], over: dict[int, State], batch: int = 0, at_us: int | None = None
     ) -> None:
-        book = self._book
+        table = self._table
         open_parents = [parent for parent in dict.fromkeys(new.depends_on) if parent in live]
         failed = [parent for parent in new.depends_on if over.get(parent, State.SUCCEEDED) != State.SUCCEEDED]
         depth = 1 + max((self._depths.get(parent, 0) for parent in new.depends_on), default=-1)
-        task = make(book, new, batch, at_us, depth)
+        task = make(table, new, batch, at_us, depth)
         if open_parents:
             task.body.dependencies_left = len(open_parents)
             task.state = _PENDING
             task.body.reason = NO_DEPENDENCY
-        start(task, book.now_us)
+        start(task, table.now_us)
         if failed:
-            book.add(task, Payload(task.id, new.codec, new.payload))
+            table.add(task, Payload(task.id, new.codec, new.payload))
             task.body.dependencies_left += len(failed)
             word = over[failed[0]].word
-            book.close(task, State.CANCELLED, f"dependency {encode(failed[0])} is {word}")
+            table.close(task, State.CANCELLED, f"dependency {encode(failed[0])} is {word}")
             return
         for parent in open_parents:
-            book.commit.links.append((parent, task.id))
+            table.commit.links.append((parent, task.id))
             record = live[parent]
             record.body.flags |= Flag.HAS_DEPENDENTS
-            book.touch(record)
+            table.touch(record)
         self._add(task, new)
 
     def _add(self, task: Task, new: NewTask) -> None:
         """Write the task, and have it in memory where its time or its turn will come."""
-        book = self._book
-        executor = book.executor
-        book.add(task, Payload(task.id, new.codec, new.payload))
+        table = self._table
+        executor = table.executor
+        table.add(task, Payload(task.id, new.codec, new.payload))
         if task.state == _READY:
-            executor.offer(task, book.shards[task.shard])
+            executor.offer(task, table.shards[task.shard])
         if task.due_us is not None:
             executor.due.add(task)
         if task.expires_us is not None:
             executor.expiring.add(task)
 
 
-def make(book: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = None, depth: int = 0) -> Task:
+def make(table: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = None, depth: int = 0) -> Task:
     """The record of a new task that is not yet written; `at_us` is when it came, where that was before now.
 
     `depth` is the longest chain of tasks that it waits for.
     """
-    now, priority, due = book.now_us, clamp_priority(new.priority), new.due_us
+    now, priority, due = table.now_us, clamp_priority(new.priority), new.due_us
     came_us = now if at_us is None else min(at_us, now)
-    shard = book.shard(new, batch)
+    shard = table.shard(new, batch)
     if due is not None and due <= now:
         due = None
     state, reason = (_READY, None) if due is None else (_PENDING, NOT_YET)
@@ -276,8 +276,8 @@ def make(book: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = None
         body.path_us, body.elapsed_us = new.path_us, new.elapsed_us
     if new.then:
         body.then = tuple(stage.handler for stage in new.then)
-    book.id_high = max(book.id_high, new.id)
-    key = book.executor.place(shard, body, now)
+    table.id_high = max(table.id_high, new.id)
+    key = table.executor.place(shard, body, now)
     return Task(new.id, shard.id, state, 1, key, due, new.expires_us, body)
 
 

@@ -11,20 +11,20 @@ from wsaios.scheduler.core.tasks.admission import Admission
 class Callbacks:
     """Turns the ends that the book says are `owed` into tasks; those have no callback themselves."""
 
-    def __init__(self, book: TaskTable, intake: Admission) -> None:
-        self._book = book
+    def __init__(self, table: TaskTable, intake: Admission) -> None:
+        self._table = table
         self._intake = intake
         self._warned = False
 
     def run(self) -> None:
         """Accept a call for each end."""
-        book = self._book
-        owed, book.owed = book.owed, []
+        table = self._table
+        owed, table.owed = table.owed, []
         for ended in owed:
-            tenant = book.shards[ended.outcome.shard].tenant if isinstance(ended, Closed) else ended.tenant
-            new = call_back(ended, tenant, book.now_us)
+            tenant = table.shards[ended.outcome.shard].tenant if isinstance(ended, Closed) else ended.tenant
+            new = call_back(ended, tenant, table.now_us)
             self._intake.submit(Submit(None, [new]))
-            if CALLBACK_HANDLER not in book.executor.handlers and book.executor.lanes and not self._warned:
+            if CALLBACK_HANDLER not in table.executor.handlers and table.executor.lanes and not self._warned:
                 self._warned = True
                 reason = "this scheduler has no secret to sign them with"
-                book.warn("callbacks wait", first=encode(new.id), reason=reason)
+                table.warn("callbacks wait", first=encode(new.id), reason=reason)

@@ -55,9 +55,9 @@ class TaskControl:
     Of a cancel and a replay the later one holds, also where the earlier one is still under way.
     """
 
-    def __init__(self, book: TaskTable, facts: Iterable[tuple[str, str, Any]]) -> None:
+    def __init__(self, table: TaskTable, facts: Iterable[tuple[str, str, Any]]) -> None:
         """`facts` tell of sweeps that a dead owner left."""
-        self._book = book
+        self._table = table
         self._sweeps: dict[str, Sweep] = {}
         self._by_scope: dict[str, list[Sweep]] | None = None
         # Shards that are not loaded for a cancel; `changed`: one is over since, or is about less.
@@ -88,8 +88,8 @@ class TaskControl:
     def cancel(self, task: Task, reason: str) -> None:
         """End a live task as cancelled; what runs is told to stop and can no longer commit."""
         if task.state == State.RUNNING:
-            self._book.cancel_attempt(task)
-        self._book.close(task, State.CANCELLED, reason, fence=True)
+            self._table.cancel_attempt(task)
+        self._table.close(task, State.CANCELLED, reason, fence=True)
 
     def hasten(self) -> tuple[frozenset[str], frozenset[str]]:
         """End what runs or would start next, where a cancel under way will meet it.
@@ -107,7 +107,7 @@ class TaskControl:
             return frozenset()
         room, lanes = _PIECE, set()
         about: dict[int, list[Sweep]] = {}
-        for task in list(self._book.tasks.values()):
+        for task in list(self._table.tasks.values()):
             if task.shard not in about:
                 about[task.shard] = self._about(task.shard)
             for sweep in about[task.shard]:
@@ -138,22 +138,22 @@ class TaskControl:
         return True
 
     def _stalled(self) -> frozenset[str]:
-        windows = (self._book.executor.windows.get(number) for number in self._emptied)
+        windows = (self._table.executor.windows.get(number) for number in self._emptied)
         headless = (window for window in windows if window is not None and not window.parked and window.head() is None)
         return frozenset(Scope("lane", name=window.lane).key for window in headless)
 
     def _ranges(self, number: int) -> list[tuple[int, int]]:
-        batch = self._book.batches.get(number)
+        batch = self._table.batches.get(number)
         return [] if batch is None else batch.ranges
 
     def _look_again(self) -> None:
         """What was not loaded may be wanted when its cancel is over, or is about less; and what came since."""
         for number in list(self._emptied):
-            window = self._book.executor.windows.get(number)
+            window = self._table.executor.windows.get(number)
             if window is None or self._changed:
                 self._emptied.discard(number)
             if window is not None and (self._changed or window.head() is not None) and window.parked in {"", "cancel"}:
-                self._book.executor.unpark(window)
+                self._table.executor.unpark(window)
         self._changed = False
 
     def _cancels(self) -> dict[str, list[Sweep]]:
@@ -167,7 +167,7 @@ class TaskControl:
 
     def _about(self, number: int) -> list[Sweep]:
         """The cancels under way that are about a shard."""
-        shard, known = self._book.shards.get(number), self._cancels()
+        shard, known = self._table.shards.get(number), self._cancels()
         if shard is None:
             return []
         scopes = Scope("all"), Scope("lane", name=self._lane(number)), Scope("batch", shard.batch)
@@ -175,17 +175,17 @@ class TaskControl:
         return [sweep for sweep in found if self._concerns(sweep, number)]
 
     def _lane(self, number: int) -> str:
-        return lane_of(self._book.shards[number], self._book.executor.handlers)
+        return lane_of(self._table.shards[number], self._table.executor.handlers)
 
     def _unknown(self, event: Act) -> bool:
-        book, scope = self._book, event.scope
-        batch = book.batches.get(scope.number)
+        table, scope = self._table, event.scope
+        batch = table.batches.get(scope.number)
         if scope.kind == "batch" and batch is not None and batch.state != BatchState.SEALED:
-            book.reply(event.token, error=UnknownBatch(encode(scope.number, "batch")))
+            table.reply(event.token, error=UnknownBatch(encode(scope.number, "batch")))
         elif scope.kind == "batch" and batch is None:
-            book.ask(BatchById(scope.number), partial(self._learned, event))
-        elif scope.kind == "lane" and scope.name not in book.executor.lanes:
-            book.reply(event.token, error=UnknownLane(scope.name, list(book.executor.lanes)))
+            table.ask(BatchById(scope.number), partial(self._learned, event))
+        elif scope.kind == "lane" and scope.name not in table.executor.lanes:
+            table.reply(event.token, error=UnknownLane(scope.name, list(table.executor.lanes)))
         else:
             return False
         return True
@@ -193,21 +193,21 @@ class TaskControl:
     def _learned(self, event: Act, answer: Answer) -> None:
         """A batch that is not in memory is finished, or there is none."""
         if not answer.batches:
-            self._book.reply(event.token, error=UnknownBatch(encode(event.scope.number, "batch")))
+            self._table.reply(event.token, error=UnknownBatch(encode(event.scope.number, "batch")))
         elif event.verb in {"cancel", "replay"}:
             # A replay that is under way may bring rows of it back at any moment.
             self._visit(answer.batches[0])
             self._sweep(event.token, event.verb, event.scope, event.reason)
         else:
-            self._book.reply(event.token, 0)
+            self._table.reply(event.token, 0)
 
     def _missing(self, outcomes: list[Outcome]) -> bool:
         """Whether batches of these outcomes must be read first; then that is asked for."""
-        shards, batches = self._book.shards, self._book.batches
+        shards, batches = self._table.shards, self._table.batches
         numbers = {shards[outcome.shard].batch for outcome in outcomes if outcome.shard in shards} - {0}
         missing = [number for number in numbers if number not in batches]
         for number in missing:
-            self._book.ask(BatchById(number), partial(self._remember, number))
+            self._table.ask(BatchById(number), partial(self._remember, number))
         return bool(missing)
 
     def _remember(self, number: int, answer: Answer) -> None:
@@ -215,135 +215,135 @@ class TaskControl:
         self._visit(answer.batches[0] if answer.batches else gone)
 
     def _visit(self, batch: Batch) -> None:
-        self._book.batches.setdefault(batch.id, batch)
-        self._book.visited.append(batch.id)
+        self._table.batches.setdefault(batch.id, batch)
+        self._table.visited.append(batch.id)
 
     def _find(self, event: Act) -> None:
-        task = self._book.tasks.get(event.scope.number)
-        if task is not None and task.id not in self._book.ended_now:
+        task = self._table.tasks.get(event.scope.number)
+        if task is not None and task.id not in self._table.ended_now:
             self._one(event, task)
         else:
-            self._book.ask(ById((event.scope.number,)), partial(self._found, event))
+            self._table.ask(ById((event.scope.number,)), partial(self._found, event))
 
     def _found(self, event: Act, answer: Answer) -> None:
-        tasks = self._book.adopt(answer.tasks)
+        tasks = self._table.adopt(answer.tasks)
         name = encode(event.scope.number)
         if tasks:
             self._one(event, tasks[0])
         elif answer.outcomes and event.verb == "replay":
             if self._missing(answer.outcomes):
-                self._book.ask(ById((event.scope.number,)), partial(self._found, event))
+                self._table.ask(ById((event.scope.number,)), partial(self._found, event))
             else:
                 self._replay_one(event, answer.outcomes[0])
-        elif answer.outcomes or event.scope.number in self._book.ended_now:
-            state = answer.outcomes[0].state if answer.outcomes else self._book.ended_now[event.scope.number]
-            self._book.reply(event.token, error=NotPossible(event.verb, name, State(state).word, "it has ended"))
+        elif answer.outcomes or event.scope.number in self._table.ended_now:
+            state = answer.outcomes[0].state if answer.outcomes else self._table.ended_now[event.scope.number]
+            self._table.reply(event.token, error=NotPossible(event.verb, name, State(state).word, "it has ended"))
         else:
-            self._book.reply(event.token, error=UnknownTask(name))
+            self._table.reply(event.token, error=UnknownTask(name))
 
     def _one(self, event: Act, task: Task) -> None:
-        verb, book = event.verb, self._book
+        verb, table = event.verb, self._table
         state = State(task.state)
         if verb == "cancel":
             self.cancel(task, event.reason or "cancelled")
-            book.reply(event.token, State.CANCELLED)
+            table.reply(event.token, State.CANCELLED)
         elif verb == "pause" and state == State.RUNNING and task.body.flags & Flag.ONCE:
             hint = "it may run at most once, and pausing would run it again; cancel it instead"
-            book.reply(event.token, error=NotPossible(verb, encode(task.id), state.word, hint))
+            table.reply(event.token, error=NotPossible(verb, encode(task.id), state.word, hint))
         elif verb == "pause" and state != State.PAUSED:
             self.pause(task, event.reason or "paused")
-            book.reply(event.token, State.PAUSED)
+            table.reply(event.token, State.PAUSED)
         elif verb == "resume" and state == State.PAUSED:
             self.resume(task)
-            book.reply(event.token, task.state)
+            table.reply(event.token, task.state)
         else:
             hint = "it has not ended" if verb == "replay" else ""
-            book.reply(event.token, error=NotPossible(verb, encode(task.id), state.word, hint))
+            table.reply(event.token, error=NotPossible(verb, encode(task.id), state.word, hint))
 
     def pause(self, task: Task, reason: str) -> None:
         """Hold a live task that is not paused yet; what runs is told to stop."""
         resume_to = task.state
         if task.state == State.RUNNING:
-            self._book.cancel_attempt(task)
+            self._table.cancel_attempt(task)
             task.body.attempts -= 1
             resume_to = State.READY
         task.body.resume_to = resume_to
-        self._book.executor.suspects.pop(task.id, None)
-        self._book.move(task, State.PAUSED, reason, fence=True)
+        self._table.executor.suspects.pop(task.id, None)
+        self._table.move(task, State.PAUSED, reason, fence=True)
 
     def resume(self, task: Task) -> None:
         """Back to where the task was when it was paused, or further when what it waited for is over."""
-        book, body = self._book, task.body
+        table, body = self._table, task.body
         target = State(body.resume_to or State.READY)
-        over = task.due_us is None or task.due_us <= book.now_us
+        over = task.due_us is None or task.due_us <= table.now_us
         if target in {State.PENDING, State.RETRYING} and over and not body.dependencies_left:
             target = State.READY
         body.resume_to = 0
         if target == State.READY:
             task.due_us = None
-        book.move(task, target, "resumed")
+        table.move(task, target, "resumed")
         if target == State.READY:
-            book.executor.offer(task, book.shards[task.shard])
+            table.executor.offer(task, table.shards[task.shard])
         else:
-            book.executor.due.add(task)
+            table.executor.due.add(task)
 
     def _replay_one(self, event: Act, outcome: Outcome) -> None:
         if outcome.body.step is not None:
             name, run = encode(outcome.id), encode(outcome.body.step[0], "run")
             hint = f"it is the work of a step; retry the run: {run}"
-            self._book.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
+            self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
         elif outcome.state not in _REPLAYABLE or _lacks(outcome):
             name = encode(outcome.id)
             hint = "only failed, lost and cancelled ones can be"
             if _lacks(outcome):
                 hint = "not all that it depends on had succeeded; submit it again"
-            self._book.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
+            self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
         else:
-            self._book.reply(event.token, self._again(outcome))
+            self._table.reply(event.token, self._again(outcome))
 
     def _again(self, outcome: Outcome) -> State:
-        book = self._book
-        if outcome.id in book.tasks or book.shards.get(outcome.shard) is None:
+        table = self._table
+        if outcome.id in table.tasks or table.shards.get(outcome.shard) is None:
             return State.READY
-        task = book.replay(outcome)
+        task = table.replay(outcome)
         if task.state == State.READY:
-            book.executor.offer(task, book.shards[task.shard])
-        book.executor.due.add(task)
-        book.executor.expiring.add(task)
+            table.executor.offer(task, table.shards[task.shard])
+        table.executor.due.add(task)
+        table.executor.expiring.add(task)
         return State(task.state)
 
     def _switch(self, event: Act) -> None:
         """Pause or resume a batch, a lane or everything: a fact that the cycle heeds; no task is touched."""
-        book, key = self._book, event.scope.key
+        table, key = self._table, event.scope.key
         if event.verb == "pause":
-            book.paused.add(key)
-            book.effects.recalls = True
-            free_keys(book)
+            table.paused.add(key)
+            table.effects.recalls = True
+            free_keys(table)
         else:
-            book.paused.discard(key)
-        book.commit.facts.append(("pause", key, event.reason or "paused" if event.verb == "pause" else None))
+            table.paused.discard(key)
+        table.commit.facts.append(("pause", key, event.reason or "paused" if event.verb == "pause" else None))
         if event.verb == "resume":
-            for window in list(book.executor.windows.values()):
+            for window in list(table.executor.windows.values()):
                 if window.parked == "pause":
-                    book.executor.unpark(window)
-        book.reply(event.token, 1)
+                    table.executor.unpark(window)
+        table.reply(event.token, 1)
 
     def _sweep(self, token: Token, verb: str, scope: Scope, reason: str) -> None:
-        upto = self._book.id_high
+        upto = self._table.id_high
         spans = [(0, upto)]
         if scope.kind == "batch":
-            batch = self._book.batches.get(scope.number)
+            batch = self._table.batches.get(scope.number)
             spans = [(first, IdRange(first, length).last) for first, length in batch.ranges] if batch else []
             if batch is not None and verb == "cancel" and of_ledger(batch.id) and not finished(batch):
                 # Rows of it may be in the intake still: they end when they are taken in.
-                told = self._book.called_off[batch.id] = reason or "cancelled"
-                self._book.commit.facts.append((CALLED_OFF, str(batch.id), told))
-            elif batch is not None and self._book.called_off.pop(batch.id, None) is not None:
-                self._book.commit.facts.append((CALLED_OFF, str(batch.id), None))
+                told = self._table.called_off[batch.id] = reason or "cancelled"
+                self._table.commit.facts.append((CALLED_OFF, str(batch.id), told))
+            elif batch is not None and self._table.called_off.pop(batch.id, None) is not None:
+                self._table.commit.facts.append((CALLED_OFF, str(batch.id), None))
         self._overrule(verb, scope)
         keys = (f"{verb} {scope.key} {place}" for place in count(1))
         key = next(key for key in keys if key not in self._sweeps)
-        sweep = self._sweeps[key] = Sweep(verb, scope, reason, spans, token, key, asked_us=self._book.now_us)
+        sweep = self._sweeps[key] = Sweep(verb, scope, reason, spans, token, key, asked_us=self._table.now_us)
         self._by_scope = None
         self._keep(sweep)
         self._next(sweep)
@@ -363,24 +363,24 @@ class TaskControl:
 
     def _keep(self, sweep: Sweep) -> None:
         kept = msgspec.to_builtins(msgspec.structs.replace(sweep, token=None))
-        self._book.commit.facts.append(("sweep", sweep.key, kept))
+        self._table.commit.facts.append(("sweep", sweep.key, kept))
 
     def _end(self, sweep: Sweep) -> None:
         del self._sweeps[sweep.key]
-        self._book.commit.facts.append(("sweep", sweep.key, None))
+        self._table.commit.facts.append(("sweep", sweep.key, None))
         self._by_scope, self._changed = None, True
-        self._book.reply(sweep.token, sweep.met)
+        self._table.reply(sweep.token, sweep.met)
 
     def _next(self, sweep: Sweep) -> None:
         if not sweep.spans:
             self._end(sweep)
         elif sweep.verb == "cancel":
-            self._book.ask(LiveAfter(sweep.spans[0][0] - 1, sweep.spans[0][1], _PIECE), partial(self._piece, sweep))
+            self._table.ask(LiveAfter(sweep.spans[0][0] - 1, sweep.spans[0][1], _PIECE), partial(self._piece, sweep))
         else:
             # What was called off one by one, in many places and at any time, does not come back with all the rest.
             states = _REPLAYABLE if sweep.scope.kind == "batch" else _BROKEN
             question = EndedAfter(sweep.spans[0][0] - 1, sweep.spans[0][1], states, _PIECE)
-            self._book.ask(question, partial(self._piece, sweep))
+            self._table.ask(question, partial(self._piece, sweep))
 
     def _piece(self, sweep: Sweep, answer: Answer) -> None:
         if self._sweeps.get(sweep.key) is not sweep:
@@ -391,7 +391,7 @@ class TaskControl:
             self._replay_piece(sweep, answer)
 
     def _cancel_piece(self, sweep: Sweep, answer: Answer) -> None:
-        for task in self._book.adopt(answer.tasks):
+        for task in self._table.adopt(answer.tasks):
             if self._concerns(sweep, task.shard) and not _replayed_since(task, sweep):
                 self._cancel_for(sweep, task)
         self._advance(sweep, [task.id for task in answer.tasks])
@@ -421,13 +421,13 @@ class TaskControl:
         return self._meets(sweep.scope, shard) and not any(self._meets(scope, shard) for scope in sweep.but)
 
     def _meets(self, scope: Scope, number: int) -> bool:
-        shard = self._book.shards.get(number)
+        shard = self._table.shards.get(number)
         if shard is None:
             return False
         if scope.kind == "batch":
             return shard.batch == scope.number
         if scope.kind == "lane":
-            return lane_of(shard, self._book.executor.handlers) == scope.name
+            return lane_of(shard, self._table.executor.handlers) == scope.name
         return True
 
 

@@ -15,34 +15,34 @@ _PIECE = 1000
 class Dependencies:
     """Tells dependents, piece by piece, so that a parent of a million children costs no more memory than one of ten."""
 
-    def __init__(self, book: TaskTable) -> None:
-        self._book = book
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
 
     def recover(self, parents: list[int]) -> None:
         """Go on with releases that a dead owner left."""
         for parent in parents:
-            self._book.ask(ById((parent,)), partial(self._found, parent))
+            self._table.ask(ById((parent,)), partial(self._found, parent))
 
     def release(self) -> None:
         """Ask for the dependents of everything that ended in this step, in one question."""
-        ended = {closed.outcome.id: State(closed.outcome.state) for closed in self._book.effects.closed}
-        tellings = [self._begin(parent, ended[parent]) for parent in sorted(self._book.commit.releases)]
+        ended = {closed.outcome.id: State(closed.outcome.state) for closed in self._table.effects.closed}
+        tellings = [self._begin(parent, ended[parent]) for parent in sorted(self._table.commit.releases)]
         if len(tellings) == 1:
             self._ask(tellings[0])
         elif tellings:
             parents = tuple(telling.parent for telling in tellings)
-            self._book.ask(DependentsOfMany(parents, _PIECE), partial(self._tell_many, tellings))
+            self._table.ask(DependentsOfMany(parents, _PIECE), partial(self._tell_many, tellings))
 
     def _found(self, parent: int, answer: Answer) -> None:
-        if answer.outcomes and parent not in self._book.tasks:
+        if answer.outcomes and parent not in self._table.tasks:
             self._ask(self._begin(parent, State(answer.outcomes[0].state)))
 
     def _begin(self, parent: int, state: State) -> Propagation:
-        telling = self._book.telling[parent] = Propagation(parent, state)
+        telling = self._table.telling[parent] = Propagation(parent, state)
         return telling
 
     def _ask(self, telling: Propagation) -> None:
-        self._book.ask(DependentsOf(telling.parent, _PIECE), partial(self._tell, telling))
+        self._table.ask(DependentsOf(telling.parent, _PIECE), partial(self._tell, telling))
 
     def _tell(self, telling: Propagation, answer: Answer) -> None:
         whole = len(answer.links) < _PIECE
@@ -59,36 +59,36 @@ class Dependencies:
             self._apply(telling, links.get(telling.parent, []), children, whole=whole)
 
     def _children(self, answer: Answer) -> dict[int, Task]:
-        return {task.id: task for task in self._book.adopt(answer.tasks)}
+        return {task.id: task for task in self._table.adopt(answer.tasks)}
 
     def _apply(
         self, telling: Propagation, links: list[tuple[int, int]], children: dict[int, Task], *, whole: bool
     ) -> None:
-        book, parent = self._book, telling.parent
-        if book.telling.get(parent) is not telling:
+        table, parent = self._table, telling.parent
+        if table.telling.get(parent) is not telling:
             return
         for link in links:
-            book.commit.links_done.append(link)
+            table.commit.links_done.append(link)
             child = children.get(link[1])
-            if child is not None and child.id not in book.ended_now:
+            if child is not None and child.id not in table.ended_now:
                 self._one(child, parent, telling.state)
         if whole:
-            del book.telling[parent]
-            book.commit.releases_done.append(parent)
+            del table.telling[parent]
+            table.commit.releases_done.append(parent)
         else:
             self._ask(telling)
 
     def _one(self, child: Task, parent: int, state: State) -> None:
-        book = self._book
+        table = self._table
         if state != State.SUCCEEDED:
             # It never gets all that it waits for, so it counts as waiting for this one still.
-            book.close(child, State.CANCELLED, f"dependency {encode(parent)} is {state.word}", fence=True)
+            table.close(child, State.CANCELLED, f"dependency {encode(parent)} is {state.word}", fence=True)
             return
         child.body.dependencies_left = max(0, child.body.dependencies_left - 1)
-        book.touch(child)
+        table.touch(child)
         if child.body.dependencies_left or child.state != State.PENDING:
             return
-        if child.due_us is None or child.due_us <= book.now_us:
+        if child.due_us is None or child.due_us <= table.now_us:
             child.due_us = None
-            book.move(child, State.READY, "its dependencies succeeded")
-            book.executor.offer(child, book.shards[child.shard])
+            table.move(child, State.READY, "its dependencies succeeded")
+            table.executor.offer(child, table.shards[child.shard])

@@ -63,13 +63,13 @@ class SharedJitter:
 
     def __init__(self, rng: Rng) -> None:
         self._rng = rng
-        self._seat: Reservation | None = None
+        self._reservation: Reservation | None = None
         self._drawn = 0.0
 
-    def of(self, seat: Reservation | None) -> None:
+    def of(self, reservation: Reservation | None) -> None:
         """From now on the number is that of the call that had this seat."""
-        if seat is None or seat is not self._seat:
-            self._seat, self._drawn = seat, self._rng.random()
+        if reservation is None or reservation is not self._reservation:
+            self._reservation, self._drawn = reservation, self._rng.random()
 
     def random(self) -> float:
         """The same until the next call."""
@@ -82,15 +82,15 @@ class Reports:
     `sizes` are those of micro-batches whose seats a core before this one gave away in vain.
     """
 
-    def __init__(self, book: TaskTable, rng: Rng) -> None:
-        self._book = book
-        self._stages = Stages(book)
+    def __init__(self, table: TaskTable, rng: Rng) -> None:
+        self._table = table
+        self._stages = Stages(table)
         self._chance = SharedJitter(rng)
         self.sizes: dict[AttemptRef, int] = {}
 
     def take(self, reports: Sequence[Report]) -> None:
         """A slot is freed exactly once, an outcome counts only under the current fence."""
-        book = self._book
+        table = self._table
         for report in reports:
             if type(report) is not Ended:
                 self._other(report)
@@ -98,7 +98,7 @@ class Reports:
             if report.verdict == _SUCCEEDED:
                 ref = (report.task, report.fence)
                 if report.freed:
-                    book.free(ref, report.ran_us)
+                    table.free(ref, report.ran_us)
                 task = self._holder(ref)
                 if task is None:
                     continue
@@ -106,7 +106,7 @@ class Reports:
                     self._stages.pass_on(task, report.result)
                 else:
                     said = f"Output: {storable(report.output).rstrip()}" if report.output else None
-                    book.close(task, _DONE, said, result=report.result)
+                    table.close(task, _DONE, said, result=report.result)
             else:
                 self._ended(report)
 
@@ -115,20 +115,20 @@ class Reports:
 
         What ended together ran together: they must not believe that less and less was running.
         """
-        if self._book.executor.slots.gates.learns:
+        if self._table.executor.slots.limiters.learns:
             reports = [report for event in events if type(event) is Reported for report in event.reports]
             for report in {(each.task, each.fence): each for each in reports if type(each) is Ended}.values():
                 self._learn(report)
 
     def _learn(self, report: Ended) -> None:
         """A limit that learns hears of what went well, and of what a service refused because it came too fast."""
-        gates, now_us = self._book.executor.slots.gates, self._book.now_us
+        limiters, now_us = self._table.executor.slots.limiters, self._table.now_us
         if report.verdict == _SUCCEEDED:
-            gates.told((report.task, report.fence), None, now_us)
+            limiters.told((report.task, report.fence), None, now_us)
         elif report.verdict in _ASKED_TO_WAIT:
-            gates.told((report.task, report.fence), wait_us(report.retry_after_s), now_us)
+            limiters.told((report.task, report.fence), wait_us(report.retry_after_s), now_us)
         elif report.failure is not None and report.failure.kind in REFUSALS:
-            gates.told((report.task, report.fence), 0, now_us)
+            limiters.told((report.task, report.fence), 0, now_us)
 
     def _other(self, report: Report) -> None:
         if type(report) is ProgressReport:
@@ -136,14 +136,14 @@ class Reports:
         elif type(report) is WorkerLost:
             self._lost(report)
         elif type(report) is Freed:
-            self._book.free((report.task, report.fence))
+            self._table.free((report.task, report.fence))
         elif type(report) is Replaced:
-            book = self._book
-            book.executor.slots.stand((report.task, report.fence), aside=True, now_us=book.now_us, why=HUNG)
+            table = self._table
+            table.executor.slots.stand((report.task, report.fence), aside=True, now_us=table.now_us, why=HUNG)
         elif type(report) is SlotReleased:
-            book = self._book
+            table = self._table
             ref = report.task, report.fence
-            book.executor.slots.stand(ref, aside=not report.back, now_us=book.now_us)
+            table.executor.slots.stand(ref, aside=not report.back, now_us=table.now_us)
         elif type(report) is Yielded:
             self._yielded(report)
         else:
@@ -153,17 +153,19 @@ class Reports:
         if type(report) is Returned:
             self._unbegun((report.task, report.fence))
         elif type(report) is Delayed:
-            book = self._book
-            book.executor.slots.gates.delay((report.task, report.fence), book.now_us if report.over else None)
+            table = self._table
+            table.executor.slots.limiters.delay((report.task, report.fence), table.now_us if report.over else None)
         elif type(report) is Prefetch:
-            self._book.executor.lent.lend(report.lane, report.handler, report.rows)
+            self._table.executor.prefetch.lend(report.lane, report.handler, report.rows)
         else:
             assert type(report) is Started
-            self._book.counts["started"] += 1
+            self._table.counts["started"] += 1
 
     def _ended(self, report: Ended) -> None:
         ref = (report.task, report.fence)
-        seat = self._book.free(ref, report.ran_us) if report.freed else self._book.executor.slots.seat(ref)
+        reservation = (
+            self._table.free(ref, report.ran_us) if report.freed else self._table.executor.slots.reservation(ref)
+        )
         task = self._holder(ref)
         if task is None:
             return
@@ -171,9 +173,9 @@ class Reports:
         suspect, task.body.deaths = task.body.deaths >= SUSPECT_DEATHS, 0
         failure = _storable(report.failure or _NO_FAILURE)
         options = self._options(task)
-        self._charge(task, seat, report.ran_us)
-        self._chance.of(seat)
-        size = self.sizes.pop(AttemptRef(*ref), 1) if seat is None else seat.size
+        self._charge(task, reservation, report.ran_us)
+        self._chance.of(reservation)
+        size = self.sizes.pop(AttemptRef(*ref), 1) if reservation is None else reservation.size
         if report.verdict == Verdict.FAILED:
             # Whom it was kept apart from, it may join again in its next attempt.
             task.body.cap = 0
@@ -192,16 +194,20 @@ class Reports:
             wait_s = refused_wait_s(report.retry_after_s, task.fence, self._chance)
             self._retry(task, wait_s, f"a service had too many calls: {failure.message}")
         elif report.verdict == Verdict.GIVEN_UP:
-            self._book.close(task, State.FAILED, f"given up: {failure.message}", failure=failure)
+            self._table.close(task, State.FAILED, f"given up: {failure.message}", failure=failure)
         else:
             self._failed(task, options, failure if report.failure else _UNASKED)
 
-    def _charge(self, task: Task, seat: Reservation | None, ran_us: int | None) -> None:
+    def _charge(self, task: Task, reservation: Reservation | None, ran_us: int | None) -> None:
         """Feedback queues: what runs again stands where the time that it used puts it; a coroutine has its level."""
-        book = self._book
-        policy = book.executor.ordering.policy
-        if isinstance(policy, Mlfq) and seat is not None and book.executor.kinds.get(seat.lane) != "async":
-            task.key = policy.again(task.key, seat.ran(book.now_us, ran_us), book.now_us)
+        table = self._table
+        policy = table.executor.ordering.policy
+        if (
+            isinstance(policy, Mlfq)
+            and reservation is not None
+            and table.executor.kinds.get(reservation.lane) != "async"
+        ):
+            task.key = policy.again(task.key, reservation.ran(table.now_us, ran_us), table.now_us)
 
     def _failed(self, task: Task, options: Effective, failure: Failure) -> None:
         reason = str(failure)
@@ -209,7 +215,7 @@ class Reports:
             # Ctrl-C hits whatever coroutine runs just then.
             self._requeue(task, _INTERRUPTED)
         elif exhausted(options, task.body.attempts):
-            self._book.close(task, State.FAILED, reason, failure=failure)
+            self._table.close(task, State.FAILED, reason, failure=failure)
         else:
             self._retry(task, backoff_s(options, task.body.attempts, self._chance), reason)
 
@@ -226,38 +232,38 @@ class Reports:
             task.body.cap = half(size)
             self._requeue(task, f"its micro-batch of {size} timed out; tried again in halves")
         elif exhausted(options, task.body.attempts):
-            self._book.close(task, State.FAILED, str(failure), failure=failure, fence=True)
+            self._table.close(task, State.FAILED, str(failure), failure=failure, fence=True)
         else:
             wait_s = backoff_s(options, task.body.attempts, self._chance)
             self._retry(task, wait_s, str(failure), fence=True)
 
     def _retry(self, task: Task, wait_s: float, reason: str, *, fence: bool = False) -> None:
-        book = self._book
-        book.move(task, State.RETRYING, reason, fence=fence)
-        task.due_us = book.now_us + wait_us(wait_s)
-        book.executor.due.add(task)
+        table = self._table
+        table.move(task, State.RETRYING, reason, fence=fence)
+        task.due_us = table.now_us + wait_us(wait_s)
+        table.executor.due.add(task)
 
     def _requeue(self, task: Task, reason: str) -> None:
         """Back to the queue under a new fence."""
-        book = self._book
+        table = self._table
         task.body.attempts -= 1
         task.due_us = None
-        book.move(task, State.READY, reason, fence=True)
-        book.executor.offer(task, book.shards[task.shard])
+        table.move(task, State.READY, reason, fence=True)
+        table.executor.offer(task, table.shards[task.shard])
 
     def _lost(self, report: WorkerLost) -> None:
-        book = self._book
+        table = self._table
         alone = len(report.held) == 1
         for ref in report.held:
-            seat = self._book.free((ref.task, ref.fence))
+            reservation = self._table.free((ref.task, ref.fence))
             task = self._holder((ref.task, ref.fence))
             if task is None:
                 continue
             if report.begun and task.body.flags & Flag.ONCE:
                 failure = Failure("Lost", report.reason).with_output(storable(report.output))
-                book.close(task, State.LOST, report.reason, failure=failure, fence=True)
+                table.close(task, State.LOST, report.reason, failure=failure, fence=True)
             elif not alone:
-                size = min(len(report.held), seat.size) if seat is not None else len(report.held)
+                size = min(len(report.held), reservation.size) if reservation is not None else len(report.held)
                 task.body.cap = half(size)
                 self._requeue(task, f"{report.reason}; tried again in halves" if size > 1 else report.reason)
             else:
@@ -266,25 +272,25 @@ class Reports:
                     reason = f"poison: {task.body.losses} workers died while they held this attempt and nothing else"
                     reason += f"; the last time, {report.reason}"
                     failure = Failure("Poison", reason).with_output(storable(report.output))
-                    book.close(task, State.FAILED, reason, failure=failure, fence=True)
+                    table.close(task, State.FAILED, reason, failure=failure, fence=True)
                 else:
                     self._requeue(task, report.reason)
 
     def _yielded(self, report: Yielded) -> None:
         """It goes on running, without a slot; nothing is written. One that no longer counts is let go, to its end."""
-        book, ref = self._book, (report.task, report.fence)
+        table, ref = self._table, (report.task, report.fence)
         if report.back:
-            book.executor.yields.goes_on(ref, book.now_us)
+            table.executor.yields.goes_on(ref, table.now_us)
             return
-        served = book.served(ref)
+        served = table.served(ref)
         if served:
-            shard = book.shards[served[0].shard]
-            book.executor.yields.rest(ref, served[0], shard, book.now_us, used_up=report.used_up)
+            shard = table.shards[served[0].shard]
+            table.executor.yields.rest(ref, served[0], shard, table.now_us, used_up=report.used_up)
         else:
-            book.effects.resumes.append(Resumed(AttemptRef(*ref), None))
+            table.effects.resumes.append(Resumed(AttemptRef(*ref), None))
 
     def _unbegun(self, ref: tuple[int, int]) -> None:
-        self._book.free(ref, begun=False)
+        self._table.free(ref, begun=False)
         task = self._holder(ref)
         if task is None:
             return
@@ -297,28 +303,28 @@ class Reports:
     def _noted(self, report: ProgressReport) -> None:
         if report.used is not None:
             # It was used, whoever holds the task now.
-            seat = self._book.executor.slots.seat((report.task, report.fence))
-            if seat is not None:
-                seat.spent = {unit: millionths(amount) for unit, amount in report.used.items()}
+            reservation = self._table.executor.slots.reservation((report.task, report.fence))
+            if reservation is not None:
+                reservation.spent = {unit: millionths(amount) for unit, amount in report.used.items()}
         task = self._holder((report.task, report.fence))
         if task is None:
             return
         if report.fraction is not None or report.note:
-            self._book.notes[task.id] = (report.fraction, storable(report.note))
+            self._table.notes[task.id] = (report.fraction, storable(report.note))
         if report.saved is not None:
-            self._book.commit.saved.append(Payload(task.id, 0, report.saved))
+            self._table.commit.saved.append(Payload(task.id, 0, report.saved))
 
     def _holder(self, ref: tuple[int, int]) -> Task | None:
         """The task that this attempt still holds; a stale report is counted and refused."""
-        task = self._book.tasks.get(ref[0])
+        task = self._table.tasks.get(ref[0])
         if task is None or task.state != _RUNNING or task.fence != ref[1]:
-            self._book.counts["stale"] += 1
+            self._table.counts["stale"] += 1
             return None
         return task
 
     def _options(self, task: Task) -> Effective:
-        shard = self._book.shards[task.shard]
-        return self._book.executor.options(task, shard.handler)
+        shard = self._table.shards[task.shard]
+        return self._table.executor.options(task, shard.handler)
 
 
 def _storable(failure: Failure) -> Failure:

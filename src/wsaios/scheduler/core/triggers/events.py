@@ -53,9 +53,9 @@ class Events:
     them is not ready, events wait, and nobody is told that they are durable.
     """
 
-    def __init__(self, book: TaskTable, roster: TriggerRegistry, firing: Firing, *, fires: bool) -> None:
-        self._book = book
-        self._roster = roster
+    def __init__(self, table: TaskTable, registry: TriggerRegistry, firing: Firing, *, fires: bool) -> None:
+        self._table = table
+        self._registry = registry
         self._firing = firing
         self._fires = fires
         self.listeners: list[EventListener] = []
@@ -73,8 +73,8 @@ class Events:
     def emit(self, asked: Emit) -> None:
         """Take an event in; once, where it carries a token that came before."""
         if asked.again and asked.client_token:
-            question = IdempotencyOf(((EMITTED, asked.client_token),), self._book.now_us)
-            self._book.ask(question, partial(self._told_before, asked))
+            question = IdempotencyOf(((EMITTED, asked.client_token),), self._table.now_us)
+            self._table.ask(question, partial(self._told_before, asked))
         else:
             self._take(asked)
 
@@ -96,19 +96,19 @@ class Events:
 
     def _told_before(self, asked: Emit, answer: Answer) -> None:
         if answer.keys:
-            self._book.reply(asked.token, answer.keys[0].task)
+            self._table.reply(asked.token, answer.keys[0].task)
         else:
             self._take(asked)
 
     def _take(self, asked: Emit) -> None:
         held = self._named.get(asked.client_token)
         if held is not None and held.over:
-            self._book.reply(asked.token, held.event.id)
+            self._table.reply(asked.token, held.event.id)
         elif held is not None:
             held.tokens.append(asked.token)
         else:
-            book = self._book
-            event = EmittedEvent(book.ids.one(book.now_us), asked.name, asked.data, book.now_us)
+            table = self._table
+            event = EmittedEvent(table.ids.one(table.now_us), asked.name, asked.data, table.now_us)
             held = PendingEvent(event, asked)
             self._queue.append(held)
             if asked.client_token:
@@ -117,7 +117,7 @@ class Events:
             self.tell()
 
     def _tell(self, held: PendingEvent) -> None:
-        book, event = self._book, held.event
+        table, event = self._table, held.event
         concerned = self._concerned(event) if self._fires else []
         if not held.left:
             try:
@@ -130,10 +130,10 @@ class Events:
         if not event.heard:
             for listener in self.listeners:
                 listener.hear(event)
-        book.id_high = max(book.id_high, event.id)
+        table.id_high = max(table.id_high, event.id)
         if held.client_token:
-            until_us = book.now_us + CLIENT_WINDOW_US
-            book.commit.keys.append(IdempotencyRow(EMITTED, held.client_token, event.id, "", until_us))
+            until_us = table.now_us + CLIENT_WINDOW_US
+            table.commit.keys.append(IdempotencyRow(EMITTED, held.client_token, event.id, "", until_us))
             self._told.append(held.client_token)
         if self._fires:
             self._fire(event, concerned)
@@ -142,7 +142,7 @@ class Events:
 
     def _keep(self, held: PendingEvent) -> None:
         """What triggers have not heard of stays a fact until they have."""
-        event, facts = held.event, self._book.commit.facts
+        event, facts = held.event, self._table.commit.facts
         if not self._fires:
             left = msgspec.structs.replace(event, heard=event.heard or bool(self.listeners))
             facts.append((_LEFT, str(event.id), msgspec.to_builtins(left)))
@@ -151,7 +151,7 @@ class Events:
 
     def _reply(self, held: PendingEvent, error: Exception | None = None) -> None:
         for token in held.tokens:
-            self._book.reply(token, None if error is not None else held.event.id, error)
+            self._table.reply(token, None if error is not None else held.event.id, error)
 
     def _fire(self, event: EmittedEvent, concerned: list[RegisteredTrigger]) -> None:
         for known in concerned:
@@ -160,10 +160,10 @@ class Events:
 
     def _concerned(self, event: EmittedEvent) -> list[RegisteredTrigger]:
         found = []
-        for known in self._roster.hearing(event.name):
+        for known in self._registry.event_listener(event.name):
             if known.standing.since_us > event.at_us:
                 continue
-            if self._roster.passes(
+            if self._registry.passes(
                 known, {"event": {"name": event.name, "id": encode(event.id, "event"), "data": event.data}}
             ):
                 found.append(known)

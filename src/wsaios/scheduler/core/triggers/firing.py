@@ -22,11 +22,11 @@ _RUN: Final = "run"
 class Firing:
     """Fires triggers. What was started last is live until its end is part of the commit that is being made."""
 
-    def __init__(self, book: TaskTable, roster: TriggerRegistry, starting: Launcher, verbs: TaskControl) -> None:
-        self._book = book
-        self._roster = roster
+    def __init__(self, table: TaskTable, registry: TriggerRegistry, starting: Launcher, control: TaskControl) -> None:
+        self._table = table
+        self._registry = registry
         self._starting = starting
-        self._verbs = verbs
+        self._control = control
         self._tasks: dict[int, str] = {}
         self._batches: dict[int, str] = {}
         self._runs: dict[int, str] = {}
@@ -36,28 +36,28 @@ class Firing:
 
     def recover(self) -> None:
         """Wait again for the end of what was started, and end again what was told to end."""
-        for known in self._roster:
+        for known in self._registry:
             standing, name = known.standing, known.spec.name
             if known.waiting:
                 self._places = max(self._places, known.waiting[-1].place)
             if standing.live and standing.last.startswith(_RUN):
                 standing.live = self._starting.runs.lives(decode(standing.last, _RUN))
-                self._roster.touch(known)
+                self._registry.touch(known)
             if standing.live:
                 self._await(known)
             for number in standing.leaving:
                 self._tasks[number] = name
-                self._verbs.act(Act(None, "cancel", Scope("task", number), _replaced(name)))
+                self._control.act(Act(None, "cancel", Scope("task", number), _replaced(name)))
             # Where nothing fires the end of what runs may be heard, but nothing can follow it.
             self.next(known)
-        doubtful = tuple(sorted(self._tasks.keys() - self._book.tasks.keys()))
+        doubtful = tuple(sorted(self._tasks.keys() - self._table.tasks.keys()))
         if doubtful:
             # Whoever ended one has said so here as well; but a trigger that waits for nothing would wait for ever.
-            self._book.ask(ById(doubtful), partial(self._check, doubtful))
+            self._table.ask(ById(doubtful), partial(self._check, doubtful))
 
     def watch(self) -> None:
         """Only hear of ends: nothing fires here."""
-        for known in self._roster:
+        for known in self._registry:
             if known.standing.live:
                 self._await(known)
             self._tasks.update(dict.fromkeys(known.standing.leaving, known.spec.name))
@@ -65,7 +65,7 @@ class Firing:
     def fire(self, known: RegisteredTrigger, moment: Occurrence) -> None:
         """Start what the trigger starts, or do with this firing what its overlap policy says."""
         standing, overlap = known.standing, known.spec.overlap
-        self._roster.touch(known)
+        self._registry.touch(known)
         held_back = overlap == "skip" and (standing.live or known.waiting)
         if held_back or standing.paused or known.armed is None:
             standing.skipped += 1
@@ -93,7 +93,7 @@ class Firing:
 
     def hear(self) -> bool:
         """Take up what ended since the last time; whether something that waited started."""
-        effects, started = self._book.effects, False
+        effects, started = self._table.effects, False
         if effects is not self._effects:
             self._effects, self._heard, self._runs_heard = effects, 0, 0
         closed, self._heard = effects.closed[self._heard :] if self._tasks else (), len(effects.closed)
@@ -102,7 +102,7 @@ class Firing:
             if name is not None:
                 started = self._over(name, each.outcome.id, encode(each.outcome.id)) or started
         for number, name in list(self._batches.items()) if self._batches else ():
-            batch = self._book.batches.get(number)
+            batch = self._table.batches.get(number)
             if batch is None or finished(batch):
                 del self._batches[number]
                 started = self._over(name, number, encode(number, _BATCH)) or started
@@ -117,7 +117,7 @@ class Firing:
         """Start what waited longest, and what waits behind it, as far as nothing keeps it back; whether it did."""
         before = len(known.waiting)
         while known.waiting and self._free(known):
-            self._start(known, self._roster.pop(known).moment)
+            self._start(known, self._registry.pop(known).moment)
         return len(known.waiting) < before
 
     def _free(self, known: RegisteredTrigger) -> bool:
@@ -127,9 +127,9 @@ class Firing:
         return not known.standing.live or known.spec.overlap in {"allow", "cancel_running"}
 
     def _over(self, name: str, number: int, told: str) -> bool:
-        known = self._roster.named(name)
+        known = self._registry.named(name)
         standing = known.standing
-        self._roster.touch(known)
+        self._registry.touch(known)
         if number in standing.leaving:
             standing.leaving.remove(number)
         if standing.last == told:
@@ -142,7 +142,7 @@ class Firing:
             known.standing.skipped += 1
             return
         self._places += 1
-        self._roster.push(known, PendingFiring(known.spec.name, self._places, moment))
+        self._registry.push(known, PendingFiring(known.spec.name, self._places, moment))
 
     def _start(self, known: RegisteredTrigger, moment: Occurrence) -> None:
         assert known.armed is not None
@@ -150,8 +150,8 @@ class Firing:
         started, fault = self._starting.start(known.armed.ready, moment, known.spec.name)
         if not started:
             standing.skipped, standing.fault = standing.skipped + 1, fault
-            self._roster.touch(known)
-            self._book.warn("a trigger has nothing to start", trigger=known.spec.name, reason=fault)
+            self._registry.touch(known)
+            self._table.warn("a trigger has nothing to start", trigger=known.spec.name, reason=fault)
             return
         if standing.live and known.spec.overlap == "cancel_running":
             self._replace(known)
@@ -159,13 +159,13 @@ class Firing:
             self._leave(standing.last)
         standing.fired += 1
         standing.last, standing.last_us, standing.live, standing.fault = started, moment.at_us, True, fault
-        self._roster.touch(known)
+        self._registry.touch(known)
         self._await(known)
         if fault:
-            self._book.warn("a trigger started what cannot run", trigger=known.spec.name, id=started, reason=fault)
+            self._table.warn("a trigger started what cannot run", trigger=known.spec.name, id=started, reason=fault)
 
     def _check(self, doubtful: tuple[int, ...], answer: Answer) -> None:
-        there = {task.id for task in self._book.adopt(answer.tasks)}
+        there = {task.id for task in self._table.adopt(answer.tasks)}
         for number in doubtful:
             if number not in there and (name := self._tasks.pop(number, None)) is not None:
                 self._over(name, number, encode(number))
@@ -199,11 +199,11 @@ class Firing:
         if standing.last.startswith(_BATCH):
             # A sweep is a fact until it is done, so it need not be remembered here.
             self._leave(standing.last)
-            self._verbs.act(Act(None, "cancel", Scope("batch", decode(standing.last, _BATCH)), reason))
+            self._control.act(Act(None, "cancel", Scope("batch", decode(standing.last, _BATCH)), reason))
             return
         number = decode(standing.last)
-        self._verbs.act(Act(None, "cancel", Scope("task", number), reason))
-        if number in self._book.ended_now:
+        self._control.act(Act(None, "cancel", Scope("task", number), reason))
+        if number in self._table.ended_now:
             self._leave(standing.last)
         else:
             # It is not in memory, and its end comes with a later commit.

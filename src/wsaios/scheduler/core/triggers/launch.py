@@ -29,8 +29,8 @@ from wsaios.scheduler.core.workflows.runs import Runs
 class Launcher:
     """Submits tasks, batches and runs under the key of their firing, so that who looks for it finds them."""
 
-    def __init__(self, book: TaskTable, intake: Admission, batches: Batches, runs: Runs, plans: PlanCache) -> None:
-        self._book = book
+    def __init__(self, table: TaskTable, intake: Admission, batches: Batches, runs: Runs, plans: PlanCache) -> None:
+        self._table = table
         self._intake = intake
         self._batches = batches
         self.runs = runs
@@ -53,7 +53,7 @@ class Launcher:
     def _submit(
         self, ready: PreparedTarget, start: StartTask | StartBatch, moment: Occurrence, name: str
     ) -> tuple[str, str]:
-        spec, now_us = self._book.executor.handlers.get(start.handler), self._book.now_us
+        spec, now_us = self._table.executor.handlers.get(start.handler), self._table.now_us
         try:
             if isinstance(start, StartBatch):
                 template, rows = rows_of(ready, moment, name, spec, now_us)
@@ -64,20 +64,20 @@ class Launcher:
         except (InvalidInput, ExpressionFailed, UnknownLane) as error:
             return self._turned_away(start, error, name), str(error)
         self._intake.submit(Submit(None, [new], client_token=f"trigger {moment.key}"))
-        history = self._book.tasks[new.id].body.history
+        history = self._table.tasks[new.id].body.history
         state, at_us, fence, reason = history[0]
         history[0] = (state, at_us, fence, "; ".join(filter(None, (_by(name), reason))))
         return encode(new.id), ""
 
     def _run(self, ready: PreparedTarget, start: StartWorkflow, moment: Occurrence, name: str) -> tuple[str, str]:
         try:
-            sheet = self.plans.choose(start.workflow)
+            compiled = self.plans.choose(start.workflow)
         except UnknownWorkflow as error:
             return "", str(error)
-        new = chosen(NewRun(sheet.plan, "{}"), start.options)
+        new = chosen(NewRun(compiled.plan, "{}"), start.options)
         try:
-            new = run_of(ready, moment, name, sheet.plan)
-            number, fault = self.runs.begin(check_run(new), f"trigger {moment.key}", sheet), ""
+            new = run_of(ready, moment, name, compiled.plan)
+            number, fault = self.runs.begin(check_run(new), f"trigger {moment.key}", compiled), ""
         except (InvalidInput, ExpressionFailed, MissingExtra) as error:
             fault = str(error)
             number = self.runs.refuse(new, Failure(type(error).__name__, fault))
@@ -93,20 +93,20 @@ class Launcher:
         return encode(batch.id, "batch")
 
     def _check_lane(self, new: NewTask) -> None:
-        lanes = self._book.executor.lanes
+        lanes = self._table.executor.lanes
         if new.lane and lanes and new.lane not in lanes:
             raise UnknownLane(new.lane, list(lanes))
 
     def _turned_away(self, what: StartTask | StartBatch, error: WsaiosError, name: str) -> str:
-        book, reason = self._book, str(error)
+        table, reason = self._table, str(error)
         tenant = what.options.get("tenant") or DEFAULT_TENANT
-        new = NewTask(what.handler, b"{}", tenant=tenant, id=book.ids.one(book.now_us))
+        new = NewTask(what.handler, b"{}", tenant=tenant, id=table.ids.one(table.now_us))
         new.callback = what.options.get("callback") or ""
-        task = make(book, new)
+        task = make(table, new)
         task.state, task.body.reason = int(State.PENDING), _by(name)
-        begin(task, book.now_us)
-        book.add(task, Payload(task.id, new.codec, new.payload))
-        book.close(task, State.FAILED, reason, failure=Failure(type(error).__name__, reason))
+        begin(task, table.now_us)
+        table.add(task, Payload(task.id, new.codec, new.payload))
+        table.close(task, State.FAILED, reason, failure=Failure(type(error).__name__, reason))
         return encode(new.id)
 
 

@@ -22,12 +22,12 @@ class PlanCache:
     in its place, until something is published under that name.
     """
 
-    def __init__(self, book: TaskTable, catalog: Catalog, rng: Rng) -> None:
-        self._book = book
+    def __init__(self, table: TaskTable, catalog: Catalog, rng: Rng) -> None:
+        self._table = table
         self._catalog = catalog
         self._rng = rng
         self._names: frozenset[str] = frozenset()
-        self._sheets: dict[str, CompiledWorkflow | str] = {}
+        self._compiled_workflows: dict[str, CompiledWorkflow | str] = {}
         self._asked: set[str] = set()
         self.changed: Callable[[], None] = lambda: None
         catalog.changed = self._published
@@ -36,19 +36,21 @@ class PlanCache:
         """Have these at hand, and no others."""
         self._names = frozenset(names)
         wanted = {version for name in self._names for version in self._catalog.shares(name)}
-        self._sheets = {version: sheet for version, sheet in self._sheets.items() if version in wanted}
-        for version in sorted(wanted - self._sheets.keys() - self._asked):
+        self._compiled_workflows = {
+            version: compiled for version, compiled in self._compiled_workflows.items() if version in wanted
+        }
+        for version in sorted(wanted - self._compiled_workflows.keys() - self._asked):
             self._asked.add(version)
-            self._book.ask(DefinitionOf(version), partial(self._found, version))
+            self._table.ask(DefinitionOf(version), partial(self._found, version))
 
     def ready(self, name: str) -> bool:
         """Whether it is known what a run of it would be; also where there can be none."""
-        return self._catalog.shares(name).keys() <= self._sheets.keys()
+        return self._catalog.shares(name).keys() <= self._compiled_workflows.keys()
 
     def flaw(self, name: str) -> str:
         """Why no run of it could begin now; else nothing. Where versions share new runs, one of them is enough."""
         shares = self._catalog.shares(name)
-        found = [self._sheets.get(version) for version in shares]
+        found = [self._compiled_workflows.get(version) for version in shares]
         if not shares:
             return str(UnknownWorkflow(name))
         flaws = [each for each in found if isinstance(each, str)]
@@ -61,24 +63,24 @@ class PlanCache:
             UnknownWorkflow: nothing was published under this name, or the ledger has it no more, or not readable.
         """
         shares = self._catalog.shares(name)
-        sheet: CompiledWorkflow | str | None = None
+        compiled: CompiledWorkflow | str | None = None
         if not shares:
             raise UnknownWorkflow(name)
         left = self._rng.random() * sum(shares.values())
         for version, share in shares.items():
             left -= share
             if left < 0:
-                sheet = self._sheets.get(version)
+                compiled = self._compiled_workflows.get(version)
                 break
-        if not isinstance(sheet, CompiledWorkflow):
-            raise UnknownWorkflow(name, sheet or _GONE)
-        return sheet
+        if not isinstance(compiled, CompiledWorkflow):
+            raise UnknownWorkflow(name, compiled or _GONE)
+        return compiled
 
     def _published(self, name: str) -> None:
         if name in self._names:
             for version in self._catalog.shares(name):
-                if isinstance(self._sheets.get(version), str):
-                    del self._sheets[version]
+                if isinstance(self._compiled_workflows.get(version), str):
+                    del self._compiled_workflows[version]
             self.want(self._names)
             self.changed()
 
@@ -86,7 +88,7 @@ class PlanCache:
         self._asked.discard(version)
         if any(version in self._catalog.shares(name) for name in self._names):
             found = answer.definitions
-            self._sheets[version] = self._read(version, found[0].content) if found else _GONE
+            self._compiled_workflows[version] = self._read(version, found[0].content) if found else _GONE
             self.changed()
 
     def _read(self, version: str, content: bytes) -> CompiledWorkflow | str:
@@ -94,7 +96,7 @@ class PlanCache:
             return CompiledWorkflow(plan_of(content))
         except Exception as error:  # noqa: BLE001  # one that cannot be read must not end the scheduler
             why = f"{type(error).__name__}: {error}"
-            self._book.warn(
+            self._table.warn(
                 "the definition of a workflow that a trigger starts cannot be read", version=version, reason=why
             )
             return f"its definition cannot be read ({why}); publish another version of it"

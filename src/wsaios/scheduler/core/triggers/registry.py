@@ -45,13 +45,13 @@ class RegisteredTrigger:
 class TriggerRegistry:
     """Triggers by name, in the order in which they were declared."""
 
-    def __init__(self, book: TaskTable, languages: TriggerParsers | None) -> None:
+    def __init__(self, table: TaskTable, languages: TriggerParsers | None) -> None:
         """`languages` None: nothing fires here."""
-        self._book = book
+        self._table = table
         self._languages = languages
         self._known: dict[str, RegisteredTrigger] = {}
         self._dirty: dict[str, None] = {}
-        self._hearing: dict[str, list[RegisteredTrigger]] | None = None
+        self._event_listener: dict[str, list[RegisteredTrigger]] | None = None
 
     def __len__(self) -> int:
         return len(self._known)
@@ -74,14 +74,14 @@ class TriggerRegistry:
             raise UnknownTrigger(name, list(self._known))
         return found
 
-    def hearing(self, event: str) -> list[RegisteredTrigger]:
+    def event_listener(self, event: str) -> list[RegisteredTrigger]:
         """Those that fire at events of that name, and can."""
-        if self._hearing is None:
-            self._hearing = {}
+        if self._event_listener is None:
+            self._event_listener = {}
             for known in self._known.values():
                 if known.armed is not None and isinstance(known.spec.when, OnEvent):
-                    self._hearing.setdefault(known.spec.when.event, []).append(known)
-        return self._hearing.get(event, [])
+                    self._event_listener.setdefault(known.spec.when.event, []).append(known)
+        return self._event_listener.get(event, [])
 
     def changing(self) -> list[tuple[RegisteredTrigger, str]]:
         """Those that fire at changes of the state, and can, each with its key."""
@@ -114,7 +114,7 @@ class TriggerRegistry:
                     )
                 except msgspec.ValidationError as error:
                     # A newer version may know more kinds of them; it finds this one as it was.
-                    self._book.warn("a trigger cannot be read", trigger=name, reason=str(error))
+                    self._table.warn("a trigger cannot be read", trigger=name, reason=str(error))
         for known in sorted(found, key=lambda each: (each.standing.since_us, each.spec.name)):
             self._known[known.spec.name] = self._arm(known)
         waiting = [msgspec.convert(value, PendingFiring) for component, _, value in facts if component == _WAITING]
@@ -124,7 +124,7 @@ class TriggerRegistry:
 
     def put(self, spec: TriggerSpec) -> RegisteredTrigger:
         """Declare a trigger; one of that name goes on from where it stands, with other times from now on."""
-        found, now_us = self._known.get(spec.name), self._book.now_us
+        found, now_us = self._known.get(spec.name), self._table.now_us
         if found is not None and found.spec == spec:
             return found
         if found is None:
@@ -135,16 +135,16 @@ class TriggerRegistry:
         self._known[spec.name] = self._arm(known)
         if found is not None:
             self._renew(found, known)
-        self._book.commit.facts.append((SPECS, spec.name, msgspec.to_builtins(spec)))
+        self._table.commit.facts.append((SPECS, spec.name, msgspec.to_builtins(spec)))
         self.touch(known)
         return known
 
     def remove(self, name: str) -> None:
         """Forget a trigger, and what waits in it; what it started goes on."""
-        known, self._hearing = self._known.pop(name), None
+        known, self._event_listener = self._known.pop(name), None
         self._dirty.pop(name, None)
         gone = [(SPECS, name), (_STANDINGS, name), *((_WAITING, each.moment.key) for each in known.waiting)]
-        self._book.commit.facts.extend((component, key, None) for component, key in gone)
+        self._table.commit.facts.extend((component, key, None) for component, key in gone)
 
     def touch(self, known: RegisteredTrigger) -> None:
         """Write its standing with the commit that is being made."""
@@ -153,24 +153,24 @@ class TriggerRegistry:
     def push(self, known: RegisteredTrigger, waiting: PendingFiring) -> None:
         """A firing waits."""
         known.waiting.append(waiting)
-        self._book.commit.facts.append((_WAITING, waiting.moment.key, msgspec.to_builtins(waiting)))
+        self._table.commit.facts.append((_WAITING, waiting.moment.key, msgspec.to_builtins(waiting)))
 
     def pop(self, known: RegisteredTrigger) -> PendingFiring:
         """The firing that waited longest waits no more."""
         waiting = known.waiting.popleft()
-        self._book.commit.facts.append((_WAITING, waiting.moment.key, None))
+        self._table.commit.facts.append((_WAITING, waiting.moment.key, None))
         return waiting
 
     def write(self) -> None:
         """Put what was touched into the commit."""
         for name in self._dirty:
             standing = msgspec.to_builtins(self._known[name].standing)
-            self._book.commit.facts.append((_STANDINGS, name, standing))
+            self._table.commit.facts.append((_STANDINGS, name, standing))
         self._dirty.clear()
 
     def _renew(self, before: RegisteredTrigger, known: RegisteredTrigger) -> None:
         """Times of before are made up for only where one was owed, and events of before are not heard."""
-        when, standing, now_us = known.spec.when, known.standing, self._book.now_us
+        when, standing, now_us = known.spec.when, known.standing, self._table.now_us
         if when == before.spec.when:
             return
         if type(when) is not type(before.spec.when):
@@ -182,14 +182,14 @@ class TriggerRegistry:
             standing.through_us = first_through_us(when, now_us)
 
     def _arm(self, known: RegisteredTrigger) -> RegisteredTrigger:
-        self._hearing = None
+        self._event_listener = None
         if self._languages is None:
             return known
         try:
             known.armed = armed(known.spec, self._languages)
         except WsaiosError as error:
             known.fault = f"cannot fire here: {error}"
-            self._book.warn("a trigger cannot fire", trigger=known.spec.name, reason=str(error))
+            self._table.warn("a trigger cannot fire", trigger=known.spec.name, reason=str(error))
         return known
 
 

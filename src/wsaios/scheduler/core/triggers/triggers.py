@@ -28,17 +28,19 @@ Facts = Sequence[tuple[str, str, Any]]
 class TriggerManager:
     """All triggers of a ledger. Where nothing fires they can be declared and removed, and ends are heard."""
 
-    def __init__(self, book: TaskTable, starting: Launcher, verbs: TaskControl, hub: CoreComponents | None) -> None:
-        """`hub` None, or without languages: nothing fires here."""
-        languages = hub.languages if hub is not None else None
-        self._book = book
-        self._snapshot: Callable[[], Tree] = hub.faculties.state.snapshot if hub is not None else dict
+    def __init__(
+        self, table: TaskTable, starting: Launcher, control: TaskControl, components: CoreComponents | None
+    ) -> None:
+        """`components` None, or without languages: nothing fires here."""
+        languages = components.languages if components is not None else None
+        self._table = table
+        self._snapshot: Callable[[], Tree] = components.component_set.state.snapshot if components is not None else dict
         self._fires = languages is not None
-        self._roster = TriggerRegistry(book, languages)
-        self._firing = Firing(book, self._roster, starting, verbs)
+        self._registry = TriggerRegistry(table, languages)
+        self._firing = Firing(table, self._registry, starting, control)
         self._plans = starting.plans
         self._plans.changed = self._workflows
-        self.events = Events(book, self._roster, self._firing, fires=self._fires)
+        self.events = Events(table, self._registry, self._firing, fires=self._fires)
         self._times: list[tuple[int, str]] = []
         self._state: Tree | None = None
         self._stirred = False
@@ -50,41 +52,41 @@ class TriggerManager:
         """
         self.load(facts)
         for spec in declared:
-            if self._roster.get(spec.name) is not None:
-                self._roster.put(spec)
+            if self._registry.get(spec.name) is not None:
+                self._registry.put(spec)
         self.events.recover(facts)
         if not self._fires:
             return
-        if self._roster.changing():
+        if self._registry.changing():
             self._state = tree_of((key, value["value"]) for component, key, value in facts if component == _STATE)
         self._want()
         self._firing.recover()
-        for known in self._roster:
+        for known in self._registry:
             self._schedule(known)
 
     def load(self, facts: Facts) -> None:
         """Know what is stored."""
-        self._roster.load(facts)
+        self._registry.load(facts)
         self._firing.watch()
 
     def put(self, event: PutTrigger) -> None:
         """Declare a trigger. What was due by its times of before is decided first."""
         self._due()
-        known = self._roster.put(event.spec)
-        if self._state is None and self._roster.changing():
+        known = self._registry.put(event.spec)
+        if self._state is None and self._registry.changing():
             # Whatever was said before now is no change that it could have seen.
             self._state = self._snapshot()
         self._want()
         self._schedule(known)
         self._stirred = self._firing.next(known) or self._stirred
-        self._book.reply(event.token, view(known))
+        self._table.reply(event.token, view(known))
 
     def act(self, event: ActOnTrigger) -> None:
         """Pause, resume, remove or fire a trigger."""
         try:
-            known = self._roster.named(event.name)
+            known = self._registry.named(event.name)
         except UnknownTrigger as error:
-            self._book.reply(event.token, error=error)
+            self._table.reply(event.token, error=error)
             return
         if event.verb == "fire":
             self._fire_now(event, known)
@@ -92,25 +94,25 @@ class TriggerManager:
         self._due()
         if event.verb == "remove":
             self._firing.forget(known)
-            self._roster.remove(event.name)
+            self._registry.remove(event.name)
             self._want()
         else:
             self._switch(known, paused=event.verb == "pause")
-        self._book.reply(event.token, view(known))
+        self._table.reply(event.token, view(known))
 
     def ask(self, event: QueryTriggers) -> None:
         """Tell what there is."""
         try:
-            found = [self._roster.named(event.name)] if event.name else list(self._roster)
+            found = [self._registry.named(event.name)] if event.name else list(self._registry)
         except UnknownTrigger as error:
-            self._book.reply(event.token, error=error)
+            self._table.reply(event.token, error=error)
             return
-        self._book.reply(event.token, [view(known) for known in found])
+        self._table.reply(event.token, [view(known) for known in found])
 
     def run(self, facts: Facts) -> None:
         """Fire what is due and what `facts` changed, and go on where something ended."""
         self._stirred = False
-        if not len(self._roster):
+        if not len(self._registry):
             self._state = None
             return
         self._hear()
@@ -120,15 +122,15 @@ class TriggerManager:
 
     def settle(self) -> None:
         """The commit is about to be closed: what ended since is part of it, and how every trigger stands."""
-        if len(self._roster):
+        if len(self._registry):
             self._hear()
-        self._roster.write()
+        self._registry.write()
         self.events.settle()
 
     def next_us(self) -> int | None:
         """When to step for the next firing."""
         if self._stirred:
-            return self._book.now_us
+            return self._table.now_us
         times = self._times
         while times and not self._stands(*times[0]):
             heappop(times)
@@ -136,20 +138,20 @@ class TriggerManager:
 
     def _want(self) -> None:
         """Have the workflows of all triggers at hand."""
-        starts = [known.spec.start for known in self._roster if self._fires]
+        starts = [known.spec.start for known in self._registry if self._fires]
         self._plans.want(start.workflow for start in starts if isinstance(start, StartWorkflow))
         self._look()
 
     def _look(self) -> None:
         """Which triggers have no workflow that they could start."""
-        for known in self._roster:
+        for known in self._registry:
             if isinstance(known.spec.start, StartWorkflow) and known.armed is not None:
                 known.fault = self._plans.flaw(known.spec.start.workflow)
 
     def _workflows(self) -> None:
         """A workflow is at hand, or is another one: what waits for it starts."""
         self._look()
-        for known in self._roster:
+        for known in self._registry:
             self._stirred = self._firing.next(known) or self._stirred
 
     def _hear(self) -> None:
@@ -157,7 +159,7 @@ class TriggerManager:
             self._stirred = True
 
     def _stands(self, at_us: int, name: str) -> bool:
-        known = self._roster.get(name)
+        known = self._registry.get(name)
         return known is not None and known.due_us == at_us
 
     def _schedule(self, known: RegisteredTrigger) -> None:
@@ -173,16 +175,16 @@ class TriggerManager:
             heappush(self._times, (at_us, known.spec.name))
 
     def _due(self) -> None:
-        now_us, times = self._book.now_us, self._times
+        now_us, times = self._table.now_us, self._times
         while times and times[0][0] <= now_us:
             at_us, name = heappop(times)
-            known = self._roster.get(name)
+            known = self._registry.get(name)
             if known is not None and known.due_us == at_us:
                 self._decide(known)
                 self._schedule(known)
 
     def _decide(self, known: RegisteredTrigger) -> None:
-        now_us, when, standing = self._book.now_us, known.spec.when, known.standing
+        now_us, when, standing = self._table.now_us, known.spec.when, known.standing
         assert known.armed is not None
         times = [known.due_us] if known.due_us is not None else []
         if known.armed.cron is not None:
@@ -190,7 +192,7 @@ class TriggerManager:
             times, missed = due(known.armed.cron, standing.through_us, now_us, when.catch_up, when.catch_up_limit)
             standing.missed += missed
         standing.through_us = now_us
-        self._roster.touch(known)
+        self._registry.touch(known)
         for at_us in times:
             self._firing.fire(known, Occurrence(at_us, f"{known.spec.name}@{at_us}"))
 
@@ -198,9 +200,9 @@ class TriggerManager:
         """What is paused fires not; times that passed meanwhile are over, but a single time is not."""
         standing, when = known.standing, known.spec.when
         if standing.paused and not paused and not isinstance(when, OnTime):
-            standing.through_us = first_through_us(when, self._book.now_us)
+            standing.through_us = first_through_us(when, self._table.now_us)
         standing.paused = paused
-        self._roster.touch(known)
+        self._registry.touch(known)
         self._schedule(known)
         self._stirred = self._firing.next(known) or self._stirred
 
@@ -208,13 +210,13 @@ class TriggerManager:
         if known.armed is None or known.standing.paused:
             state = "paused" if known.standing.paused else "here where nothing fires"
             hint = "resume it first" if known.standing.paused else "start a scheduler"
-            self._book.reply(event.token, error=NotPossible("fire", f"trigger {event.name!r}", state, hint))
+            self._table.reply(event.token, error=NotPossible("fire", f"trigger {event.name!r}", state, hint))
             return
-        book = self._book
-        number = book.ids.one(book.now_us)
-        book.id_high = max(book.id_high, number)
-        self._firing.fire(known, Occurrence(book.now_us, f"{event.name}!{number}"))
-        book.reply(event.token, view(known))
+        table = self._table
+        number = table.ids.one(table.now_us)
+        table.id_high = max(table.id_high, number)
+        self._firing.fire(known, Occurrence(table.now_us, f"{event.name}!{number}"))
+        table.reply(event.token, view(known))
 
     def _changes(self, facts: Facts) -> None:
         if self._state is None:
@@ -226,11 +228,11 @@ class TriggerManager:
         self._state = new
         if old is new:
             return
-        for known, pattern in self._roster.changing():
+        for known, pattern in self._registry.changing():
             for change in changed(old, new, pattern):
                 told = {"key": change.key, "old": change.old, "new": change.new}
-                if self._roster.passes(known, {"change": told}):
+                if self._registry.passes(known, {"change": told}):
                     standing = known.standing
                     number = standing.fired + standing.skipped + len(known.waiting)
                     key = f"{known.spec.name}#{number}"
-                    self._firing.fire(known, Occurrence(self._book.now_us, key, change=told))
+                    self._firing.fire(known, Occurrence(self._table.now_us, key, change=told))

@@ -21,13 +21,13 @@ class EventMatcher:
     what it has `spent`. Its line is the number of a run, or 0 for whatever concerns all of them.
     """
 
-    def __init__(self, book: TaskTable) -> None:
-        self._book = book
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
         self._lines: dict[int, deque[Search]] = {}
         self._turns: deque[int] = deque()
         self._answers: dict[int, Answer] = {}
         self._room = ROOM
-        self.resting = False
+        self.suspended = False
         """Whether it should no longer ask for steps of its own, for the scheduler stops."""
 
     def add(self, line: int, search: Search) -> None:
@@ -44,7 +44,7 @@ class EventMatcher:
 
     def more(self) -> bool:
         """Whether some search could go on at once."""
-        return bool(self._turns) and not self.resting
+        return bool(self._turns) and not self.suspended
 
     def spent(self, steps: int) -> None:
         """So much was used of what this step has."""
@@ -76,7 +76,7 @@ class EventMatcher:
                 question = None
             answer = None
             if question is not None:
-                self._book.ask(question, partial(self._told, line))
+                self._table.ask(question, partial(self._told, line))
                 return False
         return True
 

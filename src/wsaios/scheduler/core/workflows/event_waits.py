@@ -38,55 +38,55 @@ class EventWaits:
     """Tells events to the steps that wait for them; what is sent to a run before one does is kept with the run."""
 
     def __init__(
-        self, book: TaskTable, steps: Steps, courses: dict[int, LiveRun], absent: Callable[[Signal], None]
+        self, table: TaskTable, steps: Steps, live_runs: dict[int, LiveRun], absent: Callable[[Signal], None]
     ) -> None:
-        """`absent` answers an event for a run that is not among the `courses`."""
-        self._book = book
+        """`absent` answers an event for a run that is not among the `live_runs`."""
+        self._table = table
         self._steps = steps
-        self._courses = courses
+        self._live_runs = live_runs
         self._absent = absent
         self._by_event: dict[str, dict[Place, int]] = {}
         self._until: dict[Place, int] = {}
         self._times: list[tuple[int, int, int]] = []
         self._aside: list[tuple[int, int, int]] = []
         self._came_us: deque[int] = deque()
-        self.sifting = EventMatcher(book)
+        self.matcher = EventMatcher(table)
         self._told: dict[str, int] = {}
 
-    def add(self, course: LiveRun, number: int, since_us: int | None = None) -> None:
+    def add(self, live_run: LiveRun, number: int, since_us: int | None = None) -> None:
         """A step waits from now on, or since then."""
-        wait_for = course.plan.steps[number].wait_for
+        wait_for = live_run.plan.steps[number].wait_for
         assert wait_for is not None  # such steps alone come here
-        place = (course.run.id, number)
-        since_us = self._book.now_us if since_us is None else since_us
+        place = (live_run.run.id, number)
+        since_us = self._table.now_us if since_us is None else since_us
         self._by_event.setdefault(wait_for.event, {})[place] = since_us
         if wait_for.timeout_s is not None:
             self._until[place] = until_us = since_us + int(wait_for.timeout_s * 1e6)
             heappush(self._times, (until_us, *place))
 
-    def begin(self, course: LiveRun, number: int) -> None:
+    def begin(self, live_run: LiveRun, number: int) -> None:
         """A step waits from now on; it takes the first event that is kept for it."""
-        self.add(course, number)
-        self.look(course, number)
+        self.add(live_run, number)
+        self.look(live_run, number)
 
-    def look(self, course: LiveRun, number: int) -> None:
+    def look(self, live_run: LiveRun, number: int) -> None:
         """Give a step that waits the first event that is kept for it and that its filter takes."""
-        if course.early or self.sifting.busy(course.run.id):
-            self.sifting.add(course.run.id, self._look(course, number))
+        if live_run.early or self.matcher.busy(live_run.run.id):
+            self.matcher.add(live_run.run.id, self._look(live_run, number))
 
-    def _look(self, course: LiveRun, number: int) -> Search:
-        place, step = (course.run.id, number), course.plan.steps[number]
+    def _look(self, live_run: LiveRun, number: int) -> Search:
+        place, step = (live_run.run.id, number), live_run.plan.steps[number]
         told: dict[int, bytes] = {}
-        for item, early in list(course.early.items()):
+        for item, early in list(live_run.early.items()):
             if not _meant_for(early.event, early.step, step):
                 continue
             takes = yield from self._chosen([place], msgspec.json.decode(early.data), told)
-            if self._waiting(place) is not course:
+            if self._waiting(place) is not live_run:
                 return
             if takes:
-                del course.early[item]
-                self._steps.remove((course.run.id, EARLY, item))
-                self._tell(course, number, early.data)
+                del live_run.early[item]
+                self._steps.remove((live_run.run.id, EARLY, item))
+                self._tell(live_run, number, early.data)
                 return
 
     def next_us(self) -> int | None:
@@ -99,47 +99,47 @@ class EventWaits:
 
     def run(self) -> None:
         """End what has waited long enough; not what may be told an event that came then and is not told yet."""
-        book, aside = self._book, self._aside
+        table, aside = self._table, self._aside
         self._aside = []
         for each in aside:
             heappush(self._times, each)
         for _ in range(_AT_ONCE):
             due = self.next_us()
-            if due is None or due > book.now_us:
+            if due is None or due > table.now_us:
                 return
             each = heappop(self._times)
             _, run, number = each
-            if self.sifting.busy(run) or (self._came_us and due > self._came_us[0]):
+            if self.matcher.busy(run) or (self._came_us and due > self._came_us[0]):
                 self._aside.append(each)
                 continue
-            course = self._courses[run]
-            wait_for = course.plan.steps[number].wait_for
+            live_run = self._live_runs[run]
+            wait_for = live_run.plan.steps[number].wait_for
             assert wait_for is not None  # it waits
-            self._leave(course, number)
+            self._leave(live_run, number)
             why = f"no event {wait_for.event!r} came within {wait_for.timeout_s:g} s"
-            self._steps.put(course, number, StepState.FAILED, failure=Failure("TimedOut", why))
-            self._steps.over(course, number, StepState.FAILED, why)
+            self._steps.put(live_run, number, StepState.FAILED, failure=Failure("TimedOut", why))
+            self._steps.over(live_run, number, StepState.FAILED, why)
 
     def signal(self, event: Signal) -> None:
         """Tell an event to those who wait for it, once what came before it for the same run is told.
 
         What is sent to one run is taken by one step, the one that has waited longest, or kept for the first that will.
         """
-        now_us = self._book.now_us
+        now_us = self._table.now_us
         if event.run:
-            self.sifting.add(event.run, self._signal(event, now_us))
+            self.matcher.add(event.run, self._signal(event, now_us))
         else:
             self._for_all(self._signal(event, now_us), now_us)
 
     def _signal(self, event: Signal, came_us: int) -> Search:
         if event.again:
             # In its turn: the first one may have waited for its own.
-            answer = yield IdempotencyOf(((SIGNALLED, event.client_token),), self._book.now_us)
+            answer = yield IdempotencyOf(((SIGNALLED, event.client_token),), self._table.now_us)
             took = answer.keys[0].task if answer.keys else self._told.get(event.client_token)
             if took is not None:
-                self._book.reply(event.token, took)
+                self._table.reply(event.token, took)
                 return
-        if event.run and event.run not in self._courses:
+        if event.run and event.run not in self._live_runs:
             self._absent(event)
             return
         data = msgspec.json.decode(event.data)
@@ -154,17 +154,17 @@ class EventWaits:
             try:
                 takes = yield from self._chosen([place], data, {}, strict=True)
             except (StepRefused, ExpressionFailed) as error:
-                self._book.reply(event.token, error=InvalidInput("event", f"its filter fails: {error}"))
+                self._table.reply(event.token, error=InvalidInput("event", f"its filter fails: {error}"))
                 return
-            course = self._waiting(place)
-            if takes and course is not None:
-                self._tell(course, place[1], event.data)
+            live_run = self._waiting(place)
+            if takes and live_run is not None:
+                self._tell(live_run, place[1], event.data)
                 self._say(event, 1)
                 return
-        if event.run not in self._courses:
+        if event.run not in self._live_runs:
             self._absent(event)
         elif places is not None:
-            self._keep(event, self._courses[event.run], places)
+            self._keep(event, self._live_runs[event.run], places)
 
     def hear(self, event: EmittedEvent, found: Callable[[list[Place]], None]) -> None:
         """`found` is told which steps take an event, of those that waited for it when it was emitted."""
@@ -187,14 +187,14 @@ class EventWaits:
             self._came_us.popleft()
 
         self._came_us.append(came_us)
-        self.sifting.add(0, whole())
+        self.matcher.add(0, whole())
 
     def tell(self, places: Iterable[Place], data: str) -> None:
         """Tell an event to these steps, as far as they still wait."""
         for place in places:
-            course = self._waiting(place)
-            if course is not None:
-                self._tell(course, place[1], data)
+            live_run = self._waiting(place)
+            if live_run is not None:
+                self._tell(live_run, place[1], data)
 
     def _takers(self, places: Sequence[Place], data: Any) -> Generator[Pause, Answer, list[Place]]:
         """Those that wait and whose filter takes an event."""
@@ -227,9 +227,9 @@ class EventWaits:
                 except (StepRefused, ExpressionFailed) as error:
                     if strict:
                         raise
-                    course = self._courses[place[0]]
-                    step = f"{course.id_of(place[1])!r} of {course.name}"
-                    self._book.warn("the filter of a step has no value over an event", step=step, reason=str(error))
+                    live_run = self._live_runs[place[0]]
+                    step = f"{live_run.id_of(place[1])!r} of {live_run.name}"
+                    self._table.warn("the filter of a step has no value over an event", step=step, reason=str(error))
                     asked = False
                 if isinstance(asked, list):
                     wanting.append(place)
@@ -244,59 +244,59 @@ class EventWaits:
             places = wanting
         return takes
 
-    def _keep(self, event: Signal, course: LiveRun, refused: list[Place]) -> None:
+    def _keep(self, event: Signal, live_run: LiveRun, refused: list[Place]) -> None:
         """Keep an event that nobody takes now, if a step of its run may take it later."""
         hint, now = "", {number for _, number in refused}
         # Who has begun to wait since then looks at what is kept when it has its turn.
-        if now.issuperset(self._among(course, event, StepState.PENDING, StepState.WAITING)):
+        if now.issuperset(self._among(live_run, event, StepState.PENDING, StepState.WAITING)):
             hint = "the filter of the step refuses it"
-        elif len(course.early) >= EARLY_EVENTS:
-            hint = f"{len(course.early):,} events are kept for its steps, and no more until they take some"
-        elif len(event.data.encode()) + sum(len(each.data.encode()) for each in course.early.values()) > EARLY_BYTES:
+        elif len(live_run.early) >= EARLY_EVENTS:
+            hint = f"{len(live_run.early):,} events are kept for its steps, and no more until they take some"
+        elif len(event.data.encode()) + sum(len(each.data.encode()) for each in live_run.early.values()) > EARLY_BYTES:
             hint = f"{EARLY_BYTES >> 20} MiB of events are kept for its steps at most; send it when the step waits"
         if hint:
-            state = RunState(course.run.state).word
-            self._book.reply(event.token, error=NotPossible("signal", course.name, state, hint))
+            state = RunState(live_run.run.state).word
+            self._table.reply(event.token, error=NotPossible("signal", live_run.name, state, hint))
             return
-        item = next(reversed(course.early), -1) + 1
-        early = course.early[item] = BufferedEvent(event.event, event.step, event.data)
-        self._steps.put(course, EARLY, StepState.TOLD, item, data=msgspec.json.encode(early).decode())
+        item = next(reversed(live_run.early), -1) + 1
+        early = live_run.early[item] = BufferedEvent(event.event, event.step, event.data)
+        self._steps.put(live_run, EARLY, StepState.TOLD, item, data=msgspec.json.encode(early).decode())
         self._say(event, 0)
 
     def _say(self, event: Signal, took: int) -> None:
-        book, token = self._book, event.client_token
+        table, token = self._table, event.client_token
         if token:
             self._told[token] = took
-            book.commit.keys.append(IdempotencyRow(SIGNALLED, token, took, "", book.now_us + CLIENT_WINDOW_US))
-        book.reply(event.token, took)
+            table.commit.keys.append(IdempotencyRow(SIGNALLED, token, took, "", table.now_us + CLIENT_WINDOW_US))
+        table.reply(event.token, took)
 
     def _meant(self, event: Signal, came_us: int) -> list[Place] | None:
         """Who waits for it in its run, the longest first; None: it was refused, for nobody ever will."""
-        course = self._courses[event.run]
-        if event.step and event.step not in course.plan.index:
-            known = ", ".join(step.id for step in course.plan.steps if step.wait_for is not None) or "none"
-            reason = f"{course.name} has no step {event.step!r}; those that wait for events: {known}"
-            self._book.reply(event.token, error=InvalidInput("step", reason))
+        live_run = self._live_runs[event.run]
+        if event.step and event.step not in live_run.plan.index:
+            known = ", ".join(step.id for step in live_run.plan.steps if step.wait_for is not None) or "none"
+            reason = f"{live_run.name} has no step {event.step!r}; those that wait for events: {known}"
+            self._table.reply(event.token, error=InvalidInput("step", reason))
             return None
-        waiting = [(event.run, number) for number in self._among(course, event, StepState.WAITING)]
+        waiting = [(event.run, number) for number in self._among(live_run, event, StepState.WAITING)]
         now = [place for place in waiting if self._in_time(place, came_us)]
-        if not now and not self._among(course, event, StepState.PENDING):
+        if not now and not self._among(live_run, event, StepState.PENDING):
             what = f"step {event.step!r}" if event.step else f"event {event.event!r}"
-            hint = f"nothing of it will wait for {what}; {_awaited(course)}"
+            hint = f"nothing of it will wait for {what}; {_awaited(live_run)}"
             if waiting:
                 hint = f"the time to wait for {what} is over"
-            state = RunState(course.run.state).word
-            self._book.reply(event.token, error=NotPossible("signal", course.name, state, hint))
+            state = RunState(live_run.run.state).word
+            self._table.reply(event.token, error=NotPossible("signal", live_run.name, state, hint))
             return None
         since = self._by_event.get(event.event, {})
         return sorted(now, key=lambda place: since.get(place, 0))
 
-    def _among(self, course: LiveRun, event: Signal, *among: StepState) -> list[int]:
+    def _among(self, live_run: LiveRun, event: Signal, *among: StepState) -> list[int]:
         """The steps in one of these states that an event is meant for; in a run that cannot go on there are none."""
-        if course.stopping:
+        if live_run.stopping:
             return []
-        numbers = [course.plan.index[event.step]] if event.step else course.sheet.hearers(event.event)
-        steps, states = course.plan.steps, course.states
+        numbers = [live_run.plan.index[event.step]] if event.step else live_run.compiled.hearers(event.event)
+        steps, states = live_run.plan.steps, live_run.states
         return [number for number in numbers if states[number] in among and steps[number].wait_for is not None]
 
     def _in_time(self, place: Place, came_us: int) -> bool:
@@ -310,55 +310,55 @@ class EventWaits:
     def _waiting(self, place: Any) -> LiveRun | None:
         """The course of a step, if the step waits."""
         run, number = place
-        course = self._courses.get(run)
-        return course if course is not None and course.states[number] == StepState.WAITING else None
+        live_run = self._live_runs.get(run)
+        return live_run if live_run is not None and live_run.states[number] == StepState.WAITING else None
 
     def _takes(self, place: Place, data: Any, told: Told) -> bool | list[int]:
         """Whether a step takes an event, or which results must be asked for first."""
-        course, steps = self._courses[place[0]], self._steps
+        live_run, steps = self._live_runs[place[0]], self._steps
         try:
-            prepared = course.sheet.prepared(place[1], steps.language)
+            prepared = live_run.compiled.prepared(place[1], steps.language)
         except (InvalidExpression, MissingExtra) as error:
             raise StepRefused(str(error)) from error
         before = steps.spent
         try:
-            context, missing = steps.read(course, prepared.filter_reads, told)
+            context, missing = steps.read(live_run, prepared.filter_reads, told)
             if missing:
                 return missing
             context["event"] = prepared.heard(data)
             return prepared.takes(context)
         finally:
-            self.sifting.spent(_EACH + steps.spent - before)
+            self.matcher.spent(_EACH + steps.spent - before)
 
-    def _tell(self, course: LiveRun, number: int, data: str) -> None:
-        step = course.plan.steps[number]
-        self._leave(course, number)
+    def _tell(self, live_run: LiveRun, number: int, data: str) -> None:
+        step = live_run.plan.steps[number]
+        self._leave(live_run, number)
         if step.handler or step.http or step.model:
-            course.states[number] = StepState.TOLD
-            course.events[number] = data
-            self._steps.put(course, number, StepState.TOLD, data=data)
-            self._steps.offer(course, number)
+            live_run.states[number] = StepState.TOLD
+            live_run.events[number] = data
+            self._steps.put(live_run, number, StepState.TOLD, data=data)
+            self._steps.offer(live_run, number)
         else:
-            course.data[number] = data
-            course.sizes[number] = len(data)
-            self._steps.put(course, number, StepState.SUCCEEDED, data=data)
-            self._steps.over(course, number, StepState.SUCCEEDED)
+            live_run.data[number] = data
+            live_run.sizes[number] = len(data)
+            self._steps.put(live_run, number, StepState.SUCCEEDED, data=data)
+            self._steps.over(live_run, number, StepState.SUCCEEDED)
 
-    def _leave(self, course: LiveRun, number: int) -> None:
-        wait_for = course.plan.steps[number].wait_for
+    def _leave(self, live_run: LiveRun, number: int) -> None:
+        wait_for = live_run.plan.steps[number].wait_for
         if wait_for is not None:
-            self._until.pop((course.run.id, number), None)
+            self._until.pop((live_run.run.id, number), None)
             waiting = self._by_event.get(wait_for.event)
             if waiting is not None:
-                waiting.pop((course.run.id, number), None)
+                waiting.pop((live_run.run.id, number), None)
                 if not waiting:
                     del self._by_event[wait_for.event]
 
-    def forget(self, course: LiveRun) -> None:
+    def forget(self, live_run: LiveRun) -> None:
         """A run ended: none of its steps waits any more."""
-        for number, step in enumerate(course.plan.steps):
+        for number, step in enumerate(live_run.plan.steps):
             if step.wait_for is not None:
-                self._leave(course, number)
+                self._leave(live_run, number)
 
 
 def _meant_for(event: str, name: str, step: Step) -> bool:
@@ -366,10 +366,10 @@ def _meant_for(event: str, name: str, step: Step) -> bool:
     return step.wait_for is not None and (step.id == name if name else step.wait_for.event == event)
 
 
-def _awaited(course: LiveRun) -> str:
+def _awaited(live_run: LiveRun) -> str:
     """What a run still waits for, or will."""
-    open_ = () if course.stopping else (StepState.WAITING, StepState.PENDING)
-    steps = [step for number, step in enumerate(course.plan.steps) if course.states[number] in open_]
+    open_ = () if live_run.stopping else (StepState.WAITING, StepState.PENDING)
+    steps = [step for number, step in enumerate(live_run.plan.steps) if live_run.states[number] in open_]
     names = [f"{step.wait_for.event!r} (step {step.id!r})" for step in steps if step.wait_for is not None]
     more = f" and {len(names) - _NAMED} more" if len(names) > _NAMED else ""
     return f"it waits for {', '.join(names[:_NAMED]) or 'no event'}{more}"

@@ -130,15 +130,15 @@ class LiveRun:
     first one begins. `open` counts its live tasks; `over`: nothing is left but to say how it ended.
     """
 
-    def __init__(self, run: Run, sheet: CompiledWorkflow) -> None:
+    def __init__(self, run: Run, compiled: CompiledWorkflow) -> None:
         self.run = run
-        self.sheet = sheet
-        self.plan = plan = sheet.plan
+        self.compiled = compiled
+        self.plan = plan = compiled.plan
         self.name = encode(run.id, "run")
         self.states = bytearray(len(plan.steps))
         self.left = [len(each) for each in plan.parents]
         self.tasks: dict[int, int] = {}
-        self.fans: dict[int, FanOut] = {}
+        self.fan_outs: dict[int, FanOut] = {}
         self.data: dict[int, str] = {}
         self.events: dict[int, str] = {}
         self.early: dict[int, BufferedEvent] = {}
@@ -180,13 +180,13 @@ class LiveRun:
     def live_tasks(self) -> list[int]:
         """The tasks of it that have not ended."""
         alone = [task for number, task in self.tasks.items() if self.states[number] == StepState.TASK]
-        return sorted([*alone, *(task for fan in self.fans.values() for task in fan.live.values())])
+        return sorted([*alone, *(task for fan_out in self.fan_outs.values() for task in fan_out.live.values())])
 
     def all_tasks(self) -> Iterator[int]:
         """The tasks that it had."""
         yield from self.tasks.values()
-        for fan in self.fans.values():
-            yield from fan.tasks.values()
+        for fan_out in self.fan_outs.values():
+            yield from fan_out.tasks.values()
 
     def size_of(self, reads: frozenset[str]) -> int:
         """How many bytes the results of these steps have."""
@@ -212,10 +212,10 @@ class LiveRun:
         for name in reads:
             number = self.plan.index[name]
             state = self.states[number]
-            fan, value = self.fans.get(number), None
-            if fan is not None:
-                places = range(len(fan.items))
-                value = [result(fan.tasks[item]) if fan.tasks.get(item, 0) > 0 else None for item in places]
+            fan_out, value = self.fan_outs.get(number), None
+            if fan_out is not None:
+                places = range(len(fan_out.items))
+                value = [result(fan_out.tasks[item]) if fan_out.tasks.get(item, 0) > 0 else None for item in places]
             elif state == StepState.SUCCEEDED:
                 said = self.data.get(number)
                 value = result(self.tasks[number]) if said is None else msgspec.json.decode(said)

@@ -21,91 +21,91 @@ def state_of(row: StepRow) -> StepState:
     return StepState(row.state)
 
 
-def recalled(course: LiveRun, rows: Iterable[StepRow]) -> list[tuple[int, int]]:
+def recalled(live_run: LiveRun, rows: Iterable[StepRow]) -> list[tuple[int, int]]:
     """Bring a new course to where its rows say that it was, in O(V + E); returns who waits for an event, since when."""
     items: list[StepRow] = []
     waiting: list[tuple[int, int]] = []
     for row in rows:
         if row.number == EARLY:
-            course.early[row.item] = msgspec.json.decode(row.data or "", type=BufferedEvent)
+            live_run.early[row.item] = msgspec.json.decode(row.data or "", type=BufferedEvent)
             continue
         if row.item != WHOLE:
             items.append(row)
             continue
         number, state = row.number, state_of(row)
-        course.states[number] = state
+        live_run.states[number] = state
         if row.task:
-            course.tasks[number] = row.task
-            course.sizes[number] = row.size
-            course.open += not row.ended
+            live_run.tasks[number] = row.task
+            live_run.sizes[number] = row.size
+            live_run.open += not row.ended
             if row.data is not None:
-                course.events[number] = row.data
+                live_run.events[number] = row.data
         elif state == StepState.LIST:
             said = msgspec.json.decode(row.data or "{}")
-            course.fans[number] = FanOut(said["items"], said.get("event"))
+            live_run.fan_outs[number] = FanOut(said["items"], said.get("event"))
         elif state == StepState.WAITING:
             waiting.append((number, row.at_us))
         elif state == StepState.TOLD:
-            course.events[number] = row.data or "null"
+            live_run.events[number] = row.data or "null"
         elif state == StepState.SUCCEEDED:
-            course.data[number] = row.data or "null"
-            course.sizes[number] = len(row.data or "")
-    _recall_items(course, items)
-    _count(course)
+            live_run.data[number] = row.data or "null"
+            live_run.sizes[number] = len(row.data or "")
+    _recall_items(live_run, items)
+    _count(live_run)
     return waiting
 
 
-def _recall_items(course: LiveRun, rows: list[StepRow]) -> None:
+def _recall_items(live_run: LiveRun, rows: list[StepRow]) -> None:
     begun: dict[int, set[int]] = {}
     for row in rows:
-        fan, state = course.fans.get(row.number), state_of(row)
-        if fan is None:
+        fan_out, state = live_run.fan_outs.get(row.number), state_of(row)
+        if fan_out is None:
             # The step as a whole has ended otherwise: its items mean nothing any more.
             continue
         begun.setdefault(row.number, set()).add(row.item)
         if state == StepState.TASK:
-            fan.tasks[row.item] = fan.live[row.item] = row.task
-            course.open += 1
+            fan_out.tasks[row.item] = fan_out.live[row.item] = row.task
+            live_run.open += 1
             continue
-        fan.done += 1
-        fan.bad += state in _BAD
+        fan_out.done += 1
+        fan_out.bad += state in _BAD
         if row.task:
-            fan.tasks[row.item] = -row.task if state in _BAD else row.task
-            course.sizes[row.number] = course.sizes.get(row.number, 0) + row.size
-    for number, fan in course.fans.items():
+            fan_out.tasks[row.item] = -row.task if state in _BAD else row.task
+            live_run.sizes[row.number] = live_run.sizes.get(row.number, 0) + row.size
+    for number, fan_out in live_run.fan_outs.items():
         there = begun.get(number, set())
-        fan.todo = deque(item for item in range(len(fan.items)) if item not in there)
-        if fan.done == len(fan.items):
-            course.states[number] = StepState.FAILED if fan.bad else StepState.SUCCEEDED
+        fan_out.todo = deque(item for item in range(len(fan_out.items)) if item not in there)
+        if fan_out.done == len(fan_out.items):
+            live_run.states[number] = StepState.FAILED if fan_out.bad else StepState.SUCCEEDED
 
 
-def _count(course: LiveRun) -> None:
+def _count(live_run: LiveRun) -> None:
     """What the ends of steps mean to others and to the run."""
-    steps, left = course.plan.steps, course.left
-    for number, state in enumerate(course.states):
+    steps, left = live_run.plan.steps, live_run.left
+    for number, state in enumerate(live_run.states):
         if state < ENDED:
             continue
-        course.ended += 1
-        for child in course.plan.children[number]:
+        live_run.ended += 1
+        for child in live_run.plan.children[number]:
             left[child] -= 1
-    for number, state in enumerate(course.states):
-        fan = course.fans.get(number)
-        failed = state in _BAD or (fan is not None and fan.bad)
-        if failed and steps[number].on_failure == "fail" and course.failure is None:
+    for number, state in enumerate(live_run.states):
+        fan_out = live_run.fan_outs.get(number)
+        failed = state in _BAD or (fan_out is not None and fan_out.bad)
+        if failed and steps[number].on_failure == "fail" and live_run.failure is None:
             word = StepState(state).word if state in _BAD else StepState.FAILED.word
             # Only where it was left by a version that said so no sooner than at its end.
-            course.run.failure = Failure("StepFailed", f"step {steps[number].id!r} {word}")
+            live_run.run.failure = Failure("StepFailed", f"step {steps[number].id!r} {word}")
 
 
-def ready_again(course: LiveRun) -> list[int]:
+def ready_again(live_run: LiveRun) -> list[int]:
     """The steps that can go on at once."""
     found = []
-    for number, state in enumerate(course.states):
-        fan = course.fans.get(number)
+    for number, state in enumerate(live_run.states):
+        fan_out = live_run.fan_outs.get(number)
         if (
-            (state == StepState.PENDING and not course.left[number])
+            (state == StepState.PENDING and not live_run.left[number])
             or state == StepState.TOLD
-            or (state == StepState.LIST and fan is not None and fan.todo)
+            or (state == StepState.LIST and fan_out is not None and fan_out.todo)
         ):
             found.append(number)
     return found

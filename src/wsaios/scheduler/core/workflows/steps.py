@@ -61,12 +61,12 @@ class Steps:
     """Carries courses on, from the end of one task to the beginning of the next ones."""
 
     def __init__(
-        self, book: TaskTable, intake: Admission, verbs: TaskControl, finished: Callable[[LiveRun], None]
+        self, table: TaskTable, intake: Admission, control: TaskControl, finished: Callable[[LiveRun], None]
     ) -> None:
         """`finished` is called with a course of which nothing is left to do."""
-        self._book = book
+        self._table = table
         self._intake = intake
-        self._verbs = verbs
+        self._control = control
         self._finished = finished
         self.language: Expressions = NoLanguage()
         self.memory = ResultCache()
@@ -84,14 +84,14 @@ class Steps:
         """How long expressions, and what they read and made, may have taken so far, as `Expressions.spent`."""
         return self.language.spent + self._moved // _BYTES
 
-    def offer(self, course: LiveRun, number: int) -> None:
+    def offer(self, live_run: LiveRun, number: int) -> None:
         """A step may go on as soon as its run allows it."""
-        if course.stopping:
+        if live_run.stopping:
             return
-        if course.paused:
-            course.held[number] = None
+        if live_run.paused:
+            live_run.held[number] = None
         else:
-            self._ready.append((course, number, None))
+            self._ready.append((live_run, number, None))
 
     def more(self) -> bool:
         """Whether there are steps that could begin at once."""
@@ -102,90 +102,90 @@ class Steps:
         room, ready = _AT_ONCE, self._ready
         self._until = self.spent + ROOM
         while ready and room > 0 and self.spent < self._until:
-            course, number, told = ready.popleft()
-            if course.paused:
-                course.held[number] = None
-            elif not course.stopping and not course.over:
-                room -= self._advance(course, number, told, room)
+            live_run, number, told = ready.popleft()
+            if live_run.paused:
+                live_run.held[number] = None
+            elif not live_run.stopping and not live_run.over:
+                room -= self._advance(live_run, number, told, room)
         if self._wanting:
             self._ask()
 
-    def ended(self, course: LiveRun, outcome: Outcome, result: bytes) -> None:
+    def ended(self, live_run: LiveRun, outcome: Outcome, result: bytes) -> None:
         """A task of a step ended."""
         step = outcome.body.step
         assert step is not None  # who calls has looked
         _, number, item = step
-        fan = course.fans.get(number)
+        fan_out = live_run.fan_outs.get(number)
         if item == WHOLE:
-            if course.tasks.get(number) != outcome.id or course.states[number] != _TASK:
+            if live_run.tasks.get(number) != outcome.id or live_run.states[number] != _TASK:
                 return
-            course.open -= 1
-            self._keep(course, number, outcome, result)
-            self.over(course, number, AS_ENDED[outcome.state], str(outcome.failure or outcome.body.reason or ""))
-        elif fan is not None and fan.live.get(item) == outcome.id:
-            del fan.live[item]
-            course.open -= 1
-            fan.done += 1
-            self._keep(course, number, outcome, result)
+            live_run.open -= 1
+            self._keep(live_run, number, outcome, result)
+            self.over(live_run, number, AS_ENDED[outcome.state], str(outcome.failure or outcome.body.reason or ""))
+        elif fan_out is not None and fan_out.live.get(item) == outcome.id:
+            del fan_out.live[item]
+            live_run.open -= 1
+            fan_out.done += 1
+            self._keep(live_run, number, outcome, result)
             if outcome.state != _SUCCEEDED:
-                fan.bad += 1
-                fan.tasks[item] = -outcome.id
-            self._item_over(course, number, fan, outcome)
+                fan_out.bad += 1
+                fan_out.tasks[item] = -outcome.id
+            self._item_over(live_run, number, fan_out, outcome)
 
-    def over(self, course: LiveRun, number: int, state: StepState, why: str = "") -> None:
+    def over(self, live_run: LiveRun, number: int, state: StepState, why: str = "") -> None:
         """A step ended: what depends on it comes nearer, or the run fails."""
-        course.states[number] = state
-        course.ended += 1
-        if state in {StepState.FAILED, StepState.CANCELLED} and course.plan.steps[number].on_failure == "fail":
-            self._fail(course, number, state, why)
-        left = course.left
-        for child in course.plan.children[number]:
+        live_run.states[number] = state
+        live_run.ended += 1
+        if state in {StepState.FAILED, StepState.CANCELLED} and live_run.plan.steps[number].on_failure == "fail":
+            self._fail(live_run, number, state, why)
+        left = live_run.left
+        for child in live_run.plan.children[number]:
             left[child] -= 1
             if not left[child]:
-                self.offer(course, child)
-        self.look(course)
+                self.offer(live_run, child)
+        self.look(live_run)
 
-    def _fail(self, course: LiveRun, number: int, state: StepState, why: str) -> None:
+    def _fail(self, live_run: LiveRun, number: int, state: StepState, why: str) -> None:
         """The run cannot succeed any more: what runs may end, what has not begun does not."""
-        if course.stopping:
+        if live_run.stopping:
             return
-        told = f"step {course.id_of(number)!r} {state.word}"
-        course.run.failure = Failure("StepFailed", f"{told}: {why}" if why else told)
-        self.touched[course.run.id] = course.run
-        reason = f"{course.name} failed at step {course.id_of(number)!r}"
+        told = f"step {live_run.id_of(number)!r} {state.word}"
+        live_run.run.failure = Failure("StepFailed", f"{told}: {why}" if why else told)
+        self.touched[live_run.run.id] = live_run.run
+        reason = f"{live_run.name} failed at step {live_run.id_of(number)!r}"
         # Before the ledger has answered for the others, one of these would have the slot that was just left.
-        for task in filter(None, map(self._book.tasks.get, course.live_tasks())):
+        for task in filter(None, map(self._table.tasks.get, live_run.live_tasks())):
             self._end(task, reason, running=False)
-        self.stop(course, reason, running=False)
+        self.stop(live_run, reason, running=False)
 
-    def look(self, course: LiveRun) -> None:
+    def look(self, live_run: LiveRun) -> None:
         """Finish a course of which nothing is left to do."""
-        if not course.over and (course.ended == len(course.states) or (course.stopping and not course.open)):
-            course.over = True
-            self._finished(course)
+        if not live_run.over and (live_run.ended == len(live_run.states) or (live_run.stopping and not live_run.open)):
+            live_run.over = True
+            self._finished(live_run)
 
-    def stop(self, course: LiveRun, reason: str, *, running: bool) -> None:
+    def stop(self, live_run: LiveRun, reason: str, *, running: bool) -> None:
         """End the tasks of a course that have not begun, and with `running` also those that have."""
-        for number, state in enumerate(course.states):
+        for number, state in enumerate(live_run.states):
             if state == StepState.WAITING:
-                self.put(course, number, StepState.CANCELLED)
-                course.states[number] = StepState.CANCELLED
-                course.ended += 1
-        self.each_task(course.live_tasks(), lambda task: self._end(task, reason, running=running))
+                self.put(live_run, number, StepState.CANCELLED)
+                live_run.states[number] = StepState.CANCELLED
+                live_run.ended += 1
+        self.each_task(live_run.live_tasks(), lambda task: self._end(task, reason, running=running))
 
     def each_task(self, tasks: list[int], act: Callable[[Any], None]) -> None:
         """Do something to each of these that lives, piece by piece."""
 
         def met(answer: Answer) -> None:
-            for task in self._book.adopt(answer.tasks):
+            for task in self._table.adopt(answer.tasks):
                 act(task)
 
         for place in range(0, len(tasks), _PIECE):
-            self._book.ask(ById(tuple(tasks[place : place + _PIECE])), met)
+            self._table.ask(ById(tuple(tasks[place : place + _PIECE])), met)
 
-    def put(self, course: LiveRun, number: int, state: StepState, item: int = WHOLE, **fields: Any) -> None:
+    def put(self, live_run: LiveRun, number: int, state: StepState, item: int = WHOLE, **fields: Any) -> None:
         """Write the row of a step that has no task."""
-        row = StepRow(course.run.id, number, item, 0, int(state), self._book.now_us, **fields)
+        row = StepRow(live_run.run.id, number, item, 0, int(state), self._table.now_us, **fields)
         self.rows[row.key] = row
 
     def remove(self, key: tuple[int, int, int]) -> None:
@@ -193,29 +193,29 @@ class Steps:
         if self.rows.pop(key, None) is None:
             self.gone.append(key)
 
-    def _refuse(self, course: LiveRun, number: int, why: str) -> None:
+    def _refuse(self, live_run: LiveRun, number: int, why: str) -> None:
         """A step cannot begin, and so it has failed; of a list all items that have not begun, each with its row."""
-        fan = course.fans.get(number)
-        if fan is None:
-            event = course.events.get(number)
-            self.put(course, number, StepState.FAILED, failure=Failure("StepFailed", why), data=event)
-            self.over(course, number, StepState.FAILED, why)
+        fan_out = live_run.fan_outs.get(number)
+        if fan_out is None:
+            event = live_run.events.get(number)
+            self.put(live_run, number, StepState.FAILED, failure=Failure("StepFailed", why), data=event)
+            self.over(live_run, number, StepState.FAILED, why)
             return
-        for _ in range(min(len(fan.todo), _AT_ONCE)):
-            if course.stopping:
+        for _ in range(min(len(fan_out.todo), _AT_ONCE)):
+            if live_run.stopping:
                 break
-            self._refuse_item(course, number, fan, fan.todo.popleft(), why)
-        fan.queued = bool(fan.todo) and not course.stopping
-        if fan.queued:
-            self._ready.append((course, number, None))
+            self._refuse_item(live_run, number, fan_out, fan_out.todo.popleft(), why)
+        fan_out.queued = bool(fan_out.todo) and not live_run.stopping
+        if fan_out.queued:
+            self._ready.append((live_run, number, None))
 
-    def read(self, course: LiveRun, reads: frozenset[str], told: Told) -> tuple[dict[str, Any], list[int]]:
+    def read(self, live_run: LiveRun, reads: frozenset[str], told: Told) -> tuple[dict[str, Any], list[int]]:
         """A context for expressions, and the tasks whose results must be asked for first.
 
         Raises:
             Refused: it would be too much, or something in the ledger is no JSON.
         """
-        size = course.size_of(reads)
+        size = live_run.size_of(reads)
         if size > READ_BYTES:
             most = f"{READ_BYTES >> 20} MiB are the most"
             raise StepRefused(
@@ -223,164 +223,166 @@ class Steps:
             )
         self._moved += size
         try:
-            steps, missing = course.read(reads, self.memory, told)
-            return course.context(steps), missing
+            steps, missing = live_run.read(reads, self.memory, told)
+            return live_run.context(steps), missing
         except msgspec.DecodeError as error:
             raise StepRefused(f"what it reads is damaged in the ledger: {error}") from error
 
     def _end(self, task: Any, reason: str, *, running: bool) -> None:
         if running or task.state != State.RUNNING:
-            self._verbs.cancel(task, reason)
+            self._control.cancel(task, reason)
 
-    def _keep(self, course: LiveRun, number: int, outcome: Outcome, result: bytes) -> None:
+    def _keep(self, live_run: LiveRun, number: int, outcome: Outcome, result: bytes) -> None:
         if result:
-            course.sizes[number] = course.sizes.get(number, 0) + len(result)
+            live_run.sizes[number] = live_run.sizes.get(number, 0) + len(result)
             self.memory.keep(outcome.id, result)
 
-    def _item_over(self, course: LiveRun, number: int, fan: FanOut, outcome: Outcome) -> None:
-        if outcome.state != _SUCCEEDED and course.plan.steps[number].on_failure == "fail":
+    def _item_over(self, live_run: LiveRun, number: int, fan_out: FanOut, outcome: Outcome) -> None:
+        if outcome.state != _SUCCEEDED and live_run.plan.steps[number].on_failure == "fail":
             item = outcome.body.step[2] if outcome.body.step else 0
             why = str(outcome.failure or outcome.body.reason or "")
-            self._fail(course, number, AS_ENDED[outcome.state], f"item {item}: {why}")
-        if fan.done == len(fan.items):
-            self.over(course, number, StepState.FAILED if fan.bad else StepState.SUCCEEDED)
-        elif fan.todo and not fan.queued:
-            fan.queued = True
-            self.offer(course, number)
-        self.look(course)
+            self._fail(live_run, number, AS_ENDED[outcome.state], f"item {item}: {why}")
+        if fan_out.done == len(fan_out.items):
+            self.over(live_run, number, StepState.FAILED if fan_out.bad else StepState.SUCCEEDED)
+        elif fan_out.todo and not fan_out.queued:
+            fan_out.queued = True
+            self.offer(live_run, number)
+        self.look(live_run)
 
     def _ask(self) -> None:
         """Results that are not in memory, for as many steps as can be read at once."""
         wanting: list[tuple[LiveRun, int, list[int], Told]] = []
         tasks: dict[int, None] = {}
         room = 2 * READ_BYTES
-        for course, number, missing, before in self._wanting:
-            reads = course.sheet.prepared(number, self.language).reads
-            room -= course.size_of(reads)
+        for live_run, number, missing, before in self._wanting:
+            reads = live_run.compiled.prepared(number, self.language).reads
+            room -= live_run.size_of(reads)
             if wanting and room < 0:
-                self._ready.append((course, number, before))
+                self._ready.append((live_run, number, before))
             else:
-                wanting.append((course, number, missing, before))
+                wanting.append((live_run, number, missing, before))
                 tasks.update(dict.fromkeys(missing))
         self._wanting = []
 
         def found(answer: Answer) -> None:
             told = {payload.id: payload.data for payload in answer.results}
-            for course, number, missing, before in wanting:
+            for live_run, number, missing, before in wanting:
                 # What was told before stays: by now it may have left memory.
                 mine = {task: told.get(task, b"null") for task in missing}
-                self._ready.appendleft((course, number, {**(before or {}), **mine}))
+                self._ready.appendleft((live_run, number, {**(before or {}), **mine}))
 
-        self._book.ask(ResultsOf(tuple(sorted(tasks))), found)
+        self._table.ask(ResultsOf(tuple(sorted(tasks))), found)
 
-    def _advance(self, course: LiveRun, number: int, told: Told, room: int) -> int:
+    def _advance(self, live_run: LiveRun, number: int, told: Told, room: int) -> int:
         """Let one step go on as far as it can; returns how much was begun."""
-        state = course.states[number]
+        state = live_run.states[number]
         if state >= ENDED or state in {_TASK, StepState.WAITING}:
             return 1
         try:
-            sheet = course.sheet
-            payload = sheet.payloads.get(number)
-            if payload is None and sheet.plain(number):
-                step = course.plan.steps[number]
-                payload = sheet.payloads[number] = self._encoded(step, step.args)
+            compiled = live_run.compiled
+            payload = compiled.payloads.get(number)
+            if payload is None and compiled.plain(number):
+                step = live_run.plan.steps[number]
+                payload = compiled.payloads[number] = self._encoded(step, step.args)
             if payload is not None:
-                self._task(course, number, WHOLE, payload, None)
+                self._task(live_run, number, WHOLE, payload, None)
                 return 1
-            prepared = sheet.prepared(number, self.language)
+            prepared = compiled.prepared(number, self.language)
             if state == StepState.LIST:
-                return self._pump(course, number, prepared, told, room)
-            return self._begin(course, number, prepared, told, room)
+                return self._pump(live_run, number, prepared, told, room)
+            return self._begin(live_run, number, prepared, told, room)
         except StepRefused as refused:
-            self._refuse(course, number, f"{self._where(course, number)}{refused}")
+            self._refuse(live_run, number, f"{self._where(live_run, number)}{refused}")
         except (InvalidExpression, MissingExtra) as error:
-            self._refuse(course, number, f"{self._where(course, number)}{error}")
+            self._refuse(live_run, number, f"{self._where(live_run, number)}{error}")
         return 1
 
-    def _where(self, course: LiveRun, number: int) -> str:
-        return f"step {course.id_of(number)!r}, "
+    def _where(self, live_run: LiveRun, number: int) -> str:
+        return f"step {live_run.id_of(number)!r}, "
 
-    def _begin(self, course: LiveRun, number: int, prepared: PreparedStep, told: Told, room: int) -> int:
-        context, missing = self.read(course, prepared.reads, told)
+    def _begin(self, live_run: LiveRun, number: int, prepared: PreparedStep, told: Told, room: int) -> int:
+        context, missing = self.read(live_run, prepared.reads, told)
         if missing:
-            self._wanting.append((course, number, missing, told))
+            self._wanting.append((live_run, number, missing, told))
             return 1
         step = prepared.step
-        if course.states[number] != StepState.TOLD:
+        if live_run.states[number] != StepState.TOLD:
             if not _valued("when", partial(prepared.runs, context)):
-                self.put(course, number, StepState.SKIPPED)
-                self.over(course, number, StepState.SKIPPED)
+                self.put(live_run, number, StepState.SKIPPED)
+                self.over(live_run, number, StepState.SKIPPED)
                 return 1
             if step.wait_for is not None:
-                self.put(course, number, StepState.WAITING)
-                course.states[number] = StepState.WAITING
-                self.waits(course, number)
+                self.put(live_run, number, StepState.WAITING)
+                live_run.states[number] = StepState.WAITING
+                self.waits(live_run, number)
                 return 1
-        said = course.events.get(number)
+        said = live_run.events.get(number)
         if said is not None:
             context["event"] = _heard(prepared, said)
         items = _valued("foreach", partial(prepared.items, context))
         if items is None:
             arguments = _valued(_field(step), partial(prepared.arguments, context))
-            self._task(course, number, WHOLE, self._encoded(step, arguments), said)
+            self._task(live_run, number, WHOLE, self._encoded(step, arguments), said)
             return 1
         if len(items) > MAX_ITEMS:
             raise StepRefused(f"foreach: a list of {len(items):,} elements; {MAX_ITEMS:,} are the most")
         if not items:
-            course.data[number] = "[]"
-            self.put(course, number, StepState.SUCCEEDED, data="[]")
-            self.over(course, number, StepState.SUCCEEDED)
+            live_run.data[number] = "[]"
+            self.put(live_run, number, StepState.SUCCEEDED, data="[]")
+            self.over(live_run, number, StepState.SUCCEEDED)
             return 1
-        fan = course.fans[number] = FanOut(items, said)
-        course.states[number] = StepState.LIST
+        fan_out = live_run.fan_outs[number] = FanOut(items, said)
+        live_run.states[number] = StepState.LIST
         data = {"items": items} if said is None else {"items": items, "event": said}
-        self.put(course, number, StepState.LIST, data=_encode(data).decode())
-        fan.context = None if prepared.argument_reads != prepared.reads else context
-        return self._pump(course, number, prepared, told, room)
+        self.put(live_run, number, StepState.LIST, data=_encode(data).decode())
+        fan_out.context = None if prepared.argument_reads != prepared.reads else context
+        return self._pump(live_run, number, prepared, told, room)
 
-    def _pump(self, course: LiveRun, number: int, prepared: PreparedStep, told: Told, room: int) -> int:
+    def _pump(self, live_run: LiveRun, number: int, prepared: PreparedStep, told: Told, room: int) -> int:
         """Begin as many items of a list as may run beside each other."""
-        fan, step = course.fans[number], prepared.step
-        fan.queued = False
-        if fan.context is None:
-            context, missing = self.read(course, prepared.argument_reads, told)
+        fan_out, step = live_run.fan_outs[number], prepared.step
+        fan_out.queued = False
+        if fan_out.context is None:
+            context, missing = self.read(live_run, prepared.argument_reads, told)
             if missing:
-                fan.queued = True
-                self._wanting.append((course, number, missing, told))
+                fan_out.queued = True
+                self._wanting.append((live_run, number, missing, told))
                 return 1
-            if fan.event is not None:
-                context["event"] = _heard(prepared, fan.event)
-            fan.context = context
+            if fan_out.event is not None:
+                context["event"] = _heard(prepared, fan_out.event)
+            fan_out.context = context
         begun = 0
-        most = step.max_parallel or len(fan.items)
-        while fan.todo and begun < room and len(fan.live) < most and self.spent < self._until:
-            item = fan.todo.popleft()
-            context = {**fan.context, "item": fan.items[item], "index": item}
+        most = step.max_parallel or len(fan_out.items)
+        while fan_out.todo and begun < room and len(fan_out.live) < most and self.spent < self._until:
+            item = fan_out.todo.popleft()
+            context = {**fan_out.context, "item": fan_out.items[item], "index": item}
             try:
                 arguments = _valued(_field(step), partial(prepared.arguments, context))
-                self._task(course, number, item, self._encoded(step, arguments), None)
+                self._task(live_run, number, item, self._encoded(step, arguments), None)
             except StepRefused as refused:
-                self._refuse_item(course, number, fan, item, f"{self._where(course, number)}item {item}, {refused}")
+                self._refuse_item(
+                    live_run, number, fan_out, item, f"{self._where(live_run, number)}item {item}, {refused}"
+                )
             begun += 1
-            if course.stopping:
+            if live_run.stopping:
                 break
-        if fan.todo and len(fan.live) < most and not course.stopping:
-            fan.queued = True
-            self._ready.append((course, number, None))
+        if fan_out.todo and len(fan_out.live) < most and not live_run.stopping:
+            fan_out.queued = True
+            self._ready.append((live_run, number, None))
         return begun + 1
 
-    def _refuse_item(self, course: LiveRun, number: int, fan: FanOut, item: int, why: str) -> None:
-        self.put(course, number, StepState.FAILED, item, failure=Failure("StepFailed", why))
-        fan.done += 1
-        fan.bad += 1
-        if course.plan.steps[number].on_failure == "fail":
-            self._fail(course, number, StepState.FAILED, why)
-        if fan.done == len(fan.items):
-            self.over(course, number, StepState.FAILED)
-        self.look(course)
+    def _refuse_item(self, live_run: LiveRun, number: int, fan_out: FanOut, item: int, why: str) -> None:
+        self.put(live_run, number, StepState.FAILED, item, failure=Failure("StepFailed", why))
+        fan_out.done += 1
+        fan_out.bad += 1
+        if live_run.plan.steps[number].on_failure == "fail":
+            self._fail(live_run, number, StepState.FAILED, why)
+        if fan_out.done == len(fan_out.items):
+            self.over(live_run, number, StepState.FAILED)
+        self.look(live_run)
 
     def _encoded(self, step: Step, arguments: dict[str, Any]) -> bytes:
-        spec = self._book.executor.handlers.get(handler_of(step))
+        spec = self._table.executor.handlers.get(handler_of(step))
         try:
             if spec is not None:
                 check_names(arguments, spec)
@@ -397,19 +399,19 @@ class Steps:
             )
         return payload
 
-    def _ahead_us(self, course: LiveRun, number: int) -> int:
+    def _ahead_us(self, live_run: LiveRun, number: int) -> int:
         """How long the longest way from a step to the end takes; without measurements the number of steps counts."""
-        if not course.heights:
-            plan, run_us = course.plan, self._book.executor.run_us
+        if not live_run.heights:
+            plan, run_us = live_run.plan, self._table.executor.run_us
             times = [max(_SHORTEST_US, run_us(handler_of(step)) + sum(map(run_us, step.then))) for step in plan.steps]
-            course.heights = heights(plan.order, plan.children, times)
-        return int(course.heights[number])
+            live_run.heights = heights(plan.order, plan.children, times)
+        return int(live_run.heights[number])
 
-    def _task(self, course: LiveRun, number: int, item: int, payload: bytes, said: str | None) -> None:
+    def _task(self, live_run: LiveRun, number: int, item: int, payload: bytes, said: str | None) -> None:
         """Make the task of a step or of an item, in the commit at hand."""
-        book, run, step = self._book, course.run, course.plan.steps[number]
+        table, run, step = self._table, live_run.run, live_run.plan.steps[number]
         name = handler_of(step)
-        spec = book.executor.handlers.get(name)
+        spec = table.executor.handlers.get(name)
         usual = {} if spec is None else spec.calls
         priority = usual.get("priority", 0) if step.priority is None else step.priority
         new = NewTask(name, payload, 0, step.lane, run.tenant, run.priority + priority)
@@ -418,16 +420,16 @@ class Steps:
             new.deadline_us = run.created_us + round(step.deadline_s * 1e6)
         if step.then:
             new.then = tuple(Stage(handler) for handler in step.then)
-        new.path_us, new.elapsed_us = self._ahead_us(course, number), book.now_us - run.created_us
-        task = self._intake.accept(new, course.plan.depth[number], (run.id, number, item))
-        course.open += 1
+        new.path_us, new.elapsed_us = self._ahead_us(live_run, number), table.now_us - run.created_us
+        task = self._intake.accept(new, live_run.plan.depth[number], (run.id, number, item))
+        live_run.open += 1
         if item == WHOLE:
-            course.tasks[number] = task
-            course.states[number] = _TASK
+            live_run.tasks[number] = task
+            live_run.states[number] = _TASK
         else:
-            fan = course.fans[number]
-            fan.tasks[item] = fan.live[item] = task
-        row = StepRow(run.id, number, item, task, _TASK, book.now_us, said)
+            fan_out = live_run.fan_outs[number]
+            fan_out.tasks[item] = fan_out.live[item] = task
+        row = StepRow(run.id, number, item, task, _TASK, table.now_us, said)
         self.rows[row.key] = row
 
 

@@ -21,10 +21,10 @@ class Day:
     """Calls that take as long as the dice say, which need not be what their handler took before."""
 
     def __init__(self, seed: int, *, honest: bool) -> None:
-        self.dice = Random(seed)
+        self.injector = Random(seed)
         specs = [HandlerSpec(name, "gpu") for name in (*HANDLERS, "large")]
         self.rig = Rig([LaneSpec("gpu", 50, resources={"gpu": 1.0}), *specs])
-        self.took_us = {name: self.dice.randint(1_000, LONGEST_US) for name in HANDLERS}
+        self.took_us = {name: self.injector.randint(1_000, LONGEST_US) for name in HANDLERS}
         self.honest = honest
         self.ends: list[tuple[int, AttemptRef]] = []
         self.began: dict[int, int] = {}
@@ -39,11 +39,11 @@ class Day:
 
     def promised_us(self, number: int) -> int:
         """By when a task that waits was told that enough will be free; now, if nobody knows."""
-        core, gates = self.rig.core, self.rig.core.executor.slots.gates
-        assert isinstance(gates, Limiters)
-        shard = core.book.shards[core.book.tasks[number].shard]
-        (gate,) = gates.of(shard, "gpu")
-        return gate.queue[shard.id].promised_us or self.rig.now_us
+        core, limiters = self.rig.core, self.rig.core.executor.slots.limiters
+        assert isinstance(limiters, Limiters)
+        shard = core.table.shards[core.table.tasks[number].shard]
+        (limiter,) = limiters.of(shard, "gpu")
+        return limiter.queue[shard.id].promised_us or self.rig.now_us
 
     def until(self, at_us: int) -> None:
         """Let calls end up to a time."""
@@ -60,28 +60,28 @@ class Day:
             self.began[attempt.task] = self.rig.now_us
             took_us = self.took_us.get(work.handler, 1_000)
             if not self.honest:
-                took_us = self.dice.randint(1, LONGEST_US)
+                took_us = self.injector.randint(1, LONGEST_US)
             heapq.heappush(self.ends, (self.rig.now_us + took_us, AttemptRef(attempt.task, attempt.fence)))
         self.rig.works.clear()
         for ref in self.rig.core.executor.slots:
-            seat = self.rig.core.executor.slots.seat(ref)
-            assert seat is not None
-            held += dict(self.rig.core.executor.options(self.rig.core.book.tasks[ref[0]], "a").resources)["gpu"]
+            reservation = self.rig.core.executor.slots.reservation(ref)
+            assert reservation is not None
+            held += dict(self.rig.core.executor.options(self.rig.core.table.tasks[ref[0]], "a").resources)["gpu"]
         assert held <= 1_000_000
 
 
 @given(st.integers(0, 1 << 30), st.booleans())
 @settings(max_examples=60, deadline=None)
 def test_a_large_task_starts_when_it_was_promised_or_when_what_ran_then_has_ended(seed: int, honest: bool) -> None:
-    day, dice = Day(seed, honest=honest), Random(seed + 1)
+    day, injector = Day(seed, honest=honest), Random(seed + 1)
     promised_us: int | None = None
     large, tail_us = 0, 0
     for turn in range(150):
-        day.until(day.rig.now_us + dice.randint(0, 20_000))
+        day.until(day.rig.now_us + injector.randint(0, 20_000))
         if turn == 60:
             large = day.submit("large", 1.0, priority=20)
         # They are never far behind: as many as the lane can hold come in again and again.
-        day.submit(dice.choice(HANDLERS), dice.choice((0.1, 0.25, 0.5)))
+        day.submit(injector.choice(HANDLERS), injector.choice((0.1, 0.25, 0.5)))
         if large and large not in day.began and promised_us is None:
             promised_us = day.promised_us(large)
         if promised_us is not None and not tail_us and day.rig.now_us >= promised_us:

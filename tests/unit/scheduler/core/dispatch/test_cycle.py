@@ -78,7 +78,7 @@ def test_what_may_not_be_repeated_keeps_to_the_slots_behind_others_and_is_not_lo
     begun = {attempt.task for work in rig.works[:2] for attempt in work.attempts}
 
     rig.restart()
-    lost = [task for task in ids if task not in rig.core.book.tasks]
+    lost = [task for task in ids if task not in rig.core.table.tasks]
     assert lost == [task for task in ids[first:] if task in begun]
     for _ in ids:
         rig.end()
@@ -127,7 +127,7 @@ def test_what_waits_beyond_the_slots_can_be_cancelled_and_paused_like_what_runs(
     assert {work.attempts[0].task for work in rig.works[10:]} == {ids[9], later}
 
     rig.end()
-    assert not rig.core.book.tasks
+    assert not rig.core.table.tasks
     assert {rig.ledger.tables.outcomes[task].state for task in (*ids[:8], ids[9], later)} == {State.SUCCEEDED}
 
 
@@ -150,7 +150,7 @@ def test_a_loss_beyond_the_slots_counts_as_any_other() -> None:
     assert (poison.state, poison.failure and poison.failure.kind) == (State.FAILED, "Poison")
     rig.end()
     assert {rig.ledger.tables.outcomes[task].state for task in rows} == {State.SUCCEEDED}
-    assert not rig.core.book.tasks
+    assert not rig.core.table.tasks
 
 
 @pytest.mark.parametrize("begun, state", [(True, State.LOST), (False, State.SUCCEEDED)])
@@ -188,13 +188,13 @@ def test_what_is_given_back_unbegun_is_ready_again_and_no_attempt_is_used_up() -
     none = Prefetch("process", "short", 0)
     rig.step(Reported(None, [none, *[Returned(each.task, each.fence) for each in behind]]))
     assert len(rig.works) == 2
-    assert [rig.core.book.tasks[task].state for task in ids] == [State.RUNNING] * 2 + [State.READY] * 2
+    assert [rig.core.table.tasks[task].state for task in ids] == [State.RUNNING] * 2 + [State.READY] * 2
 
     rig.end()
     assert [work.attempts[0].number for work in rig.works] == [1, 1]
     assert [work.attempts[0].fence > each.fence for work, each in zip(rig.works, behind, strict=True)] == [True, True]
     rig.end()
-    assert not rig.core.book.tasks
+    assert not rig.core.table.tasks
 
 
 def test_what_is_given_back_again_and_again_says_so_once() -> None:
@@ -203,7 +203,7 @@ def test_what_is_given_back_again_and_again_says_so_once() -> None:
     for _ in range(20):
         (attempt,) = rig.works.pop().attempts
         rig.step(Reported(None, [Returned(attempt.task, attempt.fence)]))
-    history = rig.core.book.tasks[number].body.history
+    history = rig.core.table.tasks[number].body.history
     assert [State(state) for state, *_ in history] == [State.READY, State.RUNNING, State.READY, State.RUNNING]
     assert history[2][3] == "given back before it began"
 
@@ -216,7 +216,7 @@ def test_what_was_at_hand_at_several_deaths_of_the_owner_runs_alone_only_if_it_h
     for _ in range(3):
         rig.restart()
         rig.step(Reported(None, [SHORT]))
-    assert len([task for task in rig.core.book.tasks.values() if task.body.deaths > 1]) == 2
+    assert len([task for task in rig.core.table.tasks.values() if task.body.deaths > 1]) == 2
     for _ in ids:
         rig.end()
     assert [said["tasks"] for message, said in rig.warnings if "nothing else beside them" in message] == [1, 1]

@@ -75,7 +75,7 @@ class Day:
 
     def why(self, number: int) -> str:
         core = self.rig.core
-        held = core.executor.queues.why(core.executor.windows[core.book.tasks[number].shard], self.rig.now_us)
+        held = core.executor.arbiter.why(core.executor.windows[core.table.tasks[number].shard], self.rig.now_us)
         assert held is not None
         return held.detail
 
@@ -124,8 +124,8 @@ def test_why_says_what_the_better_one_waits_for_and_one_that_nobody_knows_waits_
 @pytest.mark.parametrize("seed", range(6))
 def test_a_better_task_has_its_turn_however_wrong_what_was_expected_is(seed: int) -> None:
     """Most calls are short and some are long, so that the mean is that of none."""
-    dice = Random(seed)
-    day = Day(lambda handler: dice.choice((2_000, 2_000, 2_000, 900_000 if handler == "mail" else 300_000)))
+    injector = Random(seed)
+    day = Day(lambda handler: injector.choice((2_000, 2_000, 2_000, 900_000 if handler == "mail" else 300_000)))
     day.submit(*[task("train", "other")] * 2000, *[task("mail")] * 2000)
     day.until(day.rig.now_us + 2_000_000)
     (best,) = day.submit(task("train", priority=5))
@@ -216,11 +216,11 @@ def test_who_comes_new_has_no_credit_for_the_time_before(size: int, key: str) ->
 
     def served() -> str:
         (work,) = rig.works
-        seat = rig.core.executor.slots.seat((work.attempts[0].task, work.attempts[0].fence))
-        assert seat is not None
+        reservation = rig.core.executor.slots.reservation((work.attempts[0].task, work.attempts[0].fence))
+        assert reservation is not None
         rig.now_us += 1_000_000
         rig.end()
-        return seat.shard.tenant
+        return reservation.shard.tenant
 
     submit("old", 100)
     for _ in range(50):

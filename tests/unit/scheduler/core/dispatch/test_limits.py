@@ -36,8 +36,8 @@ def task(handler: str = "echo", tenant: str = "default", *, priority: int = 0, *
 
 
 def running(made: Rig) -> Counter[str]:
-    held = (made.core.executor.slots.seat(ref) for ref in made.core.executor.slots)
-    return Counter(seat.shard.tenant for seat in held if seat is not None)
+    held = (made.core.executor.slots.reservation(ref) for ref in made.core.executor.slots)
+    return Counter(reservation.shard.tenant for reservation in held if reservation is not None)
 
 
 def end(made: Rig, *, place: int = 0, verdict: Verdict = Verdict.SUCCEEDED, **more: Any) -> Work:
@@ -49,15 +49,15 @@ def end(made: Rig, *, place: int = 0, verdict: Verdict = Verdict.SUCCEEDED, **mo
 
 
 def view(made: Rig, on: str) -> LimitView:
-    return next(each for each in made.core.executor.slots.gates.views(made.now_us) if each.limit.on == on)
+    return next(each for each in made.core.executor.slots.limiters.views(made.now_us) if each.limit.on == on)
 
 
 def window_of(made: Rig, number: int) -> ShardWindow:
-    return made.core.executor.windows[made.core.book.tasks[number].shard]
+    return made.core.executor.windows[made.core.table.tasks[number].shard]
 
 
 def why(made: Rig, number: int) -> str:
-    held = made.core.executor.queues.why(window_of(made, number), made.now_us)
+    held = made.core.executor.arbiter.why(window_of(made, number), made.now_us)
     assert held is not None
     return held.detail
 
@@ -314,7 +314,7 @@ def test_what_a_service_refused_is_heard_by_a_limit_that_learns_and_costs_no_att
     end(made, verdict=Verdict.REFUSED, retry_after_s=5.0, failure=Failure("HTTPStatusError", "429"))
     found = view(made, "handler:echo")
     assert (found.allowed, found.closed_s) == (4, 5.0)
-    assert made.core.book.tasks[number].body.attempts == 0
+    assert made.core.table.tasks[number].body.attempts == 0
 
 
 def test_a_refusal_that_comes_as_an_exception_cuts_too() -> None:
@@ -344,9 +344,9 @@ def asks(handler: str, amount: float, priority: int = 0) -> NewTask:
 
 
 def asked(made: Rig, work: Work) -> float:
-    seat = made.core.executor.slots.seat((work.attempts[0].task, work.attempts[0].fence))
-    assert seat is not None
-    return float(seat.shard.tenant.rpartition(" ")[2])
+    reservation = made.core.executor.slots.reservation((work.attempts[0].task, work.attempts[0].fence))
+    assert reservation is not None
+    return float(reservation.shard.tenant.rpartition(" ")[2])
 
 
 def names(made: Rig) -> list[str]:
@@ -403,7 +403,9 @@ def test_one_that_asks_for_more_than_there_is_is_paused_says_so_and_holds_nobody
     made = gpu()
     number, _, other = made.submit(*(task("long", "one", resources={"gpu": amount}) for amount in (2.0, 0.5, 0.5)))
     assert len(made.works) == 2
-    body = made.core.book.tasks[number].body if number in made.core.book.tasks else made.ledger.tables.live[number].body
+    body = (
+        made.core.table.tasks[number].body if number in made.core.table.tasks else made.ledger.tables.live[number].body
+    )
     assert body.reason == (
         "asks for 2 gpu of limit 'lane:gpu', which has 1: raise the limit and resume it, or cancel it"
     )
@@ -520,7 +522,7 @@ def test_a_suspect_waits_for_a_rate_and_others_meanwhile_run() -> None:
     made.now_us += 3_800_000_000
     made.step()
     assert [work.attempts[0].task for work in made.works] == [suspect]
-    assert made.core.book.tasks[suspect].state == State.RUNNING
+    assert made.core.table.tasks[suspect].state == State.RUNNING
 
 
 def test_what_is_free_for_a_batch_that_was_paused_goes_to_the_next() -> None:

@@ -158,7 +158,7 @@ def test_a_call_that_rests_goes_on_before_the_best_task_that_waits_for_what_it_k
     assert rig.resumes == [Resumed(long, None)]
     assert len(rig.works) == (2 if first == "rests" else 1)
     rig.step(ended(long))
-    last = rig.core.book.tasks[running(rig)[-1].task]
+    last = rig.core.table.tasks[running(rig)[-1].task]
     assert last.body.priority == 100
 
 
@@ -301,10 +301,10 @@ def test_a_call_has_the_place_that_a_new_policy_gives_to_its_task(began: str) ->
     rig.step(Reorder(None, Ordering(Deadline())), *([ended(first)] if began != "before" else []))
     rig.step()
     long = running(rig)[-1]
-    seat, task = rig.core.executor.slots.seat(long), rig.core.book.tasks[long.task]
-    assert seat is not None
-    assert seat.turn is not None
-    assert seat.turn.key == task.key
+    reservation, task = rig.core.executor.slots.reservation(long), rig.core.table.tasks[long.task]
+    assert reservation is not None
+    assert reservation.turn is not None
+    assert reservation.turn.key == task.key
 
 
 def test_where_slots_are_kept_for_others_as_many_calls_make_room_at_once() -> None:

@@ -130,11 +130,11 @@ def test_one_that_awaits_others_is_innocent_as_well_when_it_has_lived_long_enoug
     rig, number = suspect()
     resume(rig)
     for _ in range(10):
-        rig.step(Reported(None, [SlotReleased(number, rig.core.book.tasks[number].fence)]))
+        rig.step(Reported(None, [SlotReleased(number, rig.core.table.tasks[number].fence)]))
         rig.now_us = rig.core.wake_us() or 0
         rig.step()
         rig.restart()
-    assert rig.core.book.tasks[number].state == State.RUNNING
+    assert rig.core.table.tasks[number].state == State.RUNNING
 
 
 def test_the_one_that_kills_after_it_has_awaited_others_fails_and_nobody_for_it() -> None:
@@ -154,7 +154,7 @@ def test_the_one_that_kills_after_it_has_awaited_others_fails_and_nobody_for_it(
             rig.now_us = wake_us
             rig.step()
     assert [*rig.ledger.tables.outcomes] == [killer]
-    assert rig.core.book.tasks[innocent].state in {State.READY, State.RUNNING}
+    assert rig.core.table.tasks[innocent].state in {State.READY, State.RUNNING}
 
 
 def test_its_time_may_run_out_while_what_it_waits_for_cannot_start() -> None:
@@ -167,7 +167,7 @@ def test_its_time_may_run_out_while_what_it_waits_for_cannot_start() -> None:
     # At once, with the same attempt, and beside what it may have waited for.
     assert sorted((work.handler, work.attempts[0].number) for work in rig.works) == [("chat", 1), ("echo", 1)]
     rig.end(Verdict.TIMED_OUT)
-    assert rig.core.book.tasks[number].state == State.RETRYING
+    assert rig.core.table.tasks[number].state == State.RETRYING
 
 
 def test_no_task_fails_because_its_program_dies_at_every_start() -> None:
@@ -176,7 +176,7 @@ def test_no_task_fails_because_its_program_dies_at_every_start() -> None:
     for _ in range(30):
         rig.now_us += 1_000_000
         rig.restart()
-    assert all(rig.core.book.tasks[number].body.deaths <= SUSPECT_DEATHS + 1 for number in numbers)
+    assert all(rig.core.table.tasks[number].body.deaths <= SUSPECT_DEATHS + 1 for number in numbers)
 
 
 def test_who_lives_long_enough_alone_is_a_task_like_any_other() -> None:
@@ -192,7 +192,7 @@ def test_who_lives_long_enough_alone_is_a_task_like_any_other() -> None:
     for _ in range(2):
         rig.restart()
         assert len(rig.works) == 2
-    assert rig.core.book.tasks[number].state == State.RUNNING
+    assert rig.core.table.tasks[number].state == State.RUNNING
 
 
 def test_it_waits_for_long_calls_only_as_long_as_they_may_be_the_reason() -> None:
@@ -214,9 +214,9 @@ def test_an_end_while_it_was_told_to_stop_is_held_against_nobody() -> None:
     for _ in range(5):
         rig.step(Hold(held=True))
         rig.restart()
-    assert rig.core.book.tasks[number].body.deaths == 0
+    assert rig.core.table.tasks[number].body.deaths == 0
     rig.restart()
-    assert rig.core.book.tasks[number].body.deaths == 1
+    assert rig.core.table.tasks[number].body.deaths == 1
 
 
 def test_others_start_again_while_it_waits_for_its_next_attempt() -> None:
@@ -258,8 +258,8 @@ def test_what_waits_for_its_end_says_so() -> None:
     rig, number = suspect()
     resume(rig)
     (waits,) = rig.submit(NewTask("chat", b"{}"))
-    task = rig.core.book.tasks[waits]
-    kept = parked(rig.core, TaskView(rig.core.book.shards[task.shard], task), task, rig.now_us)
+    task = rig.core.table.tasks[waits]
+    kept = parked(rig.core, TaskView(rig.core.table.shards[task.shard], task), task, rig.now_us)
     assert kept is not None
     assert kept[0] == "alone"
     assert encode(number) in kept[1]
@@ -313,7 +313,7 @@ def test_one_that_died_alone_says_how_long_its_process_must_live_first() -> None
     (number,) = rig.submit(NewTask("echo", b"{}"))
     for _ in range(SUSPECT_DEATHS + 1):
         rig.restart()
-    task = rig.core.book.tasks[number]
-    kept = parked(rig.core, TaskView(rig.core.book.shards[task.shard], task), task, rig.now_us)
+    task = rig.core.table.tasks[number]
+    kept = parked(rig.core, TaskView(rig.core.table.shards[task.shard], task), task, rig.now_us)
     assert kept is not None
     assert "must live for 30 s without it first" in kept[1]

@@ -54,20 +54,20 @@ class Day:
     """One history, decided by its seed."""
 
     def __init__(self, seed: int) -> None:
-        self.dice = Random(seed)
+        self.injector = Random(seed)
         self.rig = Rig([*LANES, *HANDLERS])
         self.calls: dict[AttemptRef, Call] = {}
-        self.left = self.dice.randint(5, 25)
+        self.left = self.injector.randint(5, 25)
         self.rig.step(SetLimits(None, self.limits()))
 
     def limits(self) -> list[Limit]:
-        dice = self.dice
+        injector = self.injector
         return [
-            dice.choice([
+            injector.choice([
                 Limit(on),
-                Limit(on, {"tasks": dice.randint(1, 3)}),
+                Limit(on, {"tasks": injector.randint(1, 3)}),
                 Limit(on, {"gpu": 2.0}),
-                Limit(on, rates={"requests": Rate(dice.randint(1, 4), dice.choice([0.5, 2, 10]))}),
+                Limit(on, rates={"requests": Rate(injector.randint(1, 4), injector.choice([0.5, 2, 10]))}),
                 Limit(on, rates={"tokens": Rate(5, 3)}),
                 Limit(on, learn=Learn(start=2)),
             ])
@@ -88,26 +88,26 @@ class Day:
             if not call.rests:
                 times.append((min(call.ends_us, call.stops_us or call.ends_us), partial(self.report, call)))
         if self.left:
-            times.append((self.rig.now_us + self.dice.choice([0, 1000, 100_000, 600_000]), self.submit))
+            times.append((self.rig.now_us + self.injector.choice([0, 1000, 100_000, 600_000]), self.submit))
         if wake_us is not None:
             times.append((wake_us, self.rig.step))
         return min(times, key=itemgetter(0), default=None)
 
     def submit(self) -> None:
-        dice = self.dice
+        injector = self.injector
         self.left -= 1
         self.rig.submit(*[
             NewTask(
-                dice.choice(HANDLERS).name,
+                injector.choice(HANDLERS).name,
                 b"{}",
-                priority=dice.choice([-60, 0, 60, 90]),
-                tenant=dice.choice("xyz"),
-                concurrency_key=dice.choice(["", "", "one", "two"]),
-                options=dice.choice(NEEDS),
+                priority=injector.choice([-60, 0, 60, 90]),
+                tenant=injector.choice("xyz"),
+                concurrency_key=injector.choice(["", "", "one", "two"]),
+                options=injector.choice(NEEDS),
             )
-            for _ in range(dice.randint(1, 5))
+            for _ in range(injector.randint(1, 5))
         ])  # fmt: skip
-        if dice.random() < 0.1:
+        if injector.random() < 0.1:
             self.rig.step(SetLimits(None, self.limits()))
 
     def report(self, call: Call) -> None:
@@ -115,7 +115,7 @@ class Day:
             call.stops_us, call.rests = None, True
             self.rig.step(Reported(None, [Yielded(*call.refs[0])]))
             return
-        verdict, reports = self.dice.choice(ENDS), list[Report]()
+        verdict, reports = self.injector.choice(ENDS), list[Report]()
         for ref in call.refs:
             del self.calls[ref]
             if ref in call.cancelled:
@@ -130,14 +130,14 @@ class Day:
         """Do what the core says."""
         rig, now_us = self.rig, self.rig.now_us
         for work in rig.works:
-            call = Call(work, now_us + self.dice.choice([1000, 50_000, 700_000, 5_000_000]))
+            call = Call(work, now_us + self.injector.choice([1000, 50_000, 700_000, 5_000_000]))
             self.calls.update(dict.fromkeys(call.refs, call))
         for ref in rig.cancels:
             if ref in self.calls:
                 self.calls[ref].cancelled.add(ref)
         for ref in rig.preempts:
             if ref in self.calls and self.calls[ref].work.lane != "processes":
-                self.calls[ref].stops_us = now_us + self.dice.choice([100, 20_000, 300_000])
+                self.calls[ref].stops_us = now_us + self.injector.choice([100, 20_000, 300_000])
         for resumed in rig.resumes:
             if resumed.ref in self.calls:
                 self.calls[resumed.ref].rests = False
@@ -150,6 +150,6 @@ def test_everything_ends_though_nobody_looks_again_without_a_reason(seeds: range
     for seed in seeds:
         day = Day(seed)
         day.run()
-        left = [task for task in day.rig.core.book.tasks.values() if task.state != State.PAUSED]
+        left = [task for task in day.rig.core.table.tasks.values() if task.state != State.PAUSED]
         assert left == [], f"seed {seed}"
         assert day.rig.core.executor.slots.taken() == 0, f"seed {seed}"

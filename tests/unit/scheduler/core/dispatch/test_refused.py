@@ -13,7 +13,7 @@ def test_a_refusal_costs_no_attempt_and_one_that_never_ends_does_end() -> None:
     rig = Rig()
     (number,) = rig.submit(NewTask("echo", b"{}", options=Options(max_attempts=2, backoff_max_s=0)))
     refusals = 0
-    while number in rig.core.book.tasks:
+    while number in rig.core.table.tasks:
         rig.end(Verdict.REFUSED)
         refusals += 1
         rig.now_us += int(LONGEST_REFUSED_S * 1e6)

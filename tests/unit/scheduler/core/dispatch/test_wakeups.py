@@ -158,7 +158,7 @@ def test_who_is_cancelled_while_it_waits_for_a_second_limit_no_longer_waits_for_
     _, waits = rig.submit(*[NewTask("echo", b"{}")] * 2)
     rig.end()
     rig.step(Act(None, "cancel", Scope("task", waits)))
-    assert [view.waiting for view in rig.core.executor.slots.gates.views(rig.now_us)] == [0, 0]
+    assert [view.waiting for view in rig.core.executor.slots.limiters.views(rig.now_us)] == [0, 0]
 
 
 @pytest.mark.parametrize("ordering", [Ordering(), Ordering(fair=FairShare())])

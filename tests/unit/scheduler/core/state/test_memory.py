@@ -43,8 +43,8 @@ def _sealed(rig: Rig, rows: int = 1, handler: str = "echo") -> int:
 
 def _held(rig: Rig) -> int:
     """How many entries the core has of shards and batches."""
-    book, executor = rig.core.book, rig.core.executor
-    return max(len(book.shards), len(executor.windows), len(book.batches), len(book.tasks), len(book.notes))
+    table, executor = rig.core.table, rig.core.executor
+    return max(len(table.shards), len(executor.windows), len(table.batches), len(table.tasks), len(table.notes))
 
 
 def _many_other_keys(rig: Rig) -> None:
@@ -90,7 +90,7 @@ def test_batches_that_are_cancelled_while_they_are_paused_do_not_stay() -> None:
         _act(rig, "cancel", "batch", number)
 
         assert _held(rig) <= 64 + 2
-        assert not rig.core.book.paused
+        assert not rig.core.table.paused
 
 
 def test_a_batch_that_is_taken_back_empty_does_not_stay() -> None:
@@ -98,7 +98,7 @@ def test_a_batch_that_is_taken_back_empty_does_not_stay() -> None:
     number = _open(rig)
     rig.step(AbortBatch(None, number))
 
-    assert not rig.core.book.batches
+    assert not rig.core.table.batches
 
 
 def test_a_finished_batch_that_is_replayed_in_vain_does_not_stay() -> None:
@@ -107,7 +107,7 @@ def test_a_finished_batch_that_is_replayed_in_vain_does_not_stay() -> None:
     rig.end()
 
     assert _act(rig, "replay", "batch", number) == 0
-    assert not rig.core.book.batches
+    assert not rig.core.table.batches
 
 
 def test_a_finished_batch_whose_rows_are_replayed_is_there_until_they_end() -> None:
@@ -117,9 +117,9 @@ def test_a_finished_batch_whose_rows_are_replayed_is_there_until_they_end() -> N
     _many_other_keys(rig)
 
     assert _act(rig, "replay", "batch", number) == 3
-    assert list(rig.core.book.batches) == [number]
+    assert list(rig.core.table.batches) == [number]
     assert [batch.ended[State.SUCCEEDED] for batch in rig.end().batches] == [3]
-    assert not rig.core.book.batches
+    assert not rig.core.table.batches
 
 
 def test_a_task_finds_its_shard_again_after_it_was_forgotten() -> None:
@@ -130,7 +130,7 @@ def test_a_task_finds_its_shard_again_after_it_was_forgotten() -> None:
     shards = {rig.ledger.tables.live[number].shard for number in (paused, late)}
     _many_other_keys(rig)
 
-    assert not shards <= rig.core.book.shards.keys()
+    assert not shards <= rig.core.table.shards.keys()
     assert _act(rig, "resume", "task", paused) == State.READY
     rig.now_us += 100
     rig.step()
@@ -154,12 +154,12 @@ def test_a_note_goes_with_its_task() -> None:
     (number,) = rig.submit(NewTask("echo", b"{}"))
     (work,) = rig.works
     rig.step(Reported(None, [ProgressReport(number, work.attempts[0].fence, 0.5, "half")]))
-    assert rig.core.book.notes == {number: (0.5, "half")}
+    assert rig.core.table.notes == {number: (0.5, "half")}
 
     _act(rig, "pause", "task", number)
 
-    assert not rig.core.book.tasks
-    assert not rig.core.book.notes
+    assert not rig.core.table.tasks
+    assert not rig.core.table.notes
 
 
 def test_what_left_memory_is_forgotten_although_something_is_always_asked(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -170,7 +170,7 @@ def test_what_left_memory_is_forgotten_although_something_is_always_asked(monkey
     for depth in range(200):
         # Of some there are more, so that their windows do not all run low at once.
         rig.submit(*[copy(each) for place, each in enumerate(tenants) for _ in range(1 + (place > depth))])
-    left, open_questions = rig.core.book.left, []
+    left, open_questions = rig.core.table.left, []
     ahead = rig.launch(_ends(rig, shards))
     for _ in range(150):
         # Another commit is decided and sent behind the one on its way.

@@ -62,13 +62,13 @@ class Alarm(Rig):
     def _core(self) -> Core:
         opening = self.ledger.open(self.now_us, "alarm")
         self.changes = Changes(lambda: None)
-        self.faculties = Faculties(self.changes)
+        self.component_set = Faculties(self.changes)
         for key, value in self.says.items():
-            self.faculties.state.set(key, value)
+            self.component_set.state.set(key, value)
         self.changes.clear()
-        load(self.faculties, by_component(opening.facts))
-        hub = CoreComponents(self.faculties, self.changes, LANGUAGES) if self.fires else None
-        core = assemble(opening, Ordering(), Random(1), specs=self.specs, hub=hub, recover=self.serves)
+        load(self.component_set, by_component(opening.facts))
+        components = CoreComponents(self.component_set, self.changes, LANGUAGES) if self.fires else None
+        core = assemble(opening, Ordering(), Random(1), specs=self.specs, components=components, recover=self.serves)
         core.runs.speak(Cel())
         core.wanted_triggers = self.declared
         return core

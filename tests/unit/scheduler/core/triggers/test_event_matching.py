@@ -162,7 +162,7 @@ def test_a_filter_over_many_kept_events_does_not_keep_a_core_from_resting() -> N
         send(alarm, run, number)
     alarm.end()
     assert alarm.core.wake_us() == alarm.now_us
-    alarm.core.runs.sifting.resting = True
+    alarm.core.runs.matcher.suspended = True
     assert alarm.core.wake_us() is None
     alarm.restart(1000)
     finish(alarm)

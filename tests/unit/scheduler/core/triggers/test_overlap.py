@@ -160,7 +160,7 @@ def test_cancel_running_ends_what_is_not_in_memory_also_over_a_death(monkeypatch
         alarm.emit("crowd")
     last = alarm.view().last_started
     assert last is not None
-    assert decode(last) not in alarm.core.book.tasks
+    assert decode(last) not in alarm.core.table.tasks
     # The owner dies with its commit: the one of before is told to end in the next life.
     effects = alarm.core.step([Emit(None, "e", 1)], alarm.now_us)
     assert not effects.commit.ended

@@ -75,7 +75,7 @@ def test_each_kind_of_trigger_begins_runs() -> None:
     alarm.publish(changed)
     alarm.until(alarm.now_us + 2)
     alarm.emit("e", {"n": 2})
-    alarm.faculties.state.set("k", 3)
+    alarm.component_set.state.set("k", 3)
     alarm.step()
     alarm.until(alarm.now_us + MINUTE_US)
     alarm.act("fire", "clock")
@@ -94,7 +94,7 @@ def test_a_firing_while_its_workflow_is_being_read_waits_durably_and_begins_in_o
     effects = alarm.core.step([Emit("token", "e", {"n": 1})], alarm.now_us)
     assert (len(effects.replies), effects.commit.runs) == (1, [])
     told = alarm.ledger.commit(effects.commit)
-    assert alarm.core.triggers._roster.named("t").waiting  # noqa: SLF001  # it is durable as that
+    assert alarm.core.triggers._registry.named("t").waiting  # noqa: SLF001  # it is durable as that
     effects = alarm.core.step([], alarm.now_us, told)
     assert len(effects.commit.runs) == 1
     assert next(fact for fact in effects.commit.facts if fact[0] == "trigger_waiting")[2] is None

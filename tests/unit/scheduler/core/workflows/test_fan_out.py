@@ -26,7 +26,7 @@ def begun(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     return sizes
 
 
-def fan(argument: str) -> Workflow:
+def fan_out(argument: str) -> Workflow:
     flow = Workflow("fan", input={"x": {"type": "array"}})
     flow.step("each", handler="echo", foreach="input.x", args={"v": argument})
     return flow
@@ -42,8 +42,8 @@ def choices(count: int) -> Workflow:
 @pytest.mark.parametrize(
     "flow, given, count",
     [
-        (fan("${input.x.exists(x, x == item)}"), NUMBERS, 500),
-        (fan("${input.x}"), ["x" * 1000] * 200, 200),
+        (fan_out("${input.x.exists(x, x == item)}"), NUMBERS, 500),
+        (fan_out("${input.x}"), ["x" * 1000] * 200, 200),
         (choices(100), NUMBERS, 100),
     ],
     ids=["expressions of items", "large arguments", "conditions"],
@@ -60,7 +60,7 @@ def test_what_is_dear_to_begin_begins_a_few_in_each_step(
 
 def test_other_work_begins_between_the_items_of_a_dear_fan_out(begun: list[int]) -> None:
     alarm = Alarm()
-    alarm.start(fan("${input.x.exists(x, x == item)}"), {"x": NUMBERS})
+    alarm.start(fan_out("${input.x.exists(x, x == item)}"), {"x": NUMBERS})
     alarm.submit(NewTask("echo", b"{}"))
     assert {} in alarm.started()
     assert sum(begun) < len(NUMBERS)
@@ -68,5 +68,5 @@ def test_other_work_begins_between_the_items_of_a_dear_fan_out(begun: list[int])
 
 def test_cheap_items_begin_at_once(begun: list[int]) -> None:
     alarm = Alarm()
-    alarm.start(fan("${item}"), {"x": NUMBERS})
+    alarm.start(fan_out("${item}"), {"x": NUMBERS})
     assert max(begun) == len(NUMBERS)
