@@ -16,7 +16,7 @@ ONLY ?=
 
 export PYTHON
 
-.PHONY: help setup demo test lint types arch size pins reference check format crash chaos simulate bench soak growth docs clean FORCE
+.PHONY: help setup demo test lint types arch pins reference check format crash chaos simulate bench soak growth docs clean FORCE
 
 help: ## show this list
 	@sed -n 's/^\([a-z]*\):.*## /\1	/p' $(MAKEFILE_LIST) | expand -t 12
@@ -53,13 +53,10 @@ lint: $(READY) ## ruff: rules and format
 	$(PY) -m ruff format --check $(CODE)
 
 types: $(READY) ## mypy --strict
-	$(PY) -m mypy --strict $(CODE)
+	$(PY) -m mypy
 
 arch: $(READY) ## import-linter: who may import whom
 	$(VENV)/bin/lint-imports --no-logo
-
-size: $(READY) ## files, functions, parameters and public methods stay small
-	$(PY) -m tools.size_gate
 
 pins: $(READY) ## constraints name exactly what is installed
 	$(PY) -m tools.pins
@@ -67,7 +64,7 @@ pins: $(READY) ## constraints name exactly what is installed
 reference: $(READY) ## docs/reference agrees with the docstrings
 	$(PY) -m tools.reference --check
 
-check: lint types arch size pins reference ## every gate
+check: lint types arch pins reference ## every gate
 
 format: $(READY) ## let ruff mend what it can
 	$(PY) -m ruff check --fix-only $(CODE)

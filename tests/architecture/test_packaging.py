@@ -1,0 +1,91 @@
+"""The package declares what it imports, the pins match the environment, and the wheel is complete."""
+
+from __future__ import annotations
+
+import ast
+import subprocess
+import sys
+import tomllib
+import zipfile
+from importlib import metadata
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+from tests.architecture.modules import ROOT
+from tools import pins
+
+
+def imported_roots(path: Path) -> set[str]:
+    roots = set()
+    for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+        if isinstance(node, ast.Import):
+            roots |= {alias.name.partition(".")[0] for alias in node.names}
+        elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
+            roots.add(node.module.partition(".")[0])
+    return roots
+
+
+def test_the_package_imports_only_what_it_declares() -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+    adapters = (extra for name, extra in project["optional-dependencies"].items() if name not in ("test", "dev"))
+    listed = [*project["dependencies"], *(text for extra in adapters for text in extra)]
+    declared = {canonicalize_name(Requirement(text).name) for text in listed}
+    distributions = metadata.packages_distributions()
+    foreign = {
+        root: path.relative_to(ROOT).as_posix()
+        for path in (ROOT / "src").rglob("*.py")
+        for root in imported_roots(path) - {"wsaios"} - sys.stdlib_module_names
+    }
+    undeclared = {
+        root: at
+        for root, at in foreign.items()
+        if declared.isdisjoint(canonicalize_name(name) for name in distributions.get(root, []))
+    }
+    assert "msgspec" in foreign
+    assert not undeclared
+
+
+def test_pins_agree_with_what_is_installed() -> None:
+    installed, reachable = pins.resolve(ROOT / "pyproject.toml")
+    pinned, problems = pins.read_pins(pins.VERSIONS.read_text(encoding="utf-8"))
+    assert problems + pins.compare(pinned, installed, reachable) == []
+
+
+def test_differences_between_pins_and_environment_are_named() -> None:
+    told = pins.compare({"a": "1", "old": "3"}, {"a": "2", "new": "1"}, {"a", "new"})
+    assert [line.partition(";")[0] for line in told] == [
+        "a: 2 is installed, 1 is pinned",
+        "new: 1 is installed, no version is pinned",
+        "old: pinned, but nothing needs it",
+    ]
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["numpy>=2", "numpy", "--index-url https://example.org/simple", "numpy @ file:///tmp/numpy.whl", "torch==2.9.0"],
+)
+def test_only_exact_wanted_versions_may_stand_among_the_pins(line: str) -> None:
+    pinned, problems = pins.read_pins(f"# versions\n{line}\nrich==15.0.0\n")
+    assert pinned == {"rich": "15.0.0"}
+    assert len(problems) == 1
+    assert "line 2" in problems[0]
+
+
+def test_constraint_files_hold_no_address() -> None:
+    texts = {path.name: path.read_text(encoding="utf-8") for path in (ROOT / "constraints").glob("*.txt")}
+    assert set(texts) == {"versions.txt", "peers.txt"}
+    assert not [name for name, text in texts.items() if "://" in text or "index-url" in text]
+
+
+def test_the_wheel_holds_every_file_of_the_package(tmp_path: Path) -> None:
+    command = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(tmp_path)]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=100)
+    assert done.returncode == 0, done.stderr
+    (wheel,) = tmp_path.glob("wsaios-*.whl")
+    held = {name for name in zipfile.ZipFile(wheel).namelist() if name.startswith("wsaios/")}
+    files = (path for path in (ROOT / "src" / "wsaios").rglob("*") if path.is_file() and path.suffix != ".pyc")
+    assert held == {path.relative_to(ROOT / "src").as_posix() for path in files}
+    assert "wsaios/py.typed" in held
