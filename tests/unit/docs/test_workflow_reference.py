@@ -28,9 +28,9 @@ def words(text: str) -> set[str]:
 
 
 def test_tables_have_the_fields_of_the_schema() -> None:
-    assert first_column("The workflow") == set(SCHEMA["properties"])
-    assert first_column("A step") == set(SCHEMA["$defs"]["step"]["properties"])
-    assert words(section("A step")) >= {
+    assert first_column("Workflow fields") == set(SCHEMA["properties"])
+    assert first_column("Step fields") == set(SCHEMA["$defs"]["step"]["properties"])
+    assert words(section("Step fields")) >= {
         *SCHEMA["$defs"]["http"]["properties"],
         *SCHEMA["$defs"]["wait_for"]["properties"],
     }
@@ -41,7 +41,7 @@ def test_names_functions_and_bounds_are_those_of_the_code() -> None:
     names = first_column("Expressions")
     assert {name for name in names if name.startswith("run.")} == {f"run.{each}" for each in RUN_FIELDS}
     assert {name.rpartition(".")[2] for name in names if name.startswith("steps.")} == set(STEP_FIELDS)
-    functions = section("Expressions").split("Functions: ")[1].split(". No type")[0]
+    functions = section("Expressions").split("Functions: ")[1].split("\n\n")[0]
     assert words(functions) | {"has"} == FUNCTIONS
     assert f"{MAX_LENGTH:,} characters, {MAX_MACROS} macros and {MAX_NESTING}" in TEXT
     bounds = f"{yaml_text.MAX_BYTES >> 20} MiB, {yaml_text.MAX_VALUES:,} values and {yaml_text.MAX_DEPTH} levels"

@@ -1,20 +1,17 @@
-"""The workflow of the README runs on the docstrings of this Python, with the model."""
+"""The near-duplicates workflow of docs/how-to/run-a-workflow.md runs with the real model."""
 
 import json
 import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
-from tests.acceptance.docs.documents import ROOT, blocks
+from tests.acceptance.docs.documents import DOCS, blocks
 from tests.integration.weights import required_weights
 
 
-@pytest.mark.parametrize("readme", ["README.md", "README.zh-CN.md"])
-def test_the_workflow_of_the_readme_finds_what_says_nearly_the_same(readme: str, tmp_path: Path) -> None:
+def test_the_documented_workflow_finds_near_duplicates(tmp_path: Path) -> None:
     required_weights()
-    for block in blocks(ROOT / readme):
+    for block in blocks(DOCS / "how-to" / "run-a-workflow.md"):
         if block.file.startswith("near."):
             (tmp_path / block.file).write_text(block.text, encoding="utf-8")
     command = [sys.executable, "-m", "wsaios", "workflow", "run", "near.yaml", "--json"]
