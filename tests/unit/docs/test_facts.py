@@ -32,6 +32,11 @@ def text(name: str) -> str:
     return (DOCS / name).read_text(encoding="utf-8")
 
 
+def prose(name: str) -> str:
+    """Return the page on one line, so that a phrase is found wherever its lines break."""
+    return " ".join(text(name).split())
+
+
 def rows(page: str, head: str) -> list[list[str]]:
     """The cells of the table under this first heading cell."""
     table = page.split(f"\n| {head} |", 1)[1].split("\n\n", 1)[0]
@@ -68,7 +73,7 @@ def test_the_members_of_a_context_are_all_there(handler: str) -> None:
 
 
 def test_the_bound_on_waiting_is_the_one_of_the_policy() -> None:
-    page = text("explanation/order.md")
+    page = prose("explanation/order.md")
     bound_s = Priority().longest_wait_us() // 1_000_000
     each_s = int(Priority().point_s)
     hours, rest = divmod(bound_s, 3600)
@@ -78,7 +83,7 @@ def test_the_bound_on_waiting_is_the_one_of_the_policy() -> None:
 
 
 def test_windows_and_lanes_have_the_sizes_that_are_told() -> None:
-    page = text("explanation/order.md")
+    page = prose("explanation/order.md")
     assert f"up to {ROOM:,} rows" in page
     assert f"({ROWS_IN_MEMORY:,} together" in page
     slots = {lane.name: lane.slots for lane in LANES}
@@ -95,19 +100,19 @@ def test_the_tables_of_the_ledger_are_all_described() -> None:
 
 
 def test_times_and_bounds_are_those_of_the_code() -> None:
-    ledger, crash, promise = (
-        text(name) for name in ("explanation/ledger.md", "how-to/survive-a-crash.md", "explanation/promise.md")
+    ledger, crash, guarantees = (
+        prose(name) for name in ("explanation/ledger.md", "how-to/survive-a-crash.md", "explanation/guarantees.md")
     )
     assert f"the retention time ({RETENTION_S / DAY_S:g} days)" in ledger
     assert f"its window of {IDEMPOTENCY_WINDOW_S / DAY_S:g} days" in ledger
     assert f"a history of more than {HISTORY_KEPT}" in ledger
-    assert f"stand for {IDEMPOTENCY_WINDOW_S / DAY_S:g} days" in crash
+    assert f"valid for {IDEMPOTENCY_WINDOW_S / DAY_S:g} days" in crash
     assert f"`grace_s` ({GRACE_S:g}) seconds" in crash
-    assert f"`retry_s` ({RETRY_S:g}) seconds" in text("how-to/use-another-process.md")
+    assert f"`retry_s` ({RETRY_S:g}) seconds" in prose("how-to/use-another-process.md")
     assert MAX_RESULT_BYTES == MAX_PAYLOAD_BYTES == 1 << 20
-    assert "JSON of at most 1 MiB" in promise
+    assert "JSON of at most 1 MiB" in guarantees
     assert POISON_LOSSES == SUSPECT_DEATHS == 3
-    assert "When three workers have died" in text("explanation/states.md")
+    assert "When three workers have died" in prose("explanation/states.md")
 
 
 def test_public_names_that_are_mentioned_exist() -> None:
