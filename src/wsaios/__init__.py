@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from wsaios.bootstrap import Settings
+    from wsaios.bootstrap.settings import Settings
     from wsaios.engines.invoke.context import Context
     from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
     from wsaios.kernel import errors
@@ -90,7 +90,7 @@ _PLACES = {
     "Run": "wsaios.sdk.handles",
     "RunView": "wsaios.kernel.views",
     "Scheduler": "wsaios.sdk.embedded.scheduler",
-    "Settings": "wsaios.bootstrap",
+    "Settings": "wsaios.bootstrap.settings",
     "Stage": "wsaios.kernel.stage",
     "StateStore": "wsaios.sdk.embedded.components",
     "Status": "wsaios.kernel.views",

@@ -45,7 +45,7 @@ def work(
 
 
 async def _work(handlers: list[str], lane: str | None, folder: str | None, ledger: str | None) -> None:
-    from wsaios.bootstrap import Settings
+    from wsaios.bootstrap.settings import Settings
     from wsaios.ledger.location import locate
     from wsaios.sdk.embedded.scheduler import Scheduler
     from wsaios.sdk.handler_import import import_function

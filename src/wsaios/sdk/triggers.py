@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import Any, Final, Protocol, TypeVar
 
 from wsaios.api import requests as ask
-from wsaios.bootstrap import LANGUAGES
+from wsaios.bootstrap.wiring import LANGUAGES
 from wsaios.kernel.errors import InvalidInput, NotRunning, Unacknowledged
 from wsaios.kernel.trigger import OnCron, OnTime, TriggerSpec, TriggerVerb, TriggerView
 from wsaios.kernel.views import moment

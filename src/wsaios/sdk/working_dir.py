@@ -5,7 +5,9 @@ from pathlib import Path
 
 import msgspec
 
-from wsaios.bootstrap import Settings, lanes_of, ledger_url
+from wsaios.bootstrap.lanes import lanes_of
+from wsaios.bootstrap.ledgers import ledger_url
+from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.task import LaneSpec, Processes
 from wsaios.ledger.location import locate
 

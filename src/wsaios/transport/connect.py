@@ -3,7 +3,7 @@
 from typing import Any, Protocol, cast
 
 from wsaios.api.requests import BatchOpen
-from wsaios.bootstrap import Wiring
+from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import Batch
 from wsaios.ledger.location import locate

@@ -8,7 +8,8 @@ from typing import Any, Literal, NamedTuple
 
 from wsaios.api.dispatcher import Dispatcher
 from wsaios.api.requests import A, ActOn, LimitBy, ListTriggers, OrderBy, Request, Responder, SignalOn, TriggerAct
-from wsaios.bootstrap import Settings, Wiring
+from wsaios.bootstrap.settings import Settings
+from wsaios.bootstrap.wiring import Wiring
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.kernel.errors import LedgerUnavailable, NoOwner, NotRunning, WsaiosError
 from wsaios.ledger.location import locate

@@ -12,7 +12,8 @@ import pytest
 
 from tests.acceptance.callbacks.program import TASKS
 from tests.integration.callbacks.receiver import SECRET, Receiver, Told
-from wsaios.bootstrap import Settings, ledger_of
+from wsaios.bootstrap.ledgers import ledger_of
+from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.ids import decode
 from wsaios.ports.ledger import ById
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from tests.acceptance.chaos.client import LONG, now_us
 from tests.acceptance.crash.lines import Lines
 from wsaios import Scheduler
-from wsaios.bootstrap import Settings
+from wsaios.bootstrap.settings import Settings
 
 
 def main(url: str, folder: Path) -> None:

@@ -10,7 +10,7 @@ import signal
 import sys
 
 from wsaios import Scheduler
-from wsaios.bootstrap import Settings
+from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import WsaiosError
 
 LEASE_S = 2.0

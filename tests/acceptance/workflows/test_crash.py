@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.workflows.program import ITEMS, flow
-from wsaios.bootstrap import Settings, ledger_of
+from wsaios.bootstrap.ledgers import ledger_of
+from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.kernel.run import WHOLE
 from wsaios.ports.ledger import RunsBefore, StepsOf

@@ -8,7 +8,8 @@ import apsw
 import msgspec
 
 from tests.conformance.ledger.desk import NOW_US, Desk, batch, body, outcome, shard, task
-from wsaios.bootstrap import Settings, ledger_of
+from wsaios.bootstrap.ledgers import ledger_of
+from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, Task

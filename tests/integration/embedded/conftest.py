@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from wsaios import Context, LaneSpec, Scheduler, Settings, policies
-from wsaios.bootstrap import SystemClock
+from wsaios.bootstrap.clock import SystemClock
 
 QUICK = policies.Mlfq(quanta_ms=(2.0, 4.0, 8.0), boost_s=60.0)
 

@@ -10,7 +10,7 @@ import pytest
 
 from tests.integration.embedded.conftest import Gate
 from wsaios import Scheduler, errors
-from wsaios.bootstrap import Settings
+from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.task import Batch, NewTask
 from wsaios.ports.events import OpenBatch, SealBatch, StageRows, Submit
 from wsaios.ports.ledger import Commit, Committed

@@ -15,7 +15,7 @@ from tests.integration.copying.victim import Deaf
 from tests.integration.embedded.conftest import Gate
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Client, Scheduler
-from wsaios.bootstrap import Settings
+from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, MissingExtra, Unacknowledged, UnknownTask
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.sdk.admin.copy import copy

@@ -15,7 +15,7 @@ import pytest
 
 from tests.integration.workflows.conftest import Site, states
 from wsaios import Workflow
-from wsaios.bootstrap import HttpHandler
+from wsaios.bootstrap.http_handler import HttpHandler
 from wsaios.kernel.errors import RunFailed
 
 SOON = 20.0

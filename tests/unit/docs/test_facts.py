@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 import wsaios
-from wsaios.bootstrap import GRACE_S, LANES
+from wsaios.bootstrap.lanes import LANES
+from wsaios.bootstrap.settings import GRACE_S
 from wsaios.components.executor.ready_index import ROOM, ROWS_IN_MEMORY
 from wsaios.engines.local.engine import MAX_RESULT_BYTES
 from wsaios.kernel.policy import Priority

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from wsaios.bootstrap import CEL_PIECE_STEPS, CEL_STEPS
+from wsaios.bootstrap.wiring import CEL_PIECE_STEPS, CEL_STEPS
 from wsaios.expressions import Cel
 from wsaios.expressions.cost import MAX_LENGTH, MAX_MACROS, Cost, weigh
 from wsaios.expressions.scan import scan

@@ -114,7 +114,7 @@ def next_times(
     as_json: JsonOption = False,
 ) -> None:
     """Show the next times of a trigger, or of an expression that is to become one."""
-    from wsaios.bootstrap import LANGUAGES
+    from wsaios.bootstrap.wiring import LANGUAGES
     from wsaios.cli.trigger.views import time_lines
     from wsaios.kernel.errors import InvalidInput
     from wsaios.kernel.trigger import OnCron

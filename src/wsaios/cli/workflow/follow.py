@@ -10,7 +10,7 @@ from typing import Any, Final, NoReturn, Protocol, TypeVar
 
 import typer
 
-from wsaios.bootstrap import Settings
+from wsaios.bootstrap.settings import Settings
 from wsaios.cli.connect import heed_owner
 from wsaios.cli.errors import told
 from wsaios.cli.exit_codes import OK, SOME_FAILED

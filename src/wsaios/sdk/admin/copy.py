@@ -1,6 +1,6 @@
 """Moving a project from one ledger to another, on either database."""
 
-from wsaios.bootstrap import ledger_url
+from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.ledger.copying import WHO, Copied, CopyListener
 from wsaios.ledger.copying import copy as copied

@@ -14,7 +14,8 @@ from typing import Any, Final, cast
 import apsw
 import msgspec
 
-from wsaios.bootstrap import Settings, ledger_of, ledger_url
+from wsaios.bootstrap.ledgers import ledger_of, ledger_url
+from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, WsaiosError
 from wsaios.kernel.version import __version__
 from wsaios.kernel.views import Overview, amount

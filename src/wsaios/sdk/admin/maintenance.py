@@ -6,7 +6,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from wsaios.bootstrap import Settings, SystemClock, ledger_of, ledger_url
+from wsaios.bootstrap.clock import SystemClock
+from wsaios.bootstrap.ledgers import ledger_of, ledger_url
+from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, LedgerUnavailable, NotPossible
 from wsaios.kernel.views import amount
 from wsaios.ledger.location import Location, locate

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Final
 
-from wsaios.bootstrap import Wiring
+from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import IdRange, decode, encode
 from wsaios.kernel.limit import EACH, Limit

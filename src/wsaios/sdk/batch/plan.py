@@ -6,7 +6,9 @@ from typing import Any
 
 import msgspec
 
-from wsaios.bootstrap import Settings, check_lane, lanes_of, spec_of
+from wsaios.bootstrap.handlers import check_lane, spec_of
+from wsaios.bootstrap.lanes import lanes_of
+from wsaios.bootstrap.settings import Settings
 from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.models import resolve
 from wsaios.kernel.errors import InvalidInput

@@ -5,7 +5,8 @@ import time
 from collections.abc import Iterator, Mapping
 from typing import Final, Literal, Protocol
 
-from wsaios.bootstrap import GRACE_S, Settings, Wiring
+from wsaios.bootstrap.settings import GRACE_S, Settings
+from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import Interrupted, LedgerBroken, LedgerUnavailable, Unacknowledged
 from wsaios.kernel.ids import IdRange, decode, encode, walk
 from wsaios.kernel.states import State

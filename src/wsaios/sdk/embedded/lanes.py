@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from wsaios.bootstrap import MAX_SLOTS
+from wsaios.bootstrap.lanes import MAX_SLOTS
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import LaneSpec
 from wsaios.planning.calls import name as text

@@ -9,7 +9,7 @@ from types import TracebackType
 from typing import Any, Final, Self
 from weakref import WeakSet
 
-from wsaios.bootstrap import Wiring
+from wsaios.bootstrap.wiring import Wiring
 from wsaios.engines.local.slot_release import CALL
 from wsaios.sdk.embedded.loop_binding import LoopBinding
 from wsaios.sdk.embedded.signals import Signals, end_by_sigterm

@@ -4,7 +4,7 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from wsaios.bootstrap import Wiring
+from wsaios.bootstrap.wiring import Wiring
 from wsaios.scheduler.runtime.prune import retention_of
 from wsaios.sdk.definitions import HandlerResolver, recall_triggers
 from wsaios.sdk.triggers import Declarations

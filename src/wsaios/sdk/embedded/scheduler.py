@@ -8,19 +8,12 @@ from typing import Any, Final, TypeVar, cast
 
 import msgspec
 
-from wsaios.bootstrap import (
-    CALLBACK_LANE,
-    GRACE_S,
-    HttpHandler,
-    Settings,
-    Wiring,
-    allows_private,
-    check_lane,
-    check_preemptible,
-    check_replaced,
-    ledger_url,
-    spec_of,
-)
+from wsaios.bootstrap.handlers import check_lane, check_preemptible, check_replaced, spec_of
+from wsaios.bootstrap.http_handler import HttpHandler
+from wsaios.bootstrap.lanes import CALLBACK_LANE
+from wsaios.bootstrap.ledgers import ledger_url
+from wsaios.bootstrap.settings import GRACE_S, Settings, allows_private
+from wsaios.bootstrap.wiring import Wiring
 from wsaios.components.goals import GoalQueue
 from wsaios.components.optimizer import ParamOptimizer
 from wsaios.components.relations import RelationStore

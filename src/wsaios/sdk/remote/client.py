@@ -11,7 +11,7 @@ from typing import Any, Final, Self
 import msgspec
 
 from wsaios.api import requests as ask
-from wsaios.bootstrap import ledger_url
+from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput, NotPossible
 from wsaios.kernel.ids import encode

@@ -6,7 +6,8 @@ from typing import Any, cast
 
 import msgspec
 
-from wsaios.bootstrap import Settings, ledger_of, ledger_url
+from wsaios.bootstrap.ledgers import ledger_of, ledger_url
+from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import LedgerOwned
 from wsaios.ledger.location import locate
 from wsaios.ledger.ownership import Holder

@@ -48,7 +48,8 @@ from wsaios.api.requests import (
     sent_again,
     written,
 )
-from wsaios.bootstrap import SystemClock, Wiring
+from wsaios.bootstrap.clock import SystemClock
+from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, LedgerUnavailable, NoOwner, NotRunning, WsaiosError
 from wsaios.ledger.location import locate

@@ -11,7 +11,7 @@ import msgspec
 from wsaios.api.dispatcher import Dispatcher
 from wsaios.api.errors import fault_of
 from wsaios.api.requests import AnyRequest, Done, Failed, StatusOf, WhyOf
-from wsaios.bootstrap import Wiring
+from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import Fenced, LedgerUnavailable, NotPossible, NotRunning, WrongVersion, WsaiosError
 from wsaios.kernel.ids import encode
 from wsaios.kernel.states import State

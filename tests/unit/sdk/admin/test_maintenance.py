@@ -10,7 +10,8 @@ import pytest
 
 from tests.conformance.ledger.desk import NOW_US, Desk, batch, outcome, shard, task
 from tests.servers.postgres import PostgresServer, programs
-from wsaios.bootstrap import Settings, ledger_of
+from wsaios.bootstrap.ledgers import ledger_of
+from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NotPossible
 from wsaios.kernel.states import ENDED
 from wsaios.ports.ledger import ById, EndedAfter

@@ -4,8 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from wsaios import bootstrap
-from wsaios.bootstrap import SystemClock
+from wsaios.bootstrap.clock import SystemClock
 
 S = 1_000_000_000
 HOUR_US = 3_600_000_000
@@ -16,7 +15,7 @@ def machine(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
     """The clocks of a machine, in seconds."""
     at = SimpleNamespace(steady=50, wall=1_000_000)
     clocks = SimpleNamespace(monotonic_ns=lambda: at.steady * S, time_ns=lambda: at.wall * S)
-    monkeypatch.setattr(bootstrap, "time", clocks)
+    monkeypatch.setattr("wsaios.bootstrap.clock.time", clocks)
     return at
 
 

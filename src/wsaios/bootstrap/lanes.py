@@ -1,0 +1,90 @@
+"""The default lanes, and validation of configured ones."""
+
+import os
+from pathlib import Path
+from typing import Final, get_args
+
+from wsaios.bootstrap.settings import MAX_LIMIT, Settings, callback_keys
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.task import LaneKind, LaneSpec, Processes
+from wsaios.planning.calls import amounts_of, seconds, whole
+from wsaios.planning.limits import kept_slots
+
+CALLBACK_LANE: Final = "callback"
+LANES: Final = (LaneSpec("default", 1000, "async"), LaneSpec("thread", 32, "thread"))
+MAX_SLOTS: Final = 100_000
+MAX_NICE: Final = 19
+MIN_IMPORT_S: Final = 0.01
+
+
+def lanes_of(settings: Settings) -> dict[str, LaneSpec]:
+    """All lanes by name.
+
+    Raises:
+        InvalidInput: one of them has no slots, a kind that there is not, or another kind than its name stands for.
+    """
+    given = [*LANES, LaneSpec("process", len(usable_cpus()), "process")]
+    if callback_keys(settings):
+        # One of their own, so that they neither wait behind other work nor keep it waiting. Each call holds a
+        # connection, and many systems let a process have 1,024 files and connections.
+        given.append(LaneSpec(CALLBACK_LANE, 500, "async"))
+    fixed = {lane.name: lane.kind for lane in given}
+    for lane in settings.lanes:
+        field = f"lanes[{lane.name!r}]"
+        whole(f"{field}.slots", lane.slots, 1, MAX_SLOTS)
+        if lane.kind not in get_args(LaneKind):
+            raise InvalidInput(
+                f"{field}.kind", f"must be one of {', '.join(get_args(LaneKind))}, not {lane.kind!r:.80}"
+            )
+        if lane.kind != fixed.get(lane.name, lane.kind):
+            reason = f"must be {fixed[lane.name]!r}, handlers that name no lane rely on it; give the lane another name"
+            raise InvalidInput(f"{field}.kind", reason)
+        _check_processes(field, lane)
+        kept_slots(f"{field}.reserved", lane.reserved, lane.slots)
+        if any(lane.reserved.values()) and _lacks_workers(lane):
+            reason = "needs a worker for each slot, at once; leave out processes.count and wait_s, or raise least"
+            raise InvalidInput(f"{field}.reserved", reason)
+        amounts_of(f"{field}.resources", lane.resources)
+    return {lane.name: lane for lane in (*given, *settings.lanes)}
+
+
+def _lacks_workers(lane: LaneSpec) -> bool:
+    """Whether a call that has a slot may wait for others to leave a process."""
+    options = lane.processes
+    return (options.least if options.wait_s else options.count or lane.slots) < lane.slots
+
+
+def usable_cpus() -> set[int]:
+    """The processors that this process may use."""
+    if hasattr(os, "sched_getaffinity"):
+        return os.sched_getaffinity(0)
+    return set(range(os.cpu_count() or 1))
+
+
+def _check_processes(field: str, lane: LaneSpec) -> None:
+    field, options = f"{field}.processes", lane.processes
+    if not isinstance(options, Processes):
+        raise InvalidInput(field, f"must be Processes(…), not {options!r:.80}")
+    if lane.kind != "process" and options != Processes():
+        raise InvalidInput(field, f"a lane of kind {lane.kind!r} has none; use kind 'process'")
+    if options.count is not None:
+        whole(f"{field}.count", options.count, 1, lane.slots)
+    whole(f"{field}.max_tasks", options.max_tasks, 0, MAX_LIMIT)
+    whole(f"{field}.max_mib", options.max_mib, 0, MAX_LIMIT)
+    whole(f"{field}.nice", options.nice, 0, MAX_NICE)
+    whole(f"{field}.least", options.least, 0, options.count or lane.slots)
+    seconds(f"{field}.idle_s", options.idle_s, 0.0, 86_400.0)
+    seconds(f"{field}.wait_s", options.wait_s, 0.0, 3600.0)
+    whole(f"{field}.backlog", options.backlog, 0, lane.slots - 1)
+    if type(options.utilisation) not in {int, float} or not 0 <= options.utilisation < 1:
+        raise InvalidInput(f"{field}.utilisation", f"must be from 0 to below 1, not {options.utilisation!r:.80}")
+    for name, needed in (("backlog", "wait_s"), ("utilisation", "idle_s")):
+        if getattr(options, name) and not getattr(options, needed):
+            raise InvalidInput(f"{field}.{name}", f"has no effect without {needed}; set that as well")
+    seconds(f"{field}.import_s", options.import_s, MIN_IMPORT_S, 3600.0)
+    if options.folder is not None and not Path(str(options.folder)).is_absolute():
+        raise InvalidInput(f"{field}.folder", f"must be an absolute path, not {options.folder!r:.80}")
+    missing = set(options.cpus) - usable_cpus()
+    if missing:
+        usable = ", ".join(map(str, sorted(usable_cpus())))
+        raise InvalidInput(f"{field}.cpus", f"there is no processor {min(missing)!r} to use; there are {usable}")

@@ -1,0 +1,184 @@
+"""Assembly of one scheduler from its adapters and components."""
+
+import os
+import random
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Final, cast
+from zoneinfo import ZoneInfo
+
+import msgspec
+
+from wsaios.bootstrap.clock import SystemClock
+from wsaios.bootstrap.interpreter import TUNING
+from wsaios.bootstrap.lanes import lanes_of
+from wsaios.bootstrap.ledgers import LazyReads, ledger_of
+from wsaios.bootstrap.log import StderrLog
+from wsaios.bootstrap.settings import Settings, callback_keys, check_settings
+from wsaios.components.goals import GoalQueue
+from wsaios.components.optimizer import ParamOptimizer
+from wsaios.components.relations import RelationStore
+from wsaios.components.rules import RuleEngine
+from wsaios.components.state import StateStore
+from wsaios.engines.invoke.handlers import Handlers
+from wsaios.engines.local.engine import LocalEngine
+from wsaios.engines.local.process.function_ref import refuse_while_loading
+from wsaios.expressions import Cel
+from wsaios.kernel.policy import Ordering
+from wsaios.kernel.task import HandlerSpec, LaneSpec
+from wsaios.kernel.trigger import TriggerParsers, TriggerSpec
+from wsaios.ledger.failpoint_exit import from_environment
+from wsaios.planning.ordering import ordering_of
+from wsaios.ports.components import Changes, CoreComponents, by_component, load
+from wsaios.ports.events import HandlerRegistered
+from wsaios.ports.ledger import RecoveryState
+from wsaios.scheduler.core.assemble import assemble
+from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.core.dispatch.limits import unlike
+from wsaios.scheduler.core.dispatch.reorder import ORDER
+from wsaios.scheduler.runtime.call_thread import CallThread
+from wsaios.scheduler.runtime.lifecycle import Lifecycle
+from wsaios.scheduler.runtime.loop import Log, Loop
+from wsaios.scheduler.runtime.prune import Pruning
+from wsaios.scheduler.runtime.state_watchers import StateWatchers
+from wsaios.scheduler.service.inspect import Read
+from wsaios.scheduler.service.service import Service
+
+LANGUAGES: Final = TriggerParsers(ZoneInfo, Cel())
+CEL_STEPS: Final = 1_000_000
+"""How much an expression of a run may cost: about 50 ms, in which nothing else is decided."""
+CEL_PIECE_STEPS: Final = 20_000_000
+"""The same of ``map`` and ``filter`` over a long list: about a second."""
+_BEHIND_S: Final = 60.0
+
+
+class DefaultComponents:
+    """The five components that the hub asks, all saying their changes to one sink."""
+
+    def __init__(self, changes: Changes, state_watchers: StateWatchers) -> None:
+        self.goals = GoalQueue(sink=changes)
+        self.state = StateStore(sink=changes, notify=state_watchers)
+        self.relations = RelationStore(sink=changes)
+        self.rules = RuleEngine()
+        self.optimizer = ParamOptimizer(sink=changes)
+
+
+class Wiring:
+    """One scheduler, wired."""
+
+    def __init__(self, url: str, settings: Settings, handlers: Handlers, specs: Mapping[str, HandlerSpec]) -> None:
+        """`specs` may grow until `start`; later ones go in by `know`."""
+        check_settings(settings)
+        self.settings = settings
+        self.clock = SystemClock()
+        self.log: Log = StderrLog()
+        self._specs = specs
+        lanes = lanes_of(settings)
+        self.lanes: dict[str, LaneSpec] = {} if settings.only_client else lanes
+        self.failpoint = failpoint = from_environment(os.environ.get("WSAIOS_FAILPOINT"))
+        self.ledger = ledger_of(url, settings, failpoint)
+        self.engine = LocalEngine(handlers, self.lanes, now_us=self.clock.now_us, warn=self.log.warning)
+        self.state_watchers = StateWatchers(self._watcher_failed)
+        self.loop = Loop(
+            self.ledger,
+            self.engine,
+            self.clock,
+            self._core,
+            log=self.log,
+            failpoint=failpoint,
+            state_watchers=self.state_watchers,
+        )
+        self.changes = Changes(self.loop.wake, self.clock.now_us)
+        self.components = DefaultComponents(self.changes, self.state_watchers)
+        self.reader = reader = CallThread("wsaios-reader")
+        self._reads = reads = cast("Any", LazyReads(self.ledger))
+        read: Read = reader.call
+        self.service = Service(self.loop, reads, read, self.clock, settings.limits, LANGUAGES)
+        self.service.workflows.language = Cel()
+        self.service.specs = specs
+        self.callback_keys = callback_keys(settings)
+        # Who only takes work in need not have the secret: the scheduler that runs it signs.
+        self.service.workflows.signs = settings.only_client or bool(self.callback_keys)
+        self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log)
+        self.lifecycle = Lifecycle(self.loop, self.engine, reader, self.pruning, settings.grace_s)
+        self._language = Cel(CEL_STEPS, CEL_PIECE_STEPS)
+        self._rng = random.Random()  # noqa: S311  # jitter, no secret
+        self._tuned = False
+        self._loaded = False
+        self._declared: Sequence[TriggerSpec] = ()
+
+    async def start(self, who: str, declared: Sequence[TriggerSpec] = ()) -> RecoveryState:
+        """Own the ledger and begin, with the triggers that the code has `declared`; also again after `stop`."""
+        refuse_while_loading()
+        self._declared = declared
+        self._reads.renew()
+        opening = await self.lifecycle.start(who)
+        TUNING.enter()
+        self._tuned = True
+        return opening
+
+    async def stop(self, closing: Callable[[], None] = lambda: None) -> None:
+        """End in good order; `closing` as in `Lifecycle.stop`."""
+        await self.lifecycle.stop(closing)
+        self.state_watchers.stop()
+        if self._tuned:
+            self._tuned = False
+            TUNING.leave()
+
+    def know(self, spec: HandlerSpec) -> None:
+        """Make a handler known to the running core."""
+        if self.loop.core is not None:
+            self.loop.post(HandlerRegistered(spec))
+
+    def load(self, facts: Iterable[tuple[str, str, object]]) -> None:
+        """Give the components what the ledger has of them, and over it what was said here and is not in it yet."""
+        loaded = by_component(facts)
+        if self._loaded:
+            self.changes.put_over(loaded)
+        else:
+            # What was said before the first time they say again themselves.
+            self.changes.clear()
+        self._loaded = True
+        load(self.components, loaded)
+
+    def _core(self, opening: RecoveryState, *, died: bool) -> Core:
+        behind_s = self.clock.not_before(opening.clock_us)
+        if behind_s > _BEHIND_S:
+            does = "times come too early for twice as long as it is behind; see that the clock is right"
+            self.log.warning("this machine's clock is behind the ledger's", behind_s=round(behind_s), reason=does)
+        if died:
+            self.load(opening.facts)
+        else:
+            self.changes.again()
+            # Nobody was told of runs that triggers began with a commit that seemed to fail.
+            self.loop.watch.begun([run.version for run in opening.runs])
+        stored = _ordering_of(opening)
+        pursues = self.settings.serves and not self.settings.only_client
+        core = assemble(
+            opening,
+            stored,
+            self._rng,
+            specs=(*self.lanes.values(), *self._specs.values()),
+            components=CoreComponents(self.components, self.changes, LANGUAGES) if pursues else None,
+            died=died,
+            recover=self.settings.carries or not self.settings.only_client,
+        )
+        core.runs.speak(self._language)
+        wanted = ordering_of(stored, self.settings.policy, fair_share=self.settings.fair_share)
+        if wanted != stored and not self.settings.only_client:
+            core.wanted = wanted
+        if not self.settings.only_client:
+            core.wanted_limits = unlike(self.settings.bounds, opening.facts)
+            core.wanted_triggers = self._declared
+            core.wanted_facts = self.pruning.keep_for(self.settings.retention_s, opening.facts)
+        return core
+
+    def _watcher_failed(self, error: BaseException) -> None:
+        self.log.warning("a watcher of state raised", reason=f"{type(error).__name__}: {error}")
+
+
+def _ordering_of(opening: RecoveryState) -> Ordering:
+    """By which policy this ledger orders its work."""
+    for component, key, value in opening.facts:
+        if (component, key) == ORDER:
+            return msgspec.convert(value, Ordering)
+    return Ordering()
