@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from wsaios.kernel.trigger import TriggerView
     from wsaios.kernel.version import __version__
     from wsaios.kernel.views import BatchView, RunView, Status, StepView, Transition, Why
-    from wsaios.scheduler.service.service import Limits
+    from wsaios.scheduler.service.submit import Limits
     from wsaios.sdk.embedded.components import GoalQueue, ParamOptimizer, RelationStore, RuleEngine, StateStore
     from wsaios.sdk.embedded.scheduler import Scheduler
     from wsaios.sdk.embedded.standalone import TaskExecutor
@@ -80,7 +80,7 @@ _PLACES = {
     "Learn": "wsaios.kernel.limit",
     "Limit": "wsaios.kernel.limit",
     "LimitView": "wsaios.kernel.limit",
-    "Limits": "wsaios.scheduler.service.service",
+    "Limits": "wsaios.scheduler.service.submit",
     "ParamOptimizer": "wsaios.sdk.embedded.components",
     "Processes": "wsaios.kernel.task",
     "Rate": "wsaios.kernel.limit",

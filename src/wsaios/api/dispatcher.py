@@ -57,7 +57,8 @@ from wsaios.kernel.task import Batch
 from wsaios.kernel.views import BatchView, RunView, Status
 from wsaios.planning.calls import whole
 from wsaios.ports.events import Closed
-from wsaios.scheduler.service.service import Service, result_of
+from wsaios.scheduler.service.service import Service
+from wsaios.scheduler.service.wait import result_of
 from wsaios.scheduler.service.workflows import ClientToken
 
 OPEN_AT_ONCE: Final = 256
@@ -101,17 +102,17 @@ class Dispatcher:
             SignalOn: lambda ask: service.workflows.signal(
                 ask.event, ask.data, run=ask.run, step=ask.step, sent=ClientToken(ask.token, ask.again)
             ),
-            OrderBy: lambda ask: service.order_by(ask.policy, fair_share=ask.fair_share),
-            LimitBy: lambda ask: service.limit(ask.limits),
+            OrderBy: lambda ask: service.settings.order_by(ask.policy, fair_share=ask.fair_share),
+            LimitBy: lambda ask: service.settings.limit(ask.limits),
             BatchStatusOf: lambda ask: inspector.batch(ask.batch),
-            BatchEnd: lambda ask: service.batch_end(ask.batch),
+            BatchEnd: lambda ask: service.waits.batch_end(ask.batch),
             FollowOpen: self._follow_open,
             FollowNext: self._follow_next,
             FollowEnd: self._follow_end,
             ListBatches: self._batches,
             ListTasks: self._tasks,
             OverviewOf: lambda _: inspector.overview(),
-            Flush: lambda _: service.flush(),
+            Flush: lambda _: service.control.flush(),
             DeclareTrigger: lambda ask: service.triggers.put(ask.spec),
             TriggerAct: lambda ask: service.triggers.act(ask.verb, ask.name),
             ListTriggers: lambda ask: service.triggers.views(ask.name),
@@ -138,7 +139,7 @@ class Dispatcher:
         if type(ask) is SubmitOne:
             return self._submitted(ask), _first
         if type(ask) is ResultOf:
-            return self._service.end_soon(ask.task), _result_of
+            return self._service.waits.end_soon(ask.task), _result_of
         return None
 
     def close(self) -> None:
@@ -154,14 +155,14 @@ class Dispatcher:
 
     def _submitted(self, ask: SubmitOne) -> "asyncio.Future[list[int]]":
         sent = ClientToken(ask.token, ask.again)
-        return self._service.submitted(ask.handler, arguments_of(ask.arguments), ask.options, sent)
+        return self._service.submissions.submitted(ask.handler, arguments_of(ask.arguments), ask.options, sent)
 
     async def _batch_open(self, ask: BatchOpen) -> int:
         service = self._service
         meta: Any = checked(ask.meta, "meta")
         handle = self._next(self._feeds)
         self._feeds[handle] = BatchFeed(
-            lambda rows: service.submit_many(
+            lambda rows: service.submissions.submit_many(
                 ask.handler, rows, ask.options, keep=ask.keep, key=ask.key or None, meta=meta
             )
         )
@@ -178,11 +179,11 @@ class Dispatcher:
             await feed.stopped()
 
     async def _result(self, ask: ResultOf) -> bytes:
-        return result_of(await self._service.ended(ask.task))
+        return result_of(await self._service.waits.ended(ask.task))
 
     async def _act(self, ask: ActOn) -> str | int:
         whole("number", ask.scope.number, 0, MAX_NUMBER)
-        return await self._service.act(ask.verb, ask.scope, ask.reason)
+        return await self._service.control.act(ask.verb, ask.scope, ask.reason)
 
     async def _run_start(self, ask: RunStart) -> int:
         service, given, sent = self._service.workflows, arguments_of(ask.input), ClientToken(ask.token, ask.again)
@@ -208,7 +209,7 @@ class Dispatcher:
         if sum(length for _, length in ask.ranges) > _MOST_FOLLOWED:
             raise InvalidInput("ranges", f"at most {_MOST_FOLLOWED} tasks can be followed at once")
         handle = self._next(self._follows)
-        self._follows[handle] = CompletionStream(self._service.ended_of(ask.ranges))
+        self._follows[handle] = CompletionStream(self._service.waits.ended_of(ask.ranges))
         return handle
 
     async def _follow_next(self, ask: FollowNext) -> Ranges:

@@ -15,7 +15,7 @@ from wsaios.planning.calls import seconds, whole
 from wsaios.planning.limits import limits_of
 from wsaios.planning.ordering import ordering_of
 from wsaios.scheduler.runtime.prune import MAX_RETENTION_S
-from wsaios.scheduler.service.service import Limits
+from wsaios.scheduler.service.submit import Limits
 
 GRACE_S: Final = 10.0
 MIN_LEASE_S: Final = 0.5

@@ -37,7 +37,8 @@ from wsaios.scheduler.core.dispatch.limits import unlike
 from wsaios.scheduler.core.dispatch.reorder import ORDER
 from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
-from wsaios.scheduler.runtime.loop import Log, Loop
+from wsaios.scheduler.runtime.log import Log
+from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.prune import Pruning
 from wsaios.scheduler.runtime.state_watchers import StateWatchers
 from wsaios.scheduler.service.inspect import Read
@@ -92,12 +93,19 @@ class Wiring:
         self.reader = reader = CallThread("wsaios-reader")
         self._reads = reads = cast("Any", LazyReads(self.ledger))
         read: Read = reader.call
-        self.service = Service(self.loop, reads, read, self.clock, settings.limits, LANGUAGES)
-        self.service.workflows.language = Cel()
-        self.service.specs = specs
         self.callback_keys = callback_keys(settings)
-        # Who only takes work in need not have the secret: the scheduler that runs it signs.
-        self.service.workflows.signs = settings.only_client or bool(self.callback_keys)
+        self.service = Service(
+            self.loop,
+            reads,
+            read,
+            self.clock,
+            settings.limits,
+            specs=specs,
+            parsers=LANGUAGES,
+            expressions=Cel(),
+            # A client needs no secret: the scheduler that runs the work signs its callback.
+            signs_callbacks=settings.only_client or bool(self.callback_keys),
+        )
         self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log)
         self.lifecycle = Lifecycle(self.loop, self.engine, reader, self.pruning, settings.grace_s)
         self._language = Cel(CEL_STEPS, CEL_PIECE_STEPS)

@@ -11,7 +11,7 @@ from wsaios.kernel.errors import CallerError, InvalidInput, UnknownHandler, Wsai
 from wsaios.kernel.task import MODEL
 from wsaios.planning.workflow.definition import handler_of
 from wsaios.planning.workflow.plan import WorkflowPlan
-from wsaios.scheduler.runtime.loop import Log
+from wsaios.scheduler.runtime.log import Log
 from wsaios.scheduler.service.triggers import TriggerService
 from wsaios.scheduler.service.workflows import WorkflowService
 from wsaios.sdk.handler_import import import_function

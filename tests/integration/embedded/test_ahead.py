@@ -15,7 +15,7 @@ from wsaios.kernel.task import Batch, NewTask
 from wsaios.ports.events import OpenBatch, SealBatch, StageRows, Submit
 from wsaios.ports.ledger import Commit, Committed
 from wsaios.scheduler.runtime.loop import Loop
-from wsaios.scheduler.service.service import CHUNK_ROWS, Limits
+from wsaios.scheduler.service.submit import CHUNK_ROWS, Limits
 
 
 class Air:
@@ -131,7 +131,7 @@ async def test_rows_of_a_failed_commit_make_room(url: str) -> None:
 async def test_a_batch_that_waits_for_room_is_told_of_a_failed_commit(
     url: str, monkeypatch: pytest.MonkeyPatch, ends: bool
 ) -> None:
-    monkeypatch.setattr("wsaios.scheduler.runtime.loop._REBUILD_WAITS_S", (0.0,))
+    monkeypatch.setattr("wsaios.scheduler.runtime.recovery._REBUILD_WAITS_S", (0.0,))
     scheduler = Scheduler(url, limits=Limits(pending_rows=CHUNK_ROWS + 1), grace_s=1)
     async with scheduler, Air(scheduler) as air:
         waiting = asyncio.ensure_future(scheduler.submit_many("unknown", ({} for _ in range(3 * CHUNK_ROWS))))  # noqa: RUF006  # awaited below

@@ -305,8 +305,8 @@ async def test_a_pause_of_the_whole_and_goals_survive_a_rebuild(scheduler: Sched
 async def test_a_full_disk_is_waited_for_however_long_it_takes(
     scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("wsaios.scheduler.runtime.loop._REBUILD_WAITS_S", (0.0,))
-    monkeypatch.setattr("wsaios.scheduler.runtime.loop._LONGEST_WAIT_S", 0.001)
+    monkeypatch.setattr("wsaios.scheduler.runtime.recovery._REBUILD_WAITS_S", (0.0,))
+    monkeypatch.setattr("wsaios.scheduler.runtime.recovery._LONGEST_WAIT_S", 0.001)
     scheduler.add_handler("one", lambda: 1)
     async with scheduler:
         ledger = scheduler._parts.ledger  # noqa: SLF001  # as above
@@ -337,7 +337,7 @@ async def test_a_full_disk_is_waited_for_however_long_it_takes(
 async def test_a_scheduler_that_fails_every_time_ends_and_says_why_to_everyone(
     scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("wsaios.scheduler.runtime.loop._REBUILD_WAITS_S", (0.0,))
+    monkeypatch.setattr("wsaios.scheduler.runtime.recovery._REBUILD_WAITS_S", (0.0,))
     scheduler.add_handler("one", lambda: 1)
     async with scheduler:
         task, batch = await scheduler.submit("unknown"), await scheduler.submit_many("unknown", [{}])

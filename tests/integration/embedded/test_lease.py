@@ -109,8 +109,8 @@ async def test_a_server_that_is_away_for_long_is_waited_for(
     scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     lease = Lease(scheduler)
-    monkeypatch.setattr("wsaios.scheduler.runtime.loop._REBUILD_WAITS_S", (0.0,))
-    monkeypatch.setattr("wsaios.scheduler.runtime.loop._LONGEST_WAIT_S", 0.001)
+    monkeypatch.setattr("wsaios.scheduler.runtime.recovery._REBUILD_WAITS_S", (0.0,))
+    monkeypatch.setattr("wsaios.scheduler.runtime.recovery._LONGEST_WAIT_S", 0.001)
     ledger = scheduler._parts.ledger  # noqa: SLF001  # the server
     reopen, away = ledger.reopen, [errors.LedgerUnavailable("the ledger", "the server is away")] * 30
     tried = threading.Event()

@@ -160,7 +160,7 @@ async def test_who_waits_waits_through_an_outage(scheduler: Scheduler, monkeypat
 
 async def test_a_stop_does_not_wait_for_a_ledger_that_is_away(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     # As on a server: it is tried for as long as it is away.
-    monkeypatch.setattr("wsaios.scheduler.runtime.loop._REBUILD_WAITS_S", (0.0, *[0.1] * 600))
+    monkeypatch.setattr("wsaios.scheduler.runtime.recovery._REBUILD_WAITS_S", (0.0, *[0.1] * 600))
     scheduler, gate = Scheduler(url, grace_s=0.3), Gate()
     scheduler.add_handler("gate", gate)
     await scheduler.start()

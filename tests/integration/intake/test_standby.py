@@ -236,7 +236,7 @@ async def test_tasks_are_followed_on_each_once_when_an_owner_is_replaced_and_whe
 async def test_a_scheduler_on_a_server_that_fails_every_time_ends_its_run_with_the_reason(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("wsaios.scheduler.runtime.loop._REBUILD_WAITS_S", (0.0,))
+    monkeypatch.setattr("wsaios.scheduler.runtime.recovery._REBUILD_WAITS_S", (0.0,))
     scheduler = second(url)
     running = asyncio.create_task(scheduler.run())
     await scheduler.start()

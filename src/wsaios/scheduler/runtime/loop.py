@@ -3,8 +3,7 @@
 import asyncio
 import threading
 from collections.abc import Callable, Sequence
-from itertools import chain, repeat
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, TypeVar
 
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import Fenced, LedgerUnavailable, NotRunning, Unacknowledged, WsaiosError
@@ -14,11 +13,7 @@ from wsaios.ports.events import (
     Barrier,
     Effects,
     Event,
-    HandlerRegistered,
-    Hold,
-    LaneRegistered,
     Reported,
-    RestrictToBatch,
     Token,
 )
 from wsaios.ports.failpoints import Failpoint, nothing
@@ -30,35 +25,17 @@ from wsaios.scheduler.runtime.inbox import Inbox
 from wsaios.scheduler.runtime.lease import Lease
 from wsaios.scheduler.runtime.ledger_jobs import LedgerJobs
 from wsaios.scheduler.runtime.linger import Linger
+from wsaios.scheduler.runtime.log import Log
+from wsaios.scheduler.runtime.recovery import (
+    CoreFactory,
+    Recovery,
+)
 from wsaios.scheduler.runtime.state_watchers import StateWatchers
 from wsaios.scheduler.runtime.waiters import Waiters
 
-_REBUILD_WAITS_S: Final = (0.0, 0.1, 0.5, 1.0, 2.0, 5.0)
-_LONGEST_WAIT_S: Final = 0.5
-"""Between two tries to open the ledger again: well within a lease, or another one would take it."""
-_TOLD_EVERY: Final = 120
-_MOST_FAILURES: Final = 5
 _FETCH: Final = -1
-_STANDING: Final = (HandlerRegistered, LaneRegistered, Hold, RestrictToBatch)
 
 T = TypeVar("T")
-
-
-class Log(Protocol):
-    """Where the driver tells what an operator should know."""
-
-    def warning(self, event: str, **fields: Any) -> Any:
-        """Something is odd and handled."""
-
-    def error(self, event: str, **fields: Any) -> Any:
-        """Something is wrong and needs a hand."""
-
-
-class CoreFactory(Protocol):
-    """Makes a core from what the ledger says; `died` as in `Core`."""
-
-    def __call__(self, opening: RecoveryState, *, died: bool) -> Core:
-        """Make it."""
 
 
 class Loop:
@@ -94,7 +71,6 @@ class Loop:
         self._lease: Lease | None = None
         self._lost: Exception | None = None
         self._stopping = False
-        self._standing: dict[tuple[type, str], Event] = {}
         self._room: list[asyncio.Future[None]] = []
         self.core: Core | None = None
         self.watch = Waiters()
@@ -108,7 +84,7 @@ class Loop:
         self._wake_us: int | None = None
         self._home: asyncio.AbstractEventLoop | None = None
         self._home_thread = 0
-        self._failures = 0
+        self._recovery = Recovery(ledger, self._thread, clock, build, log)
         self._pipeline = CommitPipeline(ledger.name, self._thread, self._wake)
         self._next = self._landed = PendingCommit()
         self._linger = Linger(self.watch, self._wake)
@@ -130,10 +106,11 @@ class Loop:
             self._thread.stop()
             raise
         self._forget()
-        self._failures, self._stopping, self.ended = 0, False, None
+        self._stopping, self.ended = False, None
+        self._recovery.succeeded()
         self._over.clear()
         self.core = self._build(opening, died=True)
-        self._inbox.put_first([*first, *self._standing.values()])
+        self._inbox.put_first([*first, *self._recovery.settings()])
         await self._engine.start(self._sink)
         self._driver = asyncio.get_running_loop().create_task(self._drive(), name="wsaios-driver")
         if self._ledger.lease_s:
@@ -220,7 +197,7 @@ class Loop:
         self._thread.stop()
         self._driver = None
         if self.ended is None:
-            self._standing.clear()
+            self._recovery.forget()
 
     def _wake(self) -> None:
         waker, self._waker = self._waker, None
@@ -314,7 +291,7 @@ class Loop:
     def _settle(self, pending: PendingCommit, told: Committed | None) -> None:
         assert self.core is not None
         if not pending.effects.again:
-            self._failures = 0
+            self._recovery.succeeded()
         self._failpoint("driver.after_commit")
         self.core.committed(pending.effects)
         if pending.effects.again:
@@ -364,7 +341,7 @@ class Loop:
         core, pending = self.core, self._next
         assert core is not None
         events = [] if self._keeps_back() else self._inbox.take_some(pending, core.executor.slots.taken(), core.backlog)
-        self._remember(events)
+        self._recovery.remember(events)
         pending.events += events
         rows, size = self._inbox.counted()
         pending.rows += rows
@@ -376,7 +353,7 @@ class Loop:
         core.take(events, now_us, answers[-1] if answers else None)
         if answers:
             # Only now: what cannot be heard fails every time.
-            self._failures = 0
+            self._recovery.succeeded()
         if self._state_watchers is not None:
             pending.calls += self._state_watchers.take()
         wake_us = core.wake_us()
@@ -476,7 +453,6 @@ class Loop:
         Those who waited are told that nobody knows.
         """
         self._log.error("the core is rebuilt from the ledger", reason=f"{type(error).__name__}: {error}")
-        self._failures += 1
         core, self.core = self.core, None
         reason = Unacknowledged(str(error))
         events = [event for pending in lost for event in pending.events]
@@ -484,10 +460,7 @@ class Loop:
         if core is not None:
             for token in core.unanswered():
                 _answer(token, None, reason)
-        if self._failures > _MOST_FAILURES and (self._stopping or not isinstance(error, LedgerUnavailable)):
-            raise error
-        opening = await self._reopened()
-        self.core = self._build(opening, died=False)
+        self.core = await self._recovery.rebuild(error, lambda: self._stopping)
         heard = reports_in(events)
         if core is not None:
             coming = [*heard, *self._inbox.reports()]
@@ -497,7 +470,7 @@ class Loop:
         self._next.calls = [call for pending in lost for call in pending.calls]
         # Who yielded was given its place in line, and keeps it.
         again = Reported(None, [report for report in heard if type(report) is not Yielded])
-        self._inbox.put_first([*self._standing.values(), again])
+        self._inbox.put_first([*self._recovery.settings(), again])
         for pending in lost:
             self._unload(pending)
         self.watch.missed()
@@ -506,31 +479,6 @@ class Loop:
         """What belonged to the core before belongs to nobody now."""
         self._unsent, self._answers, self._again, self._wake_us, self._lost = [], [], True, None, None
         self._pipeline, self._next = CommitPipeline(self._ledger.name, self._thread, self._wake), PendingCommit()
-
-    async def _reopened(self) -> RecoveryState:
-        """The ledger read again; a server that is away, or a full disk, is waited for as long as it takes."""
-        last: LedgerUnavailable | None = None
-        # A ledger that opens and then takes no commit is given longer and longer, too.
-        first_s = _REBUILD_WAITS_S[min(self._failures, len(_REBUILD_WAITS_S)) - 1]
-        for count, wait_s in enumerate(chain((first_s, *_REBUILD_WAITS_S[1:2]), repeat(_LONGEST_WAIT_S))):
-            if last is not None and self._stopping:
-                break
-            await asyncio.sleep(wait_s)
-            try:
-                return await self._thread.call(self._ledger.reopen, self._clock.now_us())
-            except LedgerUnavailable as error:
-                if count % _TOLD_EVERY == 0 or str(error) != str(last):
-                    self._log.warning("the ledger cannot be opened again yet, and is tried on", reason=str(error))
-                last = error
-        assert last is not None
-        raise last
-
-    def _remember(self, events: Sequence[Event]) -> None:
-        """What was said once and holds on: a core that is built anew must be told again."""
-        for event in events:
-            if isinstance(event, _STANDING):
-                name = event.spec.name if isinstance(event, HandlerRegistered | LaneRegistered) else ""
-                self._standing[type(event), name] = event
 
     def _refuse(self, events: Sequence[Event], error: WsaiosError) -> None:
         for event in events:

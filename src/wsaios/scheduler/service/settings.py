@@ -1,17 +1,17 @@
 """What people set for all work while it runs: its order, and its limits."""
 
 import asyncio
-from collections.abc import Callable, Iterable
-from typing import Any
+from collections.abc import Iterable
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import EACH, Limit, LimitView
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.planning.limits import limits_of
 from wsaios.planning.ordering import ordering_of
-from wsaios.ports.events import Barrier, Event, Reorder, SetLimits
+from wsaios.ports.events import Barrier, Reorder, SetLimits
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.posting import post
 
 
 class SettingsService:
@@ -30,7 +30,7 @@ class SettingsService:
         core = await self._core()
         now = core.executor.ordering
         wanted = ordering_of(now, policy, fair_share=fair_share)
-        return now if wanted == now else await self._ask(lambda token: Reorder(token, wanted))
+        return now if wanted == now else await post(self._loop, lambda token: Reorder(token, wanted))
 
     async def limit(self, limits: Iterable[Limit]) -> list[LimitView]:
         """Have these limits from now on; returns all that hold, with what is taken of each.
@@ -46,24 +46,14 @@ class SettingsService:
             kind, _, which = limit.on.partition(":")
             if lanes and limit.bounds and kind == "lane" and which not in (*lanes, EACH):
                 raise InvalidInput("limit.on", f"there is no lane {which!r}; there are {', '.join(sorted(lanes))}")
-        found: list[LimitView] = await self._ask(lambda token: SetLimits(token, wanted))
+        found: list[LimitView] = await post(self._loop, lambda token: SetLimits(token, wanted))
         return found
 
     async def _core(self) -> Core:
         while self._loop.rebuilding():
             # An answer to anything says that there is a core again.
-            await asyncio.gather(self._ask(Barrier), return_exceptions=True)
+            await asyncio.gather(post(self._loop, Barrier), return_exceptions=True)
         core = self._loop.core
         if core is None:
             raise self._loop.not_running()
         return core
-
-    async def _ask(self, make: Callable[[Any], Event], rows: int = 0, size: int = 0) -> Any:
-        return await self._post(make, rows, size)
-
-    def _post(self, make: Callable[[Any], Event], rows: int = 0, size: int = 0) -> "asyncio.Future[Any]":
-        if not self._loop.running():
-            raise self._loop.not_running()
-        token: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        self._loop.post(make(token), rows, size)
-        return token

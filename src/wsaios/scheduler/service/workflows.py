@@ -6,6 +6,7 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
@@ -17,30 +18,33 @@ from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerUnavai
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.ids import encode
 from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, NewRun, Run, RunState, StepRow, StepState
-from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, Outcome, Task
-from wsaios.kernel.views import RunView, StepView, moment
+from wsaios.kernel.views import RunView, StepView
 from wsaios.planning.callbacks import refuse_unsigned
 from wsaios.planning.calls import name
 from wsaios.planning.workflow.check import check_text
-from wsaios.planning.workflow.definition import Step
 from wsaios.planning.workflow.inputs import bound, chosen
 from wsaios.planning.workflow.plan import WorkflowPlan, plan_of
 from wsaios.ports.events import Signal, StartRun
 from wsaios.ports.ledger import ById, DefinitionOf, Reads, ResultsOf, RunsBefore, RunsById, StepsOf
-from wsaios.scheduler.core.workflows.recovery import state_of
 from wsaios.scheduler.core.workflows.steps import NoLanguage
 from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.read_retry import patiently
+from wsaios.scheduler.service.run_views import (
+    run_view,
+    step_view,
+    with_event,
+    with_wait_start,
+)
 from wsaios.scheduler.service.timeouts import in_time
-from wsaios.scheduler.service.versions import Post, VersionService
+from wsaios.scheduler.service.versions import VersionService
 
 Read = Callable[..., Awaitable[Any]]
 _PAGE: Final = 5000
 _MOMENT_S: Final = 0.1
 _FAR: Final = (1 << 63) - 1
 _SORTED: Final = msgspec.json.Encoder(order="sorted")
-_ENDED: Final = int(StepState.SUCCEEDED)
 
 
 class ClientToken(NamedTuple):
@@ -56,15 +60,23 @@ FROM_HERE: Final = ClientToken()
 class WorkflowService:
     """Everything about runs; the verbs that tasks have too are those of the service."""
 
-    def __init__(self, loop: Loop, reads: Reads, read: Read, post: Post, clock: Clock) -> None:
+    def __init__(
+        self,
+        loop: Loop,
+        reads: Reads,
+        read: Read,
+        clock: Clock,
+        expressions: Expressions | None,
+        *,
+        signs_callbacks: bool,
+    ) -> None:
         self._loop = loop
         self._reads = reads
         self._read = read
-        self._post = post
-        self.versions = VersionService(reads, read, post, clock, self.plan, lambda plan: self.ready(plan))  # noqa: PLW0108  # it is set later
-        self.language: Expressions = NoLanguage()
-        self.signs = True
-        """Whether callbacks can be signed, by this scheduler or one that comes later."""
+        self._post = partial(post, loop)
+        self.versions = VersionService(reads, read, self._post, clock, self.plan, lambda plan: self.ready(plan))  # noqa: PLW0108  # it is set later
+        self._language = expressions or NoLanguage()
+        self._signs = signs_callbacks
         self.ready: Callable[[WorkflowPlan], None] = lambda _: None
         """Makes known whatever a plan calls, or raises; who runs work sets it."""
 
@@ -85,7 +97,7 @@ class WorkflowService:
         values = bound(plan.definition, given)
         self.ready(plan)
         new = chosen(NewRun(plan, msgspec.json.encode(values).decode()), options)
-        refuse_unsigned(new.callback, signs=self.signs)
+        refuse_unsigned(new.callback, signs=self._signs)
         if new.idempotency_key:
             asked = plan.version.encode() + b"\0" + _SORTED.encode(values)
             if new.callback:
@@ -123,7 +135,7 @@ class WorkflowService:
         Raises:
             InvalidDefinition: all that is wrong with it.
         """
-        return check_text(content, source="definition", form="json", language=self.language)
+        return check_text(content, source="definition", form="json", language=self._language)
 
     async def signal(
         self, event: str, data: object = None, *, run: int = 0, step: str = "", sent: ClientToken = FROM_HERE
@@ -225,8 +237,8 @@ class WorkflowService:
         views: dict[str, StepView] = {}
         for at in plan.order:
             step = plan.steps[at]
-            view = _waiting(step, _step_view(step, rows.get(at, []), tasks, over=over), views, run)
-            views[step.id] = _event_listener(step, view, kept)
+            view = with_wait_start(step, step_view(step, rows.get(at, []), tasks, over=over), views, run)
+            views[step.id] = with_event(step, view, kept)
         return list(views.values())
 
     async def plan(self, version: str) -> WorkflowPlan:
@@ -308,100 +320,3 @@ class WorkflowService:
             elif row.state == StepState.SUCCEEDED:
                 values[row.number] = msgspec.json.decode(row.data or "null")
         return values
-
-
-def run_view(run: Run) -> RunView:
-    """A run as people see it."""
-    return RunView(
-        id=encode(run.id, "run"),
-        workflow=run.name,
-        version=run.version,
-        state=RunState(run.state).word,
-        tenant=run.tenant,
-        priority=run.priority,
-        created_at=moment(run.created_us),
-        ended_at=moment(run.ended_us) if run.ended_us else None,
-        tries=run.tries,
-        input=msgspec.json.decode(run.input),
-        failure=run.failure,
-        has_output=run.output is not None,
-    )
-
-
-def _step_view(step: Step, rows: list[StepRow], tasks: Mapping[int, Task | Outcome], *, over: bool) -> StepView:
-    head = next((row for row in rows if row.item == WHOLE), None)
-    does = f"http {step.http.url}" if step.http is not None else step.handler or step.model or ""
-    does = " → ".join((does, *step.then)) if does else does
-    does = does or (f"waits for {step.wait_for.event}" if step.wait_for is not None else "")
-    plain = StepView(step.id, "pending", does, step.depends_on)
-    if head is None:
-        return plain
-    items = [row for row in rows if row.item != WHOLE]
-    spans = [_span(tasks[row.task]) for row in rows if row.task in tasks]
-    began = min((first for first, _, _ in spans if first), default=None)
-    ends = [last for _, last, _ in spans]
-    state, failure, count = state_of(head), head.failure, None
-    if head.state == StepState.LIST:
-        count = len(msgspec.json.decode(head.data or "{}")["items"])
-        done = [state_of(row) for row in items if state_of(row) >= _ENDED]
-        bad = sum(each != StepState.SUCCEEDED for each in done)
-        if len(done) == count:
-            state = StepState.FAILED if bad else StepState.SUCCEEDED
-        ended = max((last for last in ends if last), default=None) if state >= _ENDED else None
-        failure = next((found for row in items if (found := _failure(row, tasks)) is not None), None)
-        word = "running" if state < _ENDED else state.word
-        if over and state < _ENDED:
-            word = (StepState.FAILED if StepState.FAILED in done else StepState.CANCELLED).word
-        return msgspec.structs.replace(
-            plain,
-            state=word,
-            began_at=_moment(began),
-            ended_at=_moment(ended),
-            items=count,
-            done=len(done),
-            failed=bad,
-            failure=failure,
-        )
-    task = tasks.get(head.task)
-    ended = ends[0] if ends else head.at_us if state >= _ENDED else None
-    word = State(task.state).word if task is not None and state < _ENDED else state.word
-    return msgspec.structs.replace(
-        plain,
-        state="pending" if state == StepState.TOLD else word,
-        task=encode(head.task) if head.task else None,
-        began_at=_moment(began),
-        ended_at=_moment(ended),
-        attempts=task.body.attempts if task is not None else 0,
-        failure=_failure(head, tasks),
-    )
-
-
-def _waiting(step: Step, view: StepView, before: Mapping[str, StepView], run: Run) -> StepView:
-    """The view with when the step began to wait, if it has done nothing else; no row says that once it has ended."""
-    if step.wait_for is None or view.task or view.items is not None or view.state in {"pending", "skipped"}:
-        return view
-    ends = [ended for each in step.depends_on if (ended := before[each].ended_at) is not None]
-    return msgspec.structs.replace(view, began_at=max(ends, default=moment(run.created_us)))
-
-
-def _event_listener(step: Step, view: StepView, kept: Counter[tuple[str, str]]) -> StepView:
-    """The view with what the step waits for, or will; `kept` are events by their step, or else their name."""
-    if step.wait_for is None or view.state not in {"pending", "waiting"}:
-        return view
-    event = step.wait_for.event
-    return msgspec.structs.replace(view, event=event, kept=kept["", event] + kept[step.id, ""])
-
-
-def _failure(row: StepRow, tasks: Mapping[int, Task | Outcome]) -> Failure | None:
-    task = tasks.get(row.task)
-    return task.failure if isinstance(task, Outcome) else row.failure
-
-
-def _span(task: Task | Outcome) -> tuple[int | None, int | None, int]:
-    """When the work of a task began and ended."""
-    began = next((at_us for state, at_us, _, _ in task.body.history if state == State.RUNNING), None)
-    return began, task.ended_us if isinstance(task, Outcome) else None, task.body.attempts
-
-
-def _moment(at_us: int | None) -> Any:
-    return None if at_us is None else moment(at_us)

@@ -39,7 +39,7 @@ async def refuse_paused(parts: Wiring, url: str, plan: BatchPlan, batch: Batch) 
 
 async def limits_told(parts: Wiring, plan: BatchPlan, batch: Batch) -> list[str]:
     """The limits of the ledger that hold for the rows, and the options of this run that they go before."""
-    known = {view.limit.on: view.limit for view in await parts.service.limit(())}
+    known = {view.limit.on: view.limit for view in await parts.service.settings.limit(())}
     own = {f"handler:{spec.name}": spec.limit for spec in plan.specs if spec.limit is not None}
     names = [f"{kind}:{name}" for spec in plan.specs for kind, name in (("handler", spec.name), ("lane", spec.lane))]
     told = []

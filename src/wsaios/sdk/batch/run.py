@@ -108,7 +108,7 @@ class BatchRun:
 
     async def _found_or_accepted(self) -> Batch:
         plan, parts = self._plan, self._parts
-        await parts.service.flush()  # from here on, what an interrupted submission left is discarded
+        await parts.service.control.flush()  # from here on, what an interrupted submission left is discarded
         known = await parts.service.inspector.batches(_BATCHES_KNOWN)
         refuse_foreign(plan, known)
         found = await parts.service.batch_by_key(plan.key)
@@ -124,21 +124,21 @@ class BatchRun:
             self._listener.note(f"going on with {encode(found.id, 'batch')}")
             found = await self._wanted_again(found, given_up_before)
         for earlier in given_up(plan, known, encode(found.id, "batch")):
-            await parts.service.act("cancel", Scope("batch", decode(earlier, "batch")), _GIVEN_UP)
+            await parts.service.control.act("cancel", Scope("batch", decode(earlier, "batch")), _GIVEN_UP)
         return found
 
     async def _given_up(self, batch: Batch) -> list[int]:
         """Rows that were cancelled for nothing but the files that another run wanted."""
         if not batch.ended.get(State.CANCELLED):
             return []
-        outcomes = self._parts.service.outcomes(batch.ranges)
+        outcomes = self._parts.service.waits.outcomes(batch.ranges)
         return [outcome.id async for outcome, _ in outcomes if outcome.body.reason == _GIVEN_UP]
 
     async def _wanted_again(self, batch: Batch, rows: list[int]) -> Batch:
         service = self._parts.service
         for first in range(0, len(rows), _TOLD_EVERY):
             some = rows[first : first + _TOLD_EVERY]
-            await asyncio.gather(*(service.act("replay", Scope("task", row)) for row in some))
+            await asyncio.gather(*(service.control.act("replay", Scope("task", row)) for row in some))
         return await service.batch(batch.id) if rows else batch
 
     async def _accept(self) -> Batch:
@@ -146,7 +146,7 @@ class BatchRun:
         self._listener.phase("accept", plan.checked.rows)
         rows = self._counted(plan.arguments())
         try:
-            return await self._parts.service.submit_many(
+            return await self._parts.service.submissions.submit_many(
                 plan.request.callee, rows, {"then": plan.request.way}, keep=True, key=plan.key, meta=plan.meta()
             )
         except (Unacknowledged, Interrupted) as error:
@@ -165,7 +165,7 @@ class BatchRun:
         await refuse_paused(parts, self._url, self._plan, batch)
         for told in await limits_told(parts, self._plan, batch):
             listener.note(told)
-        finished = asyncio.ensure_future(parts.service.batch_end(batch.id))
+        finished = asyncio.ensure_future(parts.service.waits.batch_end(batch.id))
         listener.phase("run", batch.rows)
         parts.loop.post(RestrictToBatch(batch.id))
         parts.loop.post(Hold(held=False))
@@ -205,7 +205,7 @@ class BatchRun:
         places = zip(walk(ranges), plan.row_ids(), strict=True)
         with result_files(plan.paths, (plan.request.callee, *plan.request.then), self.but) as files:
             number = 0
-            async for outcome, result in parts.service.outcomes(batch.ranges):
+            async for outcome, result in parts.service.waits.outcomes(batch.ranges):
                 task, row_id = next(places)
                 if outcome.id != task:
                     raise LedgerBroken(self._url, f"row {number + 1} of {encode(batch.id, 'batch')} has no outcome")

@@ -19,7 +19,7 @@ from wsaios.kernel.errors import (
 )
 from wsaios.kernel.run import Published
 from wsaios.planning.workflow.plan import WorkflowPlan
-from wsaios.scheduler.runtime.loop import Log
+from wsaios.scheduler.runtime.log import Log
 from wsaios.sdk.definitions import SUFFIXES
 from wsaios.sdk.identifiers import user
 from wsaios.sdk.workflows import read_plan

@@ -35,7 +35,7 @@ from wsaios.planning.calls import name as text
 from wsaios.planning.limits import limits_of, of_handler
 from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.ports.events import Closed, Verb
-from wsaios.scheduler.service.service import Limits
+from wsaios.scheduler.service.submit import Limits
 from wsaios.sdk.definitions import (
     Definition,
     HandlerResolver,
@@ -202,7 +202,7 @@ class Scheduler(LifecycleMixin, Declares, Flows):
         seconds("max_wait_s", max_wait_s, 0.0, 3600.0)
         tries = retries({key: value for key, value in options.items() if key in (*TRIES, *ASKS)})
         calls = {key: value for key, value in options.items() if key in CALL_DEFAULTS and value is not None}
-        self._service.check(calls)
+        self._service.submissions.check(calls)
         before = self._handlers.get(text("name", name))
         handler = self._handlers.add(name, function, lane=lane, batched=batch_size is not None)
         try:
@@ -362,7 +362,7 @@ class Scheduler(LifecycleMixin, Declares, Flows):
             QueueFull: says when to try again.
             Unacknowledged: nobody knows; repeat with the same idempotency_key.
         """
-        return Task(self, await self._service.submit(handler, arguments, options))
+        return Task(self, await self._service.submissions.submit(handler, arguments, options))
 
     @at_home
     async def submit_each(self, calls: Sequence[tuple[str, Mapping[str, object]]]) -> list[str]:
@@ -371,7 +371,7 @@ class Scheduler(LifecycleMixin, Declares, Flows):
             raise NotPossible(
                 "submit actions", "this scheduler", "on standby", "submit tasks, or wait until it owns the ledger"
             )
-        return [encode(number) for number in await self._service.submit_each(calls)]
+        return [encode(number) for number in await self._service.submissions.submit_each(calls)]
 
     @at_home
     @or_handed_in
@@ -386,7 +386,7 @@ class Scheduler(LifecycleMixin, Declares, Flows):
             InvalidInput: names the row (from 1).
         """
         meta = {"name": name} if name else {}
-        return Batch(self, await self._service.submit_many(handler, rows, options, keep=keep, meta=meta))
+        return Batch(self, await self._service.submissions.submit_many(handler, rows, options, keep=keep, meta=meta))
 
     async def as_completed(self, tasks: Batch | Iterable[Task]) -> AsyncIterator[Task]:
         """Every one of them as it ends, whatever its end, each once; those that have ended before come first."""
@@ -399,7 +399,7 @@ class Scheduler(LifecycleMixin, Declares, Flows):
             yield Task(self, number)
 
     async def _ended_of(self, tasks: Batch | list[Task]) -> AsyncIterator[int]:
-        ends = self._service.ended_of(ranges_of(tasks))
+        ends = self._service.waits.ended_of(ranges_of(tasks))
         while True:
             with standing_aside():
                 end = await anext(ends, None)
@@ -418,7 +418,7 @@ class Scheduler(LifecycleMixin, Declares, Flows):
             UnknownTask: there is none.
         """
         with standing_aside():
-            return await self._service.result(number_of(task_id), timeout_s)
+            return await self._service.waits.result(number_of(task_id), timeout_s)
 
     @at_home
     @or_handed_in
@@ -449,7 +449,7 @@ class Scheduler(LifecycleMixin, Declares, Flows):
     async def wait(self, batch_id: str, *, timeout_s: float | None = None) -> BatchView:
         """Until all rows of a batch have ended."""
         with standing_aside():
-            return await self._service.batch_end(number_of(batch_id, "batch"), timeout_s)
+            return await self._service.waits.batch_end(number_of(batch_id, "batch"), timeout_s)
 
     @at_home
     @or_handed_in
@@ -526,7 +526,7 @@ class Scheduler(LifecycleMixin, Declares, Flows):
         Raises:
             InvalidInput: there is no such policy, or it has a value that no policy could work with.
         """
-        return await self._service.order_by(policy, fair_share=fair_share)
+        return await self._service.settings.order_by(policy, fair_share=fair_share)
 
     @at_home
     @or_handed_in
@@ -538,13 +538,13 @@ class Scheduler(LifecycleMixin, Declares, Flows):
         Raises:
             InvalidInput: one of them is no limit that could hold.
         """
-        return await self._service.limit(limits)
+        return await self._service.settings.limit(limits)
 
     @at_home
     @or_handed_in
     async def flush(self) -> None:
         """Return when everything said before is durable."""
-        await self._service.flush()
+        await self._service.control.flush()
 
     def count(self, name: str) -> None:
         """Count the tasks of this handler as actions."""
@@ -560,4 +560,4 @@ class Scheduler(LifecycleMixin, Declares, Flows):
                 self._stats["ok" if each.outcome.state == State.SUCCEEDED else "fail"] += 1
 
     async def _act(self, verb: Verb, target: str, reason: str) -> str | int:
-        return await self._service.act(verb, scope_of(target), reason)
+        return await self._service.control.act(verb, scope_of(target), reason)

@@ -9,7 +9,7 @@ from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar
 import msgspec
 
 from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable, NotRunning, WsaiosError
-from wsaios.scheduler.runtime.loop import Log
+from wsaios.scheduler.runtime.log import Log
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.handles import Batch, Task

@@ -11,7 +11,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.trigger import When
 from wsaios.planning.triggers import declare
 from wsaios.planning.triggers.declare import Arguments
-from wsaios.scheduler.runtime.loop import Log
+from wsaios.scheduler.runtime.log import Log
 from wsaios.scheduler.service.service import Service
 from wsaios.sdk.embedded.loop_binding import LoopBinding, at_home
 from wsaios.sdk.embedded.standby import Standby, or_handed_in

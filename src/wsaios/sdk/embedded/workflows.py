@@ -125,4 +125,4 @@ class Flows:
     async def retry(self, run_id: str | Run, *, from_step: str | None = None) -> str:
         """Run again what failed of a run that has ended; as `Run.retry`."""
         scope = Scope("run", number_of(run_id, "run"), from_step or "")
-        return str(await self._service.act("replay", scope))
+        return str(await self._service.control.act("replay", scope))

@@ -15,7 +15,7 @@ from wsaios.ledger.statements import migrations
 from wsaios.planning.calls import TaskBuilder
 from wsaios.planning.calls import name as text
 from wsaios.planning.intake import leave
-from wsaios.scheduler.service.service import Limits
+from wsaios.scheduler.service.submit import Limits
 from wsaios.sdk.remote.encoding import plain
 
 _TYPES: Final = ("text", "bytea", "bytea", "bytea", "text", "bigint", "bigint[]")

@@ -60,7 +60,9 @@ from wsaios.planning.calls import TaskBuilder
 from wsaios.planning.intake import leave, leave_rows
 from wsaios.scheduler.runtime.waiters import Waiters
 from wsaios.scheduler.service.id_set import IdSet
-from wsaios.scheduler.service.service import Limits, Service, result_of
+from wsaios.scheduler.service.service import Service
+from wsaios.scheduler.service.submit import Limits
+from wsaios.scheduler.service.wait import result_of
 from wsaios.transport.offline import OfflineAccess
 from wsaios.transport.postgres.batch_upload import PostgresBatchUpload
 from wsaios.transport.postgres.completions import CompletionListener

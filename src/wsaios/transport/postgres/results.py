@@ -7,7 +7,7 @@ from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ports.events import Closed
 from wsaios.scheduler.runtime.waiters import Waiters
 from wsaios.scheduler.service.result_loader import ResultLoader
-from wsaios.scheduler.service.service import result_of
+from wsaios.scheduler.service.wait import result_of
 
 
 class Results:

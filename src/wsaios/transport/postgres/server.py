@@ -49,7 +49,7 @@ class IntakeServer:
         # Not the link of the door, which must not wait for what is left here.
         self._own = SharedConnection(url)
         self._outbox = IntakeWriter(self._own, RETRY_S, self._alarm.ring)
-        parts.service.keyed, parts.service.elsewhere = self._keyed, self._reach
+        parts.service.submissions.keyed, parts.service.control.elsewhere = self._keyed, self._reach
         self._lifecycle = parts.lifecycle
         self._lifecycle.waits = True
         self._first_look = asyncio.Event()

@@ -9,7 +9,7 @@ from wsaios.api.dispatcher import Dispatcher
 from wsaios.api.requests import PROTOCOL, Hello, Welcome
 from wsaios.kernel.errors import LedgerUnavailable, WrongVersion
 from wsaios.kernel.version import __version__
-from wsaios.scheduler.runtime.loop import Log
+from wsaios.scheduler.runtime.log import Log
 from wsaios.scheduler.service.service import Service
 from wsaios.transport.unix.address import SocketAddress, identity
 from wsaios.transport.unix.session import ClientSession, SessionHost, SessionLimits

@@ -10,7 +10,7 @@ from wsaios.api.dispatcher import Dispatcher
 from wsaios.api.errors import EncodedError, fault_of
 from wsaios.api.requests import Closing, Done, Drop, Failed, FromClient, Hello, Refused, Request, RequestFrame, Welcome
 from wsaios.kernel.errors import InvalidInput, NotRunning, WsaiosError
-from wsaios.scheduler.runtime.loop import Log
+from wsaios.scheduler.runtime.log import Log
 from wsaios.transport.unix.frames import MAX_FRAME_BYTES, BadFrame, FrameReader, FrameWriter
 
 _HELLO_BYTES: Final = 65_536

@@ -1,0 +1,96 @@
+"""Recovery from a failed step or commit: reopening the ledger and rebuilding the core."""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from itertools import chain, repeat
+from typing import Final, Protocol
+
+from wsaios.kernel.clock import Clock
+from wsaios.kernel.errors import LedgerUnavailable
+from wsaios.ports.events import (
+    Event,
+    HandlerRegistered,
+    Hold,
+    LaneRegistered,
+    RestrictToBatch,
+)
+from wsaios.ports.ledger import Ledger, RecoveryState
+from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.runtime.call_thread import CallThread
+from wsaios.scheduler.runtime.log import Log
+
+_REBUILD_WAITS_S: Final = (0.0, 0.1, 0.5, 1.0, 2.0, 5.0)
+_LONGEST_WAIT_S: Final = 0.5
+"""Between two tries to open the ledger again: well within a lease, or another one would take it."""
+_TOLD_EVERY: Final = 120
+_MOST_FAILURES: Final = 5
+_STANDING: Final = (HandlerRegistered, LaneRegistered, Hold, RestrictToBatch)
+
+
+class CoreFactory(Protocol):
+    """Makes a core from what the ledger says; `died` as in `Core`."""
+
+    def __call__(self, opening: RecoveryState, *, died: bool) -> Core:
+        """Make it."""
+
+
+class Recovery:
+    """Builds a new core from the ledger after a failure, and keeps the events that the new core must receive again."""
+
+    def __init__(self, ledger: Ledger, thread: CallThread, clock: Clock, build: CoreFactory, log: Log) -> None:
+        self._ledger = ledger
+        self._thread = thread
+        self._clock = clock
+        self._build = build
+        self._log = log
+        self._failures = 0
+        self._settings: dict[tuple[type, str], Event] = {}
+
+    def remember(self, events: Sequence[Event]) -> None:
+        """Keep the latest of each event whose effect lasts but is not stored, such as a handler's registration."""
+        for event in events:
+            if isinstance(event, _STANDING):
+                name = event.spec.name if isinstance(event, HandlerRegistered | LaneRegistered) else ""
+                self._settings[type(event), name] = event
+
+    def settings(self) -> list[Event]:
+        """Return the remembered events, for the first step of a new core."""
+        return list(self._settings.values())
+
+    def forget(self) -> None:
+        """Drop the remembered events."""
+        self._settings.clear()
+
+    def succeeded(self) -> None:
+        """Reset the count of consecutive failures."""
+        self._failures = 0
+
+    async def rebuild(self, error: Exception, stopping: Callable[[], bool]) -> Core:
+        """Count `error` as a failure, reopen the ledger and return a new core.
+
+        Raises:
+            Exception: `error`, after too many consecutive failures. An unavailable ledger is retried without limit
+                unless the scheduler is `stopping`.
+        """
+        self._failures += 1
+        if self._failures > _MOST_FAILURES and (stopping() or not isinstance(error, LedgerUnavailable)):
+            raise error
+        return self._build(await self._reopen(stopping), died=False)
+
+    async def _reopen(self, stopping: Callable[[], bool]) -> RecoveryState:
+        """Reopen the ledger, retrying while its server is down or its disk is full."""
+        last: LedgerUnavailable | None = None
+        # Back off also when the ledger opens but then rejects every commit.
+        first_s = _REBUILD_WAITS_S[min(self._failures, len(_REBUILD_WAITS_S)) - 1]
+        for count, wait_s in enumerate(chain((first_s, *_REBUILD_WAITS_S[1:2]), repeat(_LONGEST_WAIT_S))):
+            if last is not None and stopping():
+                break
+            await asyncio.sleep(wait_s)
+            try:
+                return await self._thread.call(self._ledger.reopen, self._clock.now_us())
+            except LedgerUnavailable as error:
+                if count % _TOLD_EVERY == 0 or str(error) != str(last):
+                    self._log.warning("the ledger cannot be opened again yet, and is tried on", reason=str(error))
+                last = error
+        assert last is not None
+        raise last

@@ -1,0 +1,57 @@
+"""Operations that change existing work."""
+
+from collections.abc import (
+    Awaitable,
+    Callable,
+)
+from functools import partial
+
+from wsaios.kernel.run import RunState
+from wsaios.kernel.states import State
+from wsaios.planning.calls import reason_of
+from wsaios.ports.events import (
+    Act,
+    Barrier,
+    Scope,
+    Verb,
+)
+from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.posting import post
+from wsaios.scheduler.service.workflows import WorkflowService
+
+Elsewhere = Callable[[Verb, Scope, str], Awaitable[int]]
+
+
+class ControlService:
+    """Cancels, pauses, resumes and replays work.
+
+    Attributes:
+        elsewhere: applies an operation to work that is still in the intake, and returns how many tasks it affects
+            there. None if the ledger has no intake.
+    """
+
+    def __init__(self, loop: Loop, workflows: WorkflowService) -> None:
+        self._post = partial(post, loop)
+        self._workflows = workflows
+        self.elsewhere: Elsewhere | None = None
+
+    async def act(self, verb: Verb, scope: Scope, reason: str = "") -> str | int:
+        """Cancel, pause, resume or replay; returns the new state of a task or a run in a word, else how many it met.
+
+        Pausing or resuming a batch, a lane or everything is one switch and counts as 1; a batch that is over as 0.
+
+        Raises:
+            UnknownTask, UnknownBatch, UnknownRun, UnknownLane, NotPossible: nothing changed.
+        """
+        told = reason_of(reason)
+        if scope.kind == "run" and verb == "replay":
+            await self._workflows.ready_again(scope.number)
+        more = 0 if self.elsewhere is None else await self.elsewhere(verb, scope, told)
+        answer = int(await self._post(lambda token: Act(token, verb, scope, told)))
+        if scope.kind == "run":
+            return RunState(answer).word
+        return State(answer).word if scope.kind == "task" else answer + more
+
+    async def flush(self) -> None:
+        """Wait until every earlier event is committed."""
+        await self._post(Barrier)

@@ -1,0 +1,115 @@
+"""Views of workflow runs and their steps, built from ledger rows."""
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.ids import encode
+from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Failure, Outcome, Task
+from wsaios.kernel.views import RunView, StepView, moment
+from wsaios.planning.workflow.definition import Step
+from wsaios.scheduler.core.workflows.recovery import state_of
+
+_ENDED: Final = int(StepState.SUCCEEDED)
+
+
+def run_view(run: Run) -> RunView:
+    """A run as people see it."""
+    return RunView(
+        id=encode(run.id, "run"),
+        workflow=run.name,
+        version=run.version,
+        state=RunState(run.state).word,
+        tenant=run.tenant,
+        priority=run.priority,
+        created_at=moment(run.created_us),
+        ended_at=moment(run.ended_us) if run.ended_us else None,
+        tries=run.tries,
+        input=msgspec.json.decode(run.input),
+        failure=run.failure,
+        has_output=run.output is not None,
+    )
+
+
+def step_view(step: Step, rows: list[StepRow], tasks: Mapping[int, Task | Outcome], *, over: bool) -> StepView:
+    """Build the view of one step from its rows and their tasks; `over` says that the run has finished."""
+    head = next((row for row in rows if row.item == WHOLE), None)
+    does = f"http {step.http.url}" if step.http is not None else step.handler or step.model or ""
+    does = " → ".join((does, *step.then)) if does else does
+    does = does or (f"waits for {step.wait_for.event}" if step.wait_for is not None else "")
+    plain = StepView(step.id, "pending", does, step.depends_on)
+    if head is None:
+        return plain
+    items = [row for row in rows if row.item != WHOLE]
+    spans = [_span(tasks[row.task]) for row in rows if row.task in tasks]
+    began = min((first for first, _, _ in spans if first), default=None)
+    ends = [last for _, last, _ in spans]
+    state, failure, count = state_of(head), head.failure, None
+    if head.state == StepState.LIST:
+        count = len(msgspec.json.decode(head.data or "{}")["items"])
+        done = [state_of(row) for row in items if state_of(row) >= _ENDED]
+        bad = sum(each != StepState.SUCCEEDED for each in done)
+        if len(done) == count:
+            state = StepState.FAILED if bad else StepState.SUCCEEDED
+        ended = max((last for last in ends if last), default=None) if state >= _ENDED else None
+        failure = next((found for row in items if (found := _failure(row, tasks)) is not None), None)
+        word = "running" if state < _ENDED else state.word
+        if over and state < _ENDED:
+            word = (StepState.FAILED if StepState.FAILED in done else StepState.CANCELLED).word
+        return msgspec.structs.replace(
+            plain,
+            state=word,
+            began_at=_moment(began),
+            ended_at=_moment(ended),
+            items=count,
+            done=len(done),
+            failed=bad,
+            failure=failure,
+        )
+    task = tasks.get(head.task)
+    ended = ends[0] if ends else head.at_us if state >= _ENDED else None
+    word = State(task.state).word if task is not None and state < _ENDED else state.word
+    return msgspec.structs.replace(
+        plain,
+        state="pending" if state == StepState.TOLD else word,
+        task=encode(head.task) if head.task else None,
+        began_at=_moment(began),
+        ended_at=_moment(ended),
+        attempts=task.body.attempts if task is not None else 0,
+        failure=_failure(head, tasks),
+    )
+
+
+def with_wait_start(step: Step, view: StepView, before: Mapping[str, StepView], run: Run) -> StepView:
+    """The view with when the step began to wait, if it has done nothing else; no row says that once it has ended."""
+    if step.wait_for is None or view.task or view.items is not None or view.state in {"pending", "skipped"}:
+        return view
+    ends = [ended for each in step.depends_on if (ended := before[each].ended_at) is not None]
+    return msgspec.structs.replace(view, began_at=max(ends, default=moment(run.created_us)))
+
+
+def with_event(step: Step, view: StepView, kept: Counter[tuple[str, str]]) -> StepView:
+    """The view with what the step waits for, or will; `kept` are events by their step, or else their name."""
+    if step.wait_for is None or view.state not in {"pending", "waiting"}:
+        return view
+    event = step.wait_for.event
+    return msgspec.structs.replace(view, event=event, kept=kept["", event] + kept[step.id, ""])
+
+
+def _failure(row: StepRow, tasks: Mapping[int, Task | Outcome]) -> Failure | None:
+    task = tasks.get(row.task)
+    return task.failure if isinstance(task, Outcome) else row.failure
+
+
+def _span(task: Task | Outcome) -> tuple[int | None, int | None, int]:
+    """When the work of a task began and ended."""
+    began = next((at_us for state, at_us, _, _ in task.body.history if state == State.RUNNING), None)
+    return began, task.ended_us if isinstance(task, Outcome) else None, task.body.attempts
+
+
+def _moment(at_us: int | None) -> Any:
+    return None if at_us is None else moment(at_us)
