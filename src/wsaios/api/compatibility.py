@@ -1,6 +1,6 @@
 """Which versions of both sides understand each other."""
 
-from wsaios.api.requests import PROTOCOL
+from wsaios.api.messages import PROTOCOL
 from wsaios.kernel.version import __version__
 
 

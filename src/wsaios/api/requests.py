@@ -1,12 +1,12 @@
-"""What a client may ask, what it is answered, and the messages that carry both."""
+"""The operations that a client can request, one class each."""
 
-import re
-from typing import Annotated, Any, ClassVar, Final, Generic, Protocol, TypeVar, cast, get_args
+from enum import Enum, auto
+from functools import reduce
+from operator import or_
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final, Generic, Literal, Protocol, Self, TypeVar
 
 import msgspec
 
-from wsaios.api.errors import EncodedError
-from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import Limit, LimitView
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.run import Published
@@ -15,9 +15,7 @@ from wsaios.kernel.trigger import TriggerSpec, TriggerVerb, TriggerView
 from wsaios.kernel.views import BatchView, Overview, RunView, Status, StepView, Transition, Why
 from wsaios.ports.events import Scope, Verb
 
-PROTOCOL: Final = 3
 A = TypeVar("A")
-_encode: Final = msgspec.msgpack.Encoder().encode
 MAX_NUMBER: Final = (1 << 63) - 1
 Number = Annotated[int, msgspec.Meta(ge=0, le=MAX_NUMBER)]
 Token = Annotated[str, msgspec.Meta(max_length=200)]
@@ -25,23 +23,96 @@ Token = Annotated[str, msgspec.Meta(max_length=200)]
 Ranges = list[tuple[Number, Number]]
 
 
-class Request(msgspec.Struct, Generic[A], frozen=True, array_like=True):
-    """A question whose answer is an `A`; ids are numbers.
+class AnsweredBy(Enum):
+    """Who answers a request on a PostgreSQL ledger. On SQLite a running owner answers every request."""
 
-    `writes`: without an owner it takes the ledger's lock. `waits`: the answer may take as long as work does.
+    LEDGER = auto()
+    """The client itself, by querying the ledger."""
+    OWNER = auto()
+    """The owner. If there is none, the client takes temporary ownership."""
+    OWNER_OR_LEDGER = auto()
+    """The owner, which knows more, if it answers in time; otherwise the client, from the ledger."""
+    INTAKE = auto()
+    """The client, by writing the work to the intake table."""
+
+
+Changes = Literal["", "tasks", "runs"]
+"""The kind of existing work that a request changes; empty for none."""
+
+
+class Request(msgspec.Struct, Generic[A], frozen=True, array_like=True):
+    """One operation, with an answer of type `A`. Ids are integers.
+
+    A request declares how transports must treat it, usually by deriving from `Read`, `Wait` or `Write`. Fields are
+    sent by position, so add new ones at the end, with a default.
+
+    Attributes:
+        answered_by: who answers on a PostgreSQL ledger. It has no default, so that no write is mistaken for a read.
+        writes: it needs the scheduler core, so without an owner the client takes the ledger's lock.
+        waits: the answer may take as long as the work does.
+        creates_ledger: it creates a ledger that does not exist yet.
+        deduplicated: it has the fields `token` and `again`. With `again`, a token that was already accepted returns
+            the first answer instead of repeating the operation.
+        prechecked: its fields were validated when it was built, so encoding skips the type check.
     """
 
+    answered_by: ClassVar[AnsweredBy]
     writes: ClassVar[bool] = False
     waits: ClassVar[bool] = False
+    creates_ledger: ClassVar[bool] = False
+    deduplicated: ClassVar[bool] = False
+    prechecked: ClassVar[bool] = False
+
+    def may_create_ledger(self) -> bool:
+        """Return whether this request creates a ledger that does not exist yet."""
+        return self.creates_ledger
+
+    def may_resend(self) -> bool:
+        """Return whether it is safe to send this request again after its answer was lost."""
+        return True
+
+    def resent(self) -> Self:
+        """Return the request to send after an attempt whose answer may have been lost."""
+        return msgspec.structs.replace(self, again=True) if self.deduplicated else self
+
+    def changes(self) -> Changes:
+        """Return the kind of existing work that it changes, which a temporary owner must load first."""
+        return ""
+
+    def inspects(self) -> int:
+        """Return the id of the task that the owner must admit from the intake before it answers, or 0."""
+        return 0
 
 
-class SubmitOne(Request[int], frozen=True, tag="submit"):
+class Read(Request[A], frozen=True):
+    """A request that any process can answer from the ledger."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.LEDGER
+
+
+class Wait(Read[A], frozen=True):
+    """A read that is answered when some work has finished."""
+
+    waits: ClassVar[bool] = True
+
+
+class Write(Request[A], frozen=True):
+    """A request that needs the scheduler core."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER
+    writes: ClassVar[bool] = True
+
+
+class SubmitOne(Write[int], frozen=True, tag="submit"):
     """Accept a task; `arguments` are a JSON object, the answer is its id.
 
     With `again`, a token that was accepted before stands for the task of that time.
     """
 
-    writes: ClassVar[bool] = True
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
+    prechecked: ClassVar[bool] = True
+    creates_ledger: ClassVar[bool] = True
+    deduplicated: ClassVar[bool] = True
     handler: str
     arguments: bytes
     options: dict[str, Any]
@@ -49,10 +120,11 @@ class SubmitOne(Request[int], frozen=True, tag="submit"):
     again: bool = False
 
 
-class BatchOpen(Request[int], frozen=True, tag="batch_open"):
+class BatchOpen(Write[int], frozen=True, tag="batch_open"):
     """Begin a batch on this connection, whose end takes it back; the answer is a handle. `key` is for `BatchFind`."""
 
-    writes: ClassVar[bool] = True
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
+    creates_ledger: ClassVar[bool] = True
     handler: str
     options: dict[str, Any]
     keep: bool
@@ -63,6 +135,8 @@ class BatchOpen(Request[int], frozen=True, tag="batch_open"):
 class BatchRows(Request[None], frozen=True, tag="batch_rows"):
     """Add rows, each a JSON object; answered when there is room for more."""
 
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
+    prechecked: ClassVar[bool] = True
     handle: Number
     rows: list[bytes]
 
@@ -70,62 +144,85 @@ class BatchRows(Request[None], frozen=True, tag="batch_rows"):
 class BatchSeal(Request[Batch], frozen=True, tag="batch_seal"):
     """The batch is whole."""
 
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
     handle: Number
 
 
 class BatchAbort(Request[None], frozen=True, tag="batch_abort"):
     """Take the batch back."""
 
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
     handle: Number
 
 
-class BatchFind(Request[Batch | None], frozen=True, tag="batch_find"):
+class BatchFind(Read[Batch | None], frozen=True, tag="batch_find"):
     """The batch that was opened under this key, if it was not taken back."""
 
     key: Token
 
 
-class ResultOf(Request[bytes], frozen=True, tag="result"):
+class ResultOf(Wait[bytes], frozen=True, tag="result"):
     """The result of a task as JSON, once it has ended."""
 
-    waits: ClassVar[bool] = True
+    prechecked: ClassVar[bool] = True
     task: Number
 
 
-class StatusOf(Request[Status], frozen=True, tag="status"):
+class StatusOf(Read[Status], frozen=True, tag="status"):
     """Where a task stands."""
 
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER_OR_LEDGER
     task: Number
 
+    def inspects(self) -> int:
+        """Return the task's id."""
+        return self.task
 
-class HistoryOf(Request[list[Transition]], frozen=True, tag="history"):
+
+class HistoryOf(Read[list[Transition]], frozen=True, tag="history"):
     """Every change of a task."""
 
     task: Number
 
 
-class WhyOf(Request[Why], frozen=True, tag="why"):
+class WhyOf(Read[Why], frozen=True, tag="why"):
     """What a task waits for."""
 
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER_OR_LEDGER
     task: Number
 
+    def inspects(self) -> int:
+        """Return the task's id."""
+        return self.task
 
-class ActOn(Request[str | int], frozen=True, tag="act"):
+
+class ActOn(Write[str | int], frozen=True, tag="act"):
     """Cancel, pause, resume or replay; the answer is the state of a task in a word, else a count."""
 
-    writes: ClassVar[bool] = True
     verb: Verb
     scope: Scope
     reason: str
 
+    def may_resend(self) -> bool:
+        """Return False for a replay: a second one would rerun what has failed again since the first."""
+        return self.verb != "replay"
 
-class RunStart(Request[int], frozen=True, tag="run_start"):
+    def changes(self) -> Changes:
+        """Return which kind of existing work the scope covers."""
+        if self.verb in {"pause", "resume"} and self.scope.kind == "all":
+            # Pausing everything sets one flag, which also covers later work.
+            return ""
+        return "runs" if self.scope.kind == "run" else "tasks"
+
+
+class RunStart(Write[int], frozen=True, tag="run_start"):
     """Begin a run of a definition, given as its canonical JSON; `input` is a JSON object, the answer is its id.
 
     Without a definition it is the one that was published under `name`. `again` as in `SubmitOne`.
     """
 
-    writes: ClassVar[bool] = True
+    creates_ledger: ClassVar[bool] = True
+    deduplicated: ClassVar[bool] = True
     definition: bytes
     input: bytes
     options: dict[str, Any]
@@ -134,62 +231,60 @@ class RunStart(Request[int], frozen=True, tag="run_start"):
     name: str = ""
 
 
-class PublishOn(Request[int], frozen=True, tag="publish"):
+class PublishOn(Write[int], frozen=True, tag="publish"):
     """A definition is that of its name from now on; the answer is its number there."""
 
-    writes: ClassVar[bool] = True
+    creates_ledger: ClassVar[bool] = True
     definition: bytes
     note: str
     who: str
 
 
-class RouteOn(Request[Published], frozen=True, tag="route"):
+class RouteOn(Write[Published], frozen=True, tag="route"):
     """So many of a hundred new runs of a name get these versions, by number."""
 
-    writes: ClassVar[bool] = True
+    creates_ledger: ClassVar[bool] = True
     name: str
     shares: dict[Number, Number]
 
 
-class PublishedOf(Request[Published], frozen=True, tag="published"):
+class PublishedOf(Read[Published], frozen=True, tag="published"):
     """The versions of a name."""
 
     name: str
 
 
-class RunEnd(Request[RunView], frozen=True, tag="run_end"):
+class RunEnd(Wait[RunView], frozen=True, tag="run_end"):
     """Where a run stands once it has ended."""
 
-    waits: ClassVar[bool] = True
     run: Number
 
 
-class RunResult(Request[bytes], frozen=True, tag="run_result"):
+class RunResult(Wait[bytes], frozen=True, tag="run_result"):
     """What a run gives back, as JSON, once it has ended."""
 
-    waits: ClassVar[bool] = True
     run: Number
 
 
-class RunStatus(Request[RunView], frozen=True, tag="run_status"):
+class RunStatus(Read[RunView], frozen=True, tag="run_status"):
     """Where a run stands."""
 
     run: Number
 
 
-class RunSteps(Request[list[StepView]], frozen=True, tag="run_steps"):
+class RunSteps(Read[list[StepView]], frozen=True, tag="run_steps"):
     """Where all steps of a run stand."""
 
     run: Number
 
 
-class RunDefinition(Request[bytes], frozen=True, tag="run_definition"):
+class RunDefinition(Read[bytes], frozen=True, tag="run_definition"):
     """The canonical JSON of a version that some run has."""
 
     version: str
 
 
-class ListRuns(Request[list[RunView]], frozen=True, tag="runs"):
+class ListRuns(Read[list[RunView]], frozen=True, tag="runs"):
     """Runs in one of the states (none: any), latest first, those before an id (0: all)."""
 
     states: list[str]
@@ -197,13 +292,13 @@ class ListRuns(Request[list[RunView]], frozen=True, tag="runs"):
     limit: int
 
 
-class SignalOn(Request[int], frozen=True, tag="signal"):
+class SignalOn(Write[int], frozen=True, tag="signal"):
     """Tell an event to the steps that wait for it, or to one of a run (0: of all); the answer is how many took it.
 
     `again` as in `SubmitOne`.
     """
 
-    writes: ClassVar[bool] = True
+    deduplicated: ClassVar[bool] = True
     event: str
     data: Any
     run: Number = 0
@@ -211,67 +306,67 @@ class SignalOn(Request[int], frozen=True, tag="signal"):
     token: Token = ""
     again: bool = False
 
+    def changes(self) -> Changes:
+        """Return ``"runs"``: a signal advances the runs that wait for it."""
+        return "runs"
 
-class OrderBy(Request[Ordering], frozen=True, tag="order_by"):
+
+class OrderBy(Write[Ordering], frozen=True, tag="order_by"):
     """Order by another policy, and let tenants share or not; None leaves each as it is. The answer is what holds."""
 
-    writes: ClassVar[bool] = True
     policy: str | AnyPolicy | None = None
     fair_share: bool | FairShare | None = None
 
 
-class LimitBy(Request[list[LimitView]], frozen=True, tag="limit"):
+class LimitBy(Write[list[LimitView]], frozen=True, tag="limit"):
     """Have these limits from now on; the answer are all that hold."""
 
-    writes: ClassVar[bool] = True
     limits: list[Limit] = []
 
-    @property
-    def bounds(self) -> bool:
-        """Whether there is something to keep, also for a ledger that is not made yet."""
+    def may_create_ledger(self) -> bool:
+        """Return whether there is a limit to store."""
         return any(limit.bounds for limit in self.limits)
 
 
-class BatchStatusOf(Request[BatchView], frozen=True, tag="batch_status"):
+class BatchStatusOf(Read[BatchView], frozen=True, tag="batch_status"):
     """Where a batch stands."""
 
     batch: Number
 
 
-class BatchEnd(Request[BatchView], frozen=True, tag="batch_end"):
+class BatchEnd(Wait[BatchView], frozen=True, tag="batch_end"):
     """Where a batch stands once all its rows have ended."""
 
-    waits: ClassVar[bool] = True
     batch: Number
 
 
-class FollowOpen(Request[int], frozen=True, tag="follow_open"):
+class FollowOpen(Read[int], frozen=True, tag="follow_open"):
     """Follow the ends of the tasks of these (first, length) ranges on this connection; the answer is a handle."""
 
     ranges: Ranges
 
 
-class FollowNext(Request[Ranges], frozen=True, tag="follow_next"):
+class FollowNext(Wait[Ranges], frozen=True, tag="follow_next"):
     """Some (id, state) that ended since the last page, 1…`most`; none when there is nothing more to come."""
 
-    waits: ClassVar[bool] = True
+    prechecked: ClassVar[bool] = True
     handle: Number
     most: int
 
 
-class FollowEnd(Request[None], frozen=True, tag="follow_end"):
+class FollowEnd(Read[None], frozen=True, tag="follow_end"):
     """No longer follow."""
 
     handle: Number
 
 
-class ListBatches(Request[list[BatchView]], frozen=True, tag="batches"):
+class ListBatches(Read[list[BatchView]], frozen=True, tag="batches"):
     """Batches, latest first."""
 
     limit: int
 
 
-class ListTasks(Request[list[Status]], frozen=True, tag="tasks"):
+class ListTasks(Read[list[Status]], frozen=True, tag="tasks"):
     """Tasks above an id in one of the states (none: any), by id."""
 
     states: list[Number]
@@ -279,119 +374,62 @@ class ListTasks(Request[list[Status]], frozen=True, tag="tasks"):
     limit: int
 
 
-class OverviewOf(Request[Overview], frozen=True, tag="overview"):
+class OverviewOf(Read[Overview], frozen=True, tag="overview"):
     """Counts over everything."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER_OR_LEDGER
 
 
 class Flush(Request[None], frozen=True, tag="flush"):
     """Answered when everything said before is durable."""
 
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER
 
-class DeclareTrigger(Request[TriggerView], frozen=True, tag="trigger"):
+
+class DeclareTrigger(Write[TriggerView], frozen=True, tag="trigger"):
     """Declare a trigger, or change the one of that name."""
 
-    writes: ClassVar[bool] = True
+    creates_ledger: ClassVar[bool] = True
     spec: TriggerSpec
 
 
-class TriggerAct(Request[TriggerView], frozen=True, tag="trigger_act"):
+class TriggerAct(Write[TriggerView], frozen=True, tag="trigger_act"):
     """Pause, resume, remove or fire a trigger."""
 
-    writes: ClassVar[bool] = True
     verb: TriggerVerb
     name: str
 
+    def may_resend(self) -> bool:
+        """Return whether the operation is idempotent; removing and firing are not."""
+        return self.verb in {"pause", "resume"}
 
-class ListTriggers(Request[list[TriggerView]], frozen=True, tag="triggers"):
+
+class ListTriggers(Write[list[TriggerView]], frozen=True, tag="triggers"):
     """All triggers, or the one of that name. Only a core knows how they stand: without an owner it takes the lock."""
 
-    writes: ClassVar[bool] = True
     name: str = ""
 
 
-class EmitEvent(Request[int], frozen=True, tag="emit"):
+class EmitEvent(Write[int], frozen=True, tag="emit"):
     """Emit an event; the answer is its number. `again` as in `SubmitOne`."""
 
-    writes: ClassVar[bool] = True
+    creates_ledger: ClassVar[bool] = True
+    deduplicated: ClassVar[bool] = True
     name: str
     data: Any
     token: Token
     again: bool = False
 
 
-def written(message: msgspec.Struct) -> bytes:
-    """A question, or what carries it, as it is sent.
-
-    Raises:
-        InvalidInput: something in it cannot be, or is not what belongs there.
-    """
-    try:
-        ask = message.ask if isinstance(message, RequestFrame) else message
-        if type(ask) not in _OFTEN:
-            _CHECK.decode(_encode(ask))
-        return _encode(message)
-    except msgspec.ValidationError as error:
-        # Its fields stand behind its tag.
-        place = _PLACE.search(str(error))
-        field = ask.__struct_fields__[int(place[1]) - 1] if place else "options"
-        raise InvalidInput(field, str(error).partition(" - at ")[0]) from error
-    except (TypeError, OverflowError, UnicodeEncodeError, RecursionError) as error:
-        raise InvalidInput("options", f"cannot be sent to the scheduler: {error}") from error
+def _is_operation(kind: object) -> bool:
+    return isinstance(kind, type) and issubclass(kind, Request) and kind.__struct_config__.tag is not None
 
 
-def repeats(ask: Request[Any]) -> bool:
-    """Whether it may be asked again when the answer was lost: a second replay would run again what failed again."""
-    if isinstance(ask, TriggerAct):
-        return ask.verb in {"pause", "resume"}
-    return not isinstance(ask, ActOn) or ask.verb != "replay"
-
-
-def sent_again(ask: Request[A]) -> Request[A]:
-    """The same question, after a try whose answer may have been lost."""
-    if isinstance(ask, SubmitOne | EmitEvent | RunStart | SignalOn):
-        return cast("Request[A]", msgspec.structs.replace(ask, again=True))
-    return ask
-
-
-AnyRequest = (
-    SubmitOne
-    | BatchOpen
-    | BatchRows
-    | BatchSeal
-    | BatchAbort
-    | BatchFind
-    | ResultOf
-    | StatusOf
-    | HistoryOf
-    | WhyOf
-    | ActOn
-    | RunStart
-    | PublishOn
-    | RouteOn
-    | PublishedOf
-    | RunEnd
-    | RunResult
-    | RunStatus
-    | RunSteps
-    | RunDefinition
-    | ListRuns
-    | SignalOn
-    | OrderBy
-    | LimitBy
-    | BatchStatusOf
-    | BatchEnd
-    | FollowOpen
-    | FollowNext
-    | FollowEnd
-    | ListBatches
-    | ListTasks
-    | OverviewOf
-    | Flush
-    | DeclareTrigger
-    | TriggerAct
-    | ListTriggers
-    | EmitEvent
-)
+if TYPE_CHECKING:
+    AnyRequest = Request[Any]
+else:
+    AnyRequest = reduce(or_, (kind for kind in tuple(globals().values()) if _is_operation(kind)))
+    """The union of all requests in this module, for decoding."""
 
 
 class Responder(Protocol):
@@ -399,77 +437,6 @@ class Responder(Protocol):
 
     async def ask(self, ask: Request[A]) -> A:
         """The answer, or the error that it raises."""
-
-
-class Hello(msgspec.Struct, frozen=True, array_like=True, tag=0):
-    """The first frame of a client; this form never changes. `ledger` is the file's identity."""
-
-    protocol: int
-    version: str
-    ledger: str
-    session: Annotated[str, msgspec.Meta(min_length=1, max_length=200)]
-
-
-class Welcome(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """The answer to it."""
-
-    protocol: int
-    version: str
-
-
-class Refused(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """The other answer to it; then the connection ends."""
-
-    fault: EncodedError
-
-
-class RequestFrame(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """A question; `id` is not in use on this connection."""
-
-    id: int
-    ask: AnyRequest
-
-
-class Drop(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Nobody waits for this answer any more."""
-
-    id: int
-
-
-class Done(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """An answer."""
-
-    id: int
-    value: msgspec.Raw
-
-
-class Failed(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """An error instead of an answer."""
-
-    id: int
-    fault: EncodedError
-
-
-class Closing(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """The connection ends, and why."""
-
-    reason: str
-
-
-FromClient = RequestFrame | Drop
-FromOwner = Done | Failed | Closing
-
-
-def answer_type(ask: type[Request[Any]]) -> Any:
-    """The type that answers a question of this class."""
-    (base,) = (base for base in getattr(ask, "__orig_bases__", ()) if get_args(base))
-    return get_args(base)[0]
-
-
-_OFTEN: Final = frozenset({SubmitOne, ResultOf, BatchRows, FollowNext})
-"""What is in these was checked when it was made."""
-_CHECK: Final = msgspec.msgpack.Decoder(AnyRequest)
-_PLACE: Final = re.compile(r"\$\[(\d+)\]")
 
 
 Ask = Request

@@ -1,8 +1,9 @@
 """Which line leads from a client to its ledger, and which door a scheduler opens to clients."""
 
-from typing import Any, Protocol, cast
+from collections.abc import AsyncGenerator
+from typing import TYPE_CHECKING, Protocol, cast
 
-from wsaios.api.requests import BatchOpen
+from wsaios.api.requests import A, BatchOpen, Ranges, Request
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import Batch
@@ -10,6 +11,9 @@ from wsaios.ledger.location import locate
 from wsaios.transport.unix.batch_upload import SocketBatchUpload
 from wsaios.transport.unix.client import SocketClient
 from wsaios.transport.unix.server import NullServer, SocketServer
+
+if TYPE_CHECKING:
+    from wsaios.transport.postgres.client import PostgresClient
 
 
 class OpenUpload(Protocol):
@@ -25,6 +29,24 @@ class OpenUpload(Protocol):
         """Take it back; safe to call whatever happened."""
 
 
+class Transport(Protocol):
+    """A client's connection to one ledger; `session` identifies the client to the owner."""
+
+    session: str
+
+    async def ask(self, ask: Request[A], *, patient: bool = False) -> A:
+        """Send a request and return its answer; with `patient`, wait for an owner without a time limit."""
+
+    def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
+        """Yield pages of (id, state) for the tasks in these ranges as they finish, each task once."""
+
+    async def flush(self) -> None:
+        """Wait until everything that the owner has received is committed; return at once if there is no owner."""
+
+    async def close(self) -> None:
+        """Close the connection."""
+
+
 class Server(Protocol):
     """What a scheduler does with its door."""
 
@@ -38,7 +60,7 @@ class Server(Protocol):
         """End every connection; the scheduler has stopped."""
 
 
-def line_of(url: str, retry_s: float) -> SocketClient:
+def line_of(url: str, retry_s: float) -> Transport:
     """The line to the ledger at an address; that of a ledger on a server has the same verbs.
 
     Raises:
@@ -52,23 +74,20 @@ def line_of(url: str, retry_s: float) -> SocketClient:
         from wsaios.transport.postgres.client import PostgresClient  # noqa: PLC0415  # see above
     except ModuleNotFoundError as error:
         raise MissingExtra("asyncpg, the driver of PostgreSQL,", "postgres") from error
-    mail: Any = PostgresClient(url, retry_s)
-    found: SocketClient = mail
-    return found
+    return PostgresClient(url, retry_s)
 
 
-async def going(line: SocketClient, opening: BatchOpen) -> OpenUpload:
-    """A batch on that line.
+async def open_upload(transport: Transport, request: BatchOpen) -> OpenUpload:
+    """Start the upload of a batch.
 
     Raises:
-        InvalidInput: the batch cannot have one of its options.
+        InvalidInput: an option is not allowed for a batch.
     """
-    begin = getattr(line, "outgoing", None)
-    if begin is not None:
-        return cast("OpenUpload", await begin(opening))
-    outgoing = SocketBatchUpload(line, opening)
-    await outgoing.start()
-    return outgoing
+    if not isinstance(transport, SocketClient):
+        return await cast("PostgresClient", transport).upload(request)
+    upload = SocketBatchUpload(transport, request)
+    await upload.start()
+    return upload
 
 
 def door_of(url: str, parts: Wiring) -> Server:

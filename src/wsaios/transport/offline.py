@@ -4,10 +4,16 @@ import asyncio
 import os
 from collections import deque
 from collections.abc import Awaitable, Callable
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 from wsaios.api.dispatcher import Dispatcher
-from wsaios.api.requests import A, ActOn, LimitBy, ListTriggers, OrderBy, Request, Responder, SignalOn, TriggerAct
+from wsaios.api.requests import (
+    A,
+    ActOn,
+    Changes,
+    Request,
+    Responder,
+)
 from wsaios.bootstrap.settings import Settings
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.engines.invoke.handlers import Handlers
@@ -18,16 +24,12 @@ from wsaios.ledger.sqlite.forks import inherited
 Errand = Callable[[Responder], Awaitable[A]]
 
 
-About = Literal["", "tasks", "runs"]
-"""Which of those that are there already an errand changes."""
-
-
 class _Waiting(NamedTuple):
     """What a visit is to do."""
 
     errand: Errand[Any]
     answer: "asyncio.Future[Any]"
-    about: About
+    about: Changes
 
 
 class OfflineAccess:
@@ -62,9 +64,8 @@ class OfflineAccess:
             LedgerUnavailable: there is no such ledger, or it cannot be read.
         """
         if ask.writes:
-            if isinstance(ask, ActOn | LimitBy | OrderBy | TriggerAct | ListTriggers | SignalOn):
-                self._check(ask)
-            return await self.visit(lambda dispatcher: dispatcher.ask(ask), about=_about(ask))
+            self._check(ask)
+            return await self.visit(lambda dispatcher: dispatcher.ask(ask), about=ask.changes())
         reader = self.reader()
         try:
             return await reader.ask(ask)
@@ -87,7 +88,7 @@ class OfflineAccess:
             self._reading = (now, parts, Dispatcher(parts.service))
         return self._reading[2]
 
-    async def visit(self, errand: Errand[A], *, about: About = "") -> A:
+    async def visit(self, errand: Errand[A], *, about: Changes = "") -> A:
         """Run the errand while this process holds the ledger; errands that come together share a visit.
 
         Raises:
@@ -111,7 +112,7 @@ class OfflineAccess:
             raise NoOwner(self._name, "this process was forked while the file was open and cannot use it")
 
     def _check(self, ask: Request[Any]) -> None:
-        if self._identity() == "" and not (isinstance(ask, LimitBy) and ask.bounds):
+        if not ask.may_create_ledger() and self._identity() == "":
             raise LedgerUnavailable.missing(self._name)
         if isinstance(ask, ActOn) and ask.scope.kind == "lane":
             raise NoOwner(self._name, "only a scheduler knows what belongs to a lane")
@@ -164,15 +165,6 @@ class OfflineAccess:
         errands, self._errands = self._errands, deque()
         for each in errands:
             _settle(each.answer, error)
-
-
-def _about(ask: Request[Any]) -> About:
-    if isinstance(ask, SignalOn):
-        return "runs"
-    if not isinstance(ask, ActOn) or (ask.verb in {"pause", "resume"} and ask.scope.kind == "all"):
-        # To pause everything is one switch, also for what comes later.
-        return ""
-    return "runs" if ask.scope.kind == "run" else "tasks"
 
 
 def _settle(future: "asyncio.Future[Any]", answer: object) -> None:

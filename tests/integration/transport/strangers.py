@@ -9,7 +9,7 @@ from typing import Any, Self
 import msgspec
 
 from wsaios import __version__
-from wsaios.api.requests import PROTOCOL, Hello
+from wsaios.api.messages import PROTOCOL, Hello
 from wsaios.transport.unix.address import identity
 from wsaios.transport.unix.frames import FrameReader, framed
 

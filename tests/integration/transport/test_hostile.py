@@ -14,7 +14,8 @@ from tests.integration.transport.owners import Owner
 from tests.integration.transport.strangers import Stranger, hello
 from wsaios import AsyncClient, Client, Scheduler
 from wsaios.api.dispatcher import Dispatcher
-from wsaios.api.requests import PROTOCOL, A, AnyRequest, Hello, Request, Welcome
+from wsaios.api.messages import PROTOCOL, Hello, Welcome
+from wsaios.api.requests import A, AnyRequest, Request
 from wsaios.kernel.errors import LedgerUnavailable, WrongVersion
 from wsaios.scheduler.service.service import Service
 from wsaios.transport.unix.frames import MAX_FRAME_BYTES, framed

@@ -5,24 +5,23 @@ import msgspec
 import pytest
 
 from wsaios.api.compatibility import understood
+from wsaios.api.dispatcher import Dispatcher
+from wsaios.api.messages import PROTOCOL, Drop, FromClient, RequestFrame, answer_type, written
 from wsaios.api.requests import (
-    PROTOCOL,
     ActOn,
+    AnsweredBy,
     AnyRequest,
     BatchFind,
-    Drop,
     FollowNext,
-    FromClient,
     HistoryOf,
     Request,
-    RequestFrame,
     ResultOf,
     StatusOf,
     SubmitOne,
-    answer_type,
-    repeats,
-    written,
 )
+from wsaios.bootstrap.settings import Settings
+from wsaios.bootstrap.wiring import Wiring
+from wsaios.engines.invoke.handlers import Handlers
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import Batch
 from wsaios.kernel.version import __version__
@@ -39,6 +38,18 @@ def test_every_question_names_the_type_of_its_answer(kind: type[Request[Any]]) -
 
 def test_every_question_has_a_name_of_its_own() -> None:
     assert len({kind.__struct_config__.tag for kind in KINDS}) == len(KINDS)
+
+
+@pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
+def test_every_request_declares_who_answers_it(kind: type[Request[Any]]) -> None:
+    assert isinstance(kind.answered_by, AnsweredBy)
+    assert not kind.writes or kind.answered_by in {AnsweredBy.OWNER, AnsweredBy.INTAKE}
+    assert kind.deduplicated == ("again" in kind.__struct_fields__)
+
+
+def test_the_dispatcher_has_a_handler_for_every_request() -> None:
+    wiring = Wiring("sqlite:///:memory:", Settings(), Handlers(), {})
+    assert set(Dispatcher(wiring.service)._answers) == set(KINDS)  # noqa: SLF001  # the table is what is tested
 
 
 def test_calls_survive_the_way() -> None:
@@ -69,8 +80,8 @@ def test_a_number_that_no_id_has_is_refused_on_the_way_in(number: int) -> None:
 
 
 def test_only_a_replay_must_not_be_asked_twice() -> None:
-    assert all(repeats(ask) for ask in (StatusOf(1), ResultOf(1), ActOn("cancel", Scope("all"), "")))
-    assert not repeats(ActOn("replay", Scope("all"), ""))
+    assert all(ask.may_resend() for ask in (StatusOf(1), ResultOf(1), ActOn("cancel", Scope("all"), "")))
+    assert not ActOn("replay", Scope("all"), "").may_resend()
 
 
 def test_one_series_of_versions_understands_itself() -> None:

@@ -31,9 +31,8 @@ from wsaios.sdk.remote.blocking import Blocking, BlockingBatch, BlockingRun, Blo
 from wsaios.sdk.remote.encoding import chunked, chunked_async, plain
 from wsaios.sdk.remote.owner_lookup import live_owner
 from wsaios.sdk.triggers import Triggers
-from wsaios.transport.connect import OpenUpload, going, line_of
+from wsaios.transport.connect import OpenUpload, Transport, line_of, open_upload
 from wsaios.transport.retry import RETRY_S
-from wsaios.transport.unix.client import SocketClient
 from wsaios.transport.unix.frames import MAX_FRAME_BYTES
 
 _MARGIN_BYTES: Final = 1 << 16
@@ -71,14 +70,14 @@ class AsyncClient:
         await self.aclose()
 
     @property
-    def _line(self) -> SocketClient:
+    def _line(self) -> Transport:
         process, loop = os.getpid(), asyncio.get_running_loop()
         if self._loops.setdefault(process, loop) is not loop:
             hint = "make one in each asyncio.run(…), or use wsaios.Client, which serves every thread"
             raise NotPossible("use", "this client", "in use on another event loop", hint)
         return self._line_of(process)
 
-    def _line_of(self, process: int) -> SocketClient:
+    def _line_of(self, process: int) -> Transport:
         # Two processes on one connection, or under one name, would get each other's answers. The line of the process
         # that forked this one is kept as it is: to end it here would disturb it there.
         found = self._lines.get(process)
@@ -147,7 +146,7 @@ class AsyncClient:
         meta = {"name": name} if name else {}
         called = checked_name("handler", handler)
         opening = ask.BatchOpen(called, plain(options), keep, meta, f"client:{self._token()}")
-        return await going(self._line, opening)
+        return await open_upload(self._line, opening)
 
     def encoded(self, row: Mapping[str, object]) -> bytes:
         """A row as it is sent."""

@@ -15,38 +15,20 @@ import msgspec
 
 from wsaios.api.dispatcher import Dispatcher
 from wsaios.api.errors import error_of
+from wsaios.api.messages import Done, Failed, answer_type, written
 from wsaios.api.requests import (
     A,
-    ActOn,
-    AnyRequest,
+    AnsweredBy,
     BatchOpen,
-    DeclareTrigger,
-    Done,
-    EmitEvent,
-    Failed,
     Flush,
     FollowEnd,
     FollowNext,
     FollowOpen,
-    LimitBy,
-    ListTriggers,
-    OrderBy,
     OverviewOf,
-    PublishOn,
     Ranges,
     Request,
     ResultOf,
-    RouteOn,
-    RunStart,
-    SignalOn,
-    StatusOf,
     SubmitOne,
-    TriggerAct,
-    WhyOf,
-    answer_type,
-    repeats,
-    sent_again,
-    written,
 )
 from wsaios.bootstrap.clock import SystemClock
 from wsaios.bootstrap.wiring import Wiring
@@ -77,11 +59,6 @@ _PAGE: Final = 2000
 _AT_ONCE_S: Final = 0.05
 _LOOK_S: Final = 1.0
 _LOOKS: Final = 3
-_ASKED: Final = (
-    *(ActOn, Flush, LimitBy, OrderBy, DeclareTrigger, TriggerAct, ListTriggers, EmitEvent),
-    *(PublishOn, RouteOn, RunStart, SignalOn),
-)
-_KNOWN_BETTER: Final = (StatusOf, WhyOf)
 
 
 class RemoteLoop:
@@ -174,14 +151,14 @@ class PostgresClient:
         with self._afar:
             if isinstance(ask, SubmitOne):
                 return cast("A", await self._submit(ask))
-            if isinstance(ask, _ASKED):
-                return cast("A", await self._asked(cast("Request[Any]", ask)))
+            if ask.answered_by is AnsweredBy.OWNER:
+                return await self._asked(ask)
             if isinstance(ask, OverviewOf):
                 # It counts everything, which takes long on a large ledger.
                 found = await self._known_better(ask, self.retry_s)
                 return cast("A", msgspec.structs.replace(found, owned=await self._ends.owner() is not None))
-            if isinstance(ask, _KNOWN_BETTER):
-                return cast("A", await self._known_better(cast("Request[Any]", ask), _LOOK_S))
+            if ask.answered_by is AnsweredBy.OWNER_OR_LEDGER:
+                return await self._known_better(ask, _LOOK_S)
             if ask.waits:
                 return await self._await(ask, patient=patient)
             return await self._read(ask)
@@ -212,7 +189,7 @@ class PostgresClient:
                 finally:
                     await dispatcher.ask(FollowEnd(handle))
 
-    async def outgoing(self, opening: BatchOpen) -> PostgresBatchUpload:
+    async def upload(self, opening: BatchOpen) -> PostgresBatchUpload:
         """A batch that is open for rows.
 
         Raises:
@@ -248,8 +225,8 @@ class PostgresClient:
         left = leave(self._calls, ask.handler, ask.arguments, ask.options)
         return await self._made(lambda: self._outbox.leave(left))
 
-    async def _asked(self, ask: Request[Any]) -> Any:
-        if isinstance(ask, DeclareTrigger | EmitEvent) or (isinstance(ask, LimitBy) and ask.bounds):
+    async def _asked(self, ask: Request[A]) -> A:
+        if ask.may_create_ledger():
             return await self._made(lambda: self._over_restarts(ask))
         return await self._over_restarts(ask)
 
@@ -310,8 +287,8 @@ class PostgresClient:
                 wanted = reached(ask, error) if trouble.lost else None
                 if wanted is not None:
                     return cast("A", wanted)
-                await trouble.meet(error, again=repeats(ask))
-                ask = sent_again(ask)
+                await trouble.meet(error, again=ask.may_resend())
+                ask = ask.resent()
 
     async def _without_owner(self, ask: Request[A]) -> A:
         """The answer of whoever holds the ledger for it.
@@ -340,7 +317,7 @@ class PostgresClient:
     async def _answered(self, ask: Request[A], within_s: float, *, patient: bool) -> A:
         """The same; the question is withdrawn when its caller gives up, be it on its way still."""
         number = (await self._outbox.lease(1)).first
-        asked = asyncio.ensure_future(self._link.change("ask", question=number, body=written(cast("AnyRequest", ask))))
+        asked = asyncio.ensure_future(self._link.change("ask", question=number, body=written(ask)))
         try:
             await asyncio.shield(asked)
             reply = self._replies.decode(await self._told(number, within_s, patient=patient))

@@ -10,7 +10,8 @@ import msgspec
 
 from wsaios.api.dispatcher import Dispatcher
 from wsaios.api.errors import fault_of
-from wsaios.api.requests import AnyRequest, Done, Failed, StatusOf, WhyOf
+from wsaios.api.messages import Done, Failed
+from wsaios.api.requests import AnyRequest
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import Fenced, LedgerUnavailable, NotPossible, NotRunning, WrongVersion, WsaiosError
 from wsaios.kernel.ids import encode
@@ -197,8 +198,8 @@ class IntakeServer:
     async def _answer(self, number: int, body: bytes) -> None:
         try:
             ask = self._decoder.decode(body)
-            if isinstance(ask, StatusOf | WhyOf):
-                await self._taken_in(ask.task)
+            if task := ask.inspects():
+                await self._taken_in(task)
             answer = self._encode(Done(number, msgspec.Raw(self._encode(await self._dispatcher.ask(ask)))))
         except Exception as error:  # noqa: BLE001  # whatever it is, this client is told and the others do not notice
             answer = self._encode(Failed(number, fault_of(self._heard_of(error))))

@@ -8,19 +8,8 @@ from secrets import token_hex
 from typing import Final
 
 from wsaios.api.dispatcher import Dispatcher
-from wsaios.api.requests import (
-    PROTOCOL,
-    A,
-    Flush,
-    FollowEnd,
-    FollowNext,
-    FollowOpen,
-    Hello,
-    Ranges,
-    Request,
-    repeats,
-    sent_again,
-)
+from wsaios.api.messages import PROTOCOL, Hello
+from wsaios.api.requests import A, Flush, FollowEnd, FollowNext, FollowOpen, Ranges, Request
 from wsaios.kernel.errors import (
     InvalidInput,
     LedgerUnavailable,
@@ -116,8 +105,8 @@ class SocketClient:
                 wanted = reached(ask, error) if trouble.lost else None
                 if wanted is not None:
                     return wanted  # type: ignore[return-value]  # ActOn is an Ask[str | int]
-                await trouble.meet(error, again=repeats(ask))
-                ask = sent_again(ask)
+                await trouble.meet(error, again=ask.may_resend())
+                ask = ask.resent()
 
     async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
         """Pages of (id, state) of every task of the ranges as it ends, each once.

@@ -12,26 +12,20 @@ import msgspec
 
 from wsaios.api.compatibility import understood
 from wsaios.api.errors import error_of
-from wsaios.api.requests import (
-    A,
-    AnyRequest,
-    BatchAbort,
-    BatchOpen,
+from wsaios.api.messages import (
     Closing,
     Done,
     Drop,
     Failed,
-    FollowEnd,
-    FollowOpen,
     FromOwner,
     Hello,
     Refused,
-    Request,
     RequestFrame,
     Welcome,
     answer_type,
     written,
 )
+from wsaios.api.requests import A, AnyRequest, BatchAbort, BatchOpen, FollowEnd, FollowOpen, Request
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, WrongVersion
 from wsaios.kernel.version import __version__
 from wsaios.transport.retry import ConnectionLost

@@ -6,7 +6,7 @@ from typing import Final
 
 from wsaios.api.compatibility import understood
 from wsaios.api.dispatcher import Dispatcher
-from wsaios.api.requests import PROTOCOL, Hello, Welcome
+from wsaios.api.messages import PROTOCOL, Hello, Welcome
 from wsaios.kernel.errors import LedgerUnavailable, WrongVersion
 from wsaios.kernel.version import __version__
 from wsaios.scheduler.runtime.log import Log

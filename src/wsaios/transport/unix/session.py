@@ -8,7 +8,8 @@ import msgspec
 
 from wsaios.api.dispatcher import Dispatcher
 from wsaios.api.errors import EncodedError, fault_of
-from wsaios.api.requests import Closing, Done, Drop, Failed, FromClient, Hello, Refused, Request, RequestFrame, Welcome
+from wsaios.api.messages import Closing, Done, Drop, Failed, FromClient, Hello, Refused, RequestFrame, Welcome
+from wsaios.api.requests import Request
 from wsaios.kernel.errors import InvalidInput, NotRunning, WsaiosError
 from wsaios.scheduler.runtime.log import Log
 from wsaios.transport.unix.frames import MAX_FRAME_BYTES, BadFrame, FrameReader, FrameWriter
