@@ -47,6 +47,7 @@ from wsaios.api.requests import (
     SignalOn,
     StatusOf,
     SubmitOne,
+    TimedWait,
     TriggerAct,
     WhyOf,
 )
@@ -84,7 +85,7 @@ class Dispatcher:
             BatchSeal: self._batch_seal,
             BatchAbort: self._batch_abort,
             BatchFind: lambda ask: service.batch_by_key(ask.key),
-            ResultOf: self._result,
+            ResultOf: self.wait,
             StatusOf: lambda ask: inspector.status(ask.task),
             HistoryOf: lambda ask: inspector.history(ask.task),
             WhyOf: lambda ask: inspector.why(ask.task),
@@ -93,8 +94,8 @@ class Dispatcher:
             PublishOn: self._publish,
             RouteOn: lambda ask: service.workflows.versions.route(ask.name, ask.shares),
             PublishedOf: lambda ask: service.workflows.versions.published(ask.name),
-            RunEnd: lambda ask: service.workflows.ended(ask.run),
-            RunResult: self._run_result,
+            RunEnd: self.wait,
+            RunResult: self.wait,
             RunStatus: lambda ask: service.workflows.view(ask.run),
             RunSteps: lambda ask: service.workflows.steps(ask.run),
             RunDefinition: self._definition,
@@ -105,7 +106,7 @@ class Dispatcher:
             OrderBy: lambda ask: service.settings.order_by(ask.policy, fair_share=ask.fair_share),
             LimitBy: lambda ask: service.settings.limit(ask.limits),
             BatchStatusOf: lambda ask: inspector.batch(ask.batch),
-            BatchEnd: lambda ask: service.waits.batch_end(ask.batch),
+            BatchEnd: self.wait,
             FollowOpen: self._follow_open,
             FollowNext: self._follow_next,
             FollowEnd: self._follow_end,
@@ -127,6 +128,21 @@ class Dispatcher:
         """
         answer: A = await self._answers[type(ask)](ask)
         return answer
+
+    async def wait(self, ask: TimedWait, timeout_s: float | None = None) -> Any:
+        """Answer a request that waits for work to finish.
+
+        Raises:
+            TimeoutError: the work has not finished within `timeout_s`.
+        """
+        service = self._service
+        if isinstance(ask, ResultOf):
+            return result_of(await service.waits.ended(ask.task, timeout_s))
+        if isinstance(ask, BatchEnd):
+            return await service.waits.batch_end(ask.batch, timeout_s)
+        if isinstance(ask, RunEnd):
+            return await service.workflows.ended(ask.run, timeout_s)
+        return msgspec.json.encode(await service.workflows.result(ask.run, timeout_s))
 
     def quick(self, ask: Request[Any]) -> "tuple[asyncio.Future[Any], Callable[[Any], Any]] | None":
         """For what is asked most the answer without a coroutine: a future, and what makes the answer of its result.
@@ -178,9 +194,6 @@ class Dispatcher:
         if feed is not None:
             await feed.stopped()
 
-    async def _result(self, ask: ResultOf) -> bytes:
-        return result_of(await self._service.waits.ended(ask.task))
-
     async def _act(self, ask: ActOn) -> str | int:
         whole("number", ask.scope.number, 0, MAX_NUMBER)
         return await self._service.control.act(ask.verb, ask.scope, ask.reason)
@@ -195,9 +208,6 @@ class Dispatcher:
     async def _publish(self, ask: PublishOn) -> int:
         plan = await asyncio.to_thread(self._service.workflows.check, ask.definition)
         return await self._service.workflows.versions.publish(plan, ask.note, ask.who)
-
-    async def _run_result(self, ask: RunResult) -> bytes:
-        return msgspec.json.encode(await self._service.workflows.result(ask.run))
 
     async def _definition(self, ask: RunDefinition) -> bytes:
         return (await self._service.workflows.plan(ask.version)).content

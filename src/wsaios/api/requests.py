@@ -421,6 +421,10 @@ class EmitEvent(Write[int], frozen=True, tag="emit"):
     again: bool = False
 
 
+TimedWait = ResultOf | BatchEnd | RunEnd | RunResult
+"""The waits for which a caller can give a timeout."""
+
+
 def _is_operation(kind: object) -> bool:
     return isinstance(kind, type) and issubclass(kind, Request) and kind.__struct_config__.tag is not None
 

@@ -1,69 +1,25 @@
 """What `submit`, `submit_many` and `run_workflow` hand out: a task, a batch, a run."""
 
-from collections.abc import Iterator
-from typing import Any, Protocol
+from collections.abc import Iterable, Iterator
+from typing import Any
 
 from wsaios.kernel.ids import IdRange, encode, walk
 from wsaios.kernel.task import Batch as BatchRow
 from wsaios.kernel.views import BatchView, RunView, Status, StepView, Transition, Why
+from wsaios.sdk.identifiers import number_of
+from wsaios.sdk.operations import Operations
 
-
-class Verbs(Protocol):
-    """What handles need of a scheduler."""
-
-    async def result(self, task_id: "str | Task", *, timeout_s: float | None = None) -> Any:
-        """The result of a task."""
-
-    async def status(self, task_id: str) -> Status:
-        """Where it stands."""
-
-    async def history(self, task_id: str) -> list[Transition]:
-        """Every change."""
-
-    async def why(self, task_id: str) -> Why:
-        """What it waits for."""
-
-    async def cancel(self, target: str, *, reason: str = "") -> str | int:
-        """End it."""
-
-    async def batch_status(self, batch_id: str) -> BatchView:
-        """Where a batch stands."""
-
-    async def wait(self, batch_id: str, *, timeout_s: float | None = None) -> BatchView:
-        """Until all rows have ended."""
-
-    async def pause(self, target: str, *, reason: str = "") -> str | int:
-        """Hold it."""
-
-    async def resume(self, target: str) -> str | int:
-        """Go on."""
-
-    async def retry(self, run_id: str, *, from_step: str | None = None) -> str:
-        """Run it again."""
-
-    async def signal(self, event: str = "", data: Any = None, *, run: str | None = None, step: str = "") -> int:
-        """Tell what happened."""
-
-    async def run_result(self, run_id: str, *, timeout_s: float | None = None) -> Any:
-        """What a run gives back."""
-
-    async def run_end(self, run_id: str, *, timeout_s: float | None = None) -> RunView:
-        """Until it has ended."""
-
-    async def run_status(self, run_id: str) -> RunView:
-        """Where a run stands."""
-
-    async def run_steps(self, run_id: str) -> list[StepView]:
-        """Where its steps stand."""
+Verbs = Operations
+"""Alias of `Operations`; the public signatures of release 0.1.0 show this name."""
 
 
 class Task:
     """One accepted task. Two handles of the same task are equal."""
 
-    __slots__ = ("_verbs", "number")
+    __slots__ = ("_operations", "number")
 
-    def __init__(self, verbs: Verbs, number: int) -> None:
-        self._verbs = verbs
+    def __init__(self, verbs: Operations, number: int) -> None:
+        self._operations = verbs
         self.number = number
 
     @property
@@ -79,23 +35,23 @@ class Task:
             TimeoutError: not in time; the task goes on.
         """
         # The handle itself: to spell its id and to read it again would cost as much as the rest of this call.
-        return await self._verbs.result(self, timeout_s=timeout_s)
+        return await self._operations.result(self, timeout_s=timeout_s)
 
     async def status(self) -> Status:
         """Where it stands."""
-        return await self._verbs.status(self.id)
+        return await self._operations.status(self.id)
 
     async def history(self) -> list[Transition]:
         """Every change, oldest first."""
-        return await self._verbs.history(self.id)
+        return await self._operations.history(self.id)
 
     async def why(self) -> Why:
         """What it waits for."""
-        return await self._verbs.why(self.id)
+        return await self._operations.why(self.id)
 
     async def cancel(self, reason: str = "") -> str:
         """End it; what runs is told to stop and can no longer commit. Returns its state in a word."""
-        return str(await self._verbs.cancel(self.id, reason=reason))
+        return str(await self._operations.cancel(self.id, reason=reason))
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Task) and other.number == self.number
@@ -110,10 +66,10 @@ class Task:
 class Batch:
     """One accepted batch: its length and its tasks in input order, without asking anyone."""
 
-    __slots__ = ("_verbs", "length", "number", "ranges")
+    __slots__ = ("_operations", "length", "number", "ranges")
 
-    def __init__(self, verbs: Verbs, row: BatchRow) -> None:
-        self._verbs = verbs
+    def __init__(self, verbs: Operations, row: BatchRow) -> None:
+        self._operations = verbs
         self.number = row.id
         self.length = row.rows
         self.ranges = [IdRange(*part) for part in row.ranges]
@@ -127,7 +83,7 @@ class Batch:
         return self.length
 
     def __iter__(self) -> Iterator[Task]:
-        return (Task(self._verbs, number) for number in walk(self.ranges))
+        return (Task(self._operations, number) for number in walk(self.ranges))
 
     def __getitem__(self, index: int) -> Task:
         """The task of row `index` (0-based; negative counts from the end)."""
@@ -137,13 +93,13 @@ class Batch:
             raise IndexError(msg)
         for part in self.ranges:
             if place < part.length:
-                return Task(self._verbs, part.at(place))
+                return Task(self._operations, part.at(place))
             place -= part.length
         raise IndexError(index)
 
     async def status(self) -> BatchView:
         """Where it stands."""
-        return await self._verbs.batch_status(self.id)
+        return await self._operations.batch_status(self.id)
 
     async def wait(self, timeout_s: float | None = None) -> BatchView:
         """Until all rows have ended.
@@ -151,11 +107,11 @@ class Batch:
         Raises:
             TimeoutError: not in time; the batch goes on.
         """
-        return await self._verbs.wait(self.id, timeout_s=timeout_s)
+        return await self._operations.wait(self.id, timeout_s=timeout_s)
 
     async def cancel(self, reason: str = "") -> int:
         """End what has not ended; returns how many rows that were."""
-        return int(await self._verbs.cancel(self.id, reason=reason))
+        return int(await self._operations.cancel(self.id, reason=reason))
 
     def __repr__(self) -> str:
         return f"<Batch {self.id} of {self.length}>"
@@ -164,10 +120,10 @@ class Batch:
 class Run:
     """One run of a workflow. Two handles of the same run are equal."""
 
-    __slots__ = ("_verbs", "number")
+    __slots__ = ("_operations", "number")
 
-    def __init__(self, verbs: Verbs, number: int) -> None:
-        self._verbs = verbs
+    def __init__(self, verbs: Operations, number: int) -> None:
+        self._operations = verbs
         self.number = number
 
     @property
@@ -182,7 +138,7 @@ class Run:
             RunFailed: it did not succeed; says which step, and why.
             TimeoutError: not in time; the run goes on.
         """
-        return await self._verbs.run_result(self.id, timeout_s=timeout_s)
+        return await self._operations.run_result(self.id, timeout_s=timeout_s)
 
     async def wait(self, timeout_s: float | None = None) -> RunView:
         """Until it has ended, however.
@@ -190,15 +146,15 @@ class Run:
         Raises:
             TimeoutError: not in time; the run goes on.
         """
-        return await self._verbs.run_end(self.id, timeout_s=timeout_s)
+        return await self._operations.run_end(self.id, timeout_s=timeout_s)
 
     async def status(self) -> RunView:
         """Where it stands."""
-        return await self._verbs.run_status(self.id)
+        return await self._operations.run_status(self.id)
 
     async def steps(self) -> list[StepView]:
         """Where its steps stand, each after those that it depends on."""
-        return await self._verbs.run_steps(self.id)
+        return await self._operations.run_steps(self.id)
 
     async def signal(self, event: str = "", data: Any = None, *, step: str = "") -> int:
         """Tell an event to it: the step that waits for that takes it, or the first one that will; or this `step`.
@@ -208,19 +164,19 @@ class Run:
         Raises:
             NotPossible: no step of it will ever take that, or too much is kept for it; says what it waits for.
         """
-        return await self._verbs.signal(event, data, run=self.id, step=step)
+        return await self._operations.signal(event, data, run=self.id, step=step)
 
     async def cancel(self, reason: str = "") -> str:
         """End it, with all that runs for it. Returns its state in a word."""
-        return str(await self._verbs.cancel(self.id, reason=reason))
+        return str(await self._operations.cancel(self.id, reason=reason))
 
     async def pause(self, reason: str = "") -> str:
         """Begin nothing more of it until `resume`; what runs goes on. Returns its state in a word."""
-        return str(await self._verbs.pause(self.id, reason=reason))
+        return str(await self._operations.pause(self.id, reason=reason))
 
     async def resume(self) -> str:
         """Go on. Returns its state in a word."""
-        return str(await self._verbs.resume(self.id))
+        return str(await self._operations.resume(self.id))
 
     async def retry(self, *, from_step: str | None = None) -> str:
         """Run again what failed, with all that depends on it, or `from_step` on; what succeeded before stays.
@@ -228,7 +184,7 @@ class Run:
         Raises:
             NotPossible: it has not ended, or all of it succeeded and no step is named.
         """
-        return await self._verbs.retry(self.id, from_step=from_step)
+        return await self._operations.retry(self.id, from_step=from_step)
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Run) and other.number == self.number
@@ -238,3 +194,23 @@ class Run:
 
     def __repr__(self) -> str:
         return f"<Run {self.id}>"
+
+
+def task_number(task: object) -> int:
+    """Return the number of a task, given its id or its handle.
+
+    Raises:
+        InvalidInput: it is neither.
+    """
+    return task.number if type(task) is Task else number_of(task)
+
+
+def ranges_of(tasks: Batch | Iterable[Task]) -> list[tuple[int, int]]:
+    """The (first id, length) ranges in which each of these tasks is once.
+
+    Raises:
+        InvalidInput: something among them is no task.
+    """
+    if isinstance(tasks, Batch):
+        return [(part.first, part.length) for part in tasks.ranges]
+    return [(number, 1) for number in dict.fromkeys(task_number(task) for task in tasks)]

@@ -3,14 +3,21 @@
 import getpass
 import os
 from collections.abc import AsyncIterable, Iterable, Mapping
-from typing import Any
+from typing import Any, Protocol
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode
 from wsaios.ports.events import Scope
-from wsaios.sdk.handles import Batch, Task
 
 Rows = Iterable[Mapping[str, object]] | AsyncIterable[Mapping[str, object]]
+
+
+class Handle(Protocol):
+    """A `Task`, `Batch` or `Run`, accepted in place of its id."""
+
+    @property
+    def id(self) -> str:
+        """The id."""
 
 
 def number_of(text: object, kind: Any = "task") -> int:
@@ -19,23 +26,10 @@ def number_of(text: object, kind: Any = "task") -> int:
     Raises:
         InvalidInput: it is not an id of that kind.
     """
-    if type(text) is Task and kind == "task":
-        return text.number
     try:
         return decode(str(getattr(text, "id", text)), kind)
     except ValueError as error:
         raise InvalidInput(f"{kind} id", str(error)) from error
-
-
-def ranges_of(tasks: Batch | Iterable[Task]) -> list[tuple[int, int]]:
-    """The (first id, length) ranges in which each of these tasks is once.
-
-    Raises:
-        InvalidInput: something among them is no task.
-    """
-    if isinstance(tasks, Batch):
-        return [(part.first, part.length) for part in tasks.ranges]
-    return [(number, 1) for number in dict.fromkeys(number_of(task) for task in tasks)]
 
 
 def scope_of(target: object) -> Scope:

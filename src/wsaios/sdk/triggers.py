@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Any, Final, Protocol, TypeVar
 
-from wsaios.api import requests as ask
+from wsaios.api import requests
 from wsaios.bootstrap.wiring import LANGUAGES
 from wsaios.kernel.errors import InvalidInput, NotRunning, Unacknowledged
 from wsaios.kernel.trigger import OnCron, OnTime, TriggerSpec, TriggerVerb, TriggerView
@@ -25,7 +25,7 @@ MOST_TIMES: Final = 1000
 class AskTriggers(Protocol):
     """Who answers."""
 
-    def __call__(self, question: ask.Request[ask.A], /) -> Awaitable[ask.A]:
+    def __call__(self, question: requests.Request[requests.A], /) -> Awaitable[requests.A]:
         """The answer."""
 
 
@@ -81,11 +81,11 @@ class Triggers:
             UnknownWorkflow: it starts a workflow that was not published.
         """
         armed(spec, LANGUAGES)
-        return await self._ask(ask.DeclareTrigger(spec))
+        return await self._ask(requests.DeclareTrigger(spec))
 
     async def list(self) -> list[TriggerView]:
         """All of them, in the order in which they were declared."""
-        return await self._ask(ask.ListTriggers())
+        return await self._ask(requests.ListTriggers())
 
     async def get(self, name: str) -> TriggerView:
         """The one of that name.
@@ -95,7 +95,7 @@ class Triggers:
         """
         if not name:
             raise InvalidInput("name", "must name a trigger")
-        (found,) = await self._ask(ask.ListTriggers(name))
+        (found,) = await self._ask(requests.ListTriggers(name))
         return found
 
     async def pause(self, name: str) -> TriggerView:
@@ -123,7 +123,7 @@ class Triggers:
         return next_times(await self.get(name), count)
 
     async def _act(self, verb: TriggerVerb, name: str) -> TriggerView:
-        return await self._ask(ask.TriggerAct(verb, name))
+        return await self._ask(requests.TriggerAct(verb, name))
 
 
 class Declarations:

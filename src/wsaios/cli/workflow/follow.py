@@ -6,7 +6,7 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import nullcontext, suppress
 from pathlib import Path
-from typing import Any, Final, NoReturn, Protocol, TypeVar
+from typing import Any, Final, NoReturn, TypeVar
 
 import typer
 
@@ -22,6 +22,7 @@ from wsaios.kernel.views import RunView, StepView
 from wsaios.sdk.embedded.scheduler import Scheduler
 from wsaios.sdk.handles import Run
 from wsaios.sdk.identifiers import number_of
+from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.remote.owner_lookup import live_owner
 from wsaios.sdk.working_dir import lanes_from, ledger_from
@@ -35,22 +36,6 @@ _PATIENCE_S: Final = 1.0
 _WHO: Final = "workflow run"
 _SHARE: Final = 10
 _LIVE_STEPS: Final = 30
-
-
-class Verbs(Protocol):
-    """What is asked of a scheduler or of a client."""
-
-    async def run_status(self, run_id: str) -> RunView:
-        """Where a run stands."""
-
-    async def run_steps(self, run_id: str) -> list[StepView]:
-        """Where its steps stand."""
-
-    async def run_end(self, run_id: str, *, timeout_s: float | None = None) -> RunView:
-        """Until it has ended."""
-
-    async def run_result(self, run_id: str, *, timeout_s: float | None = None) -> Any:
-        """What it gives back."""
 
 
 Begin = Callable[[Any], Awaitable[Run]]
@@ -186,7 +171,7 @@ async def _through(
             raise
 
 
-async def _followed(verbs: Verbs, run_id: str, limit: int, *, quiet: bool) -> Told:
+async def _followed(verbs: Operations, run_id: str, limit: int, *, quiet: bool) -> Told:
     end = asyncio.ensure_future(verbs.run_end(run_id))
     try:
         if not quiet and sys.stderr.isatty():
@@ -206,7 +191,7 @@ async def _followed(verbs: Verbs, run_id: str, limit: int, *, quiet: bool) -> To
     return view, lines, shown
 
 
-async def _drawn(verbs: Verbs, run_id: str, end: "asyncio.Future[RunView]") -> None:
+async def _drawn(verbs: Operations, run_id: str, end: "asyncio.Future[RunView]") -> None:
     """Draw it until it has ended; large ones less often, so that looking takes a tenth of the time at most."""
     from rich.console import Console
     from rich.live import Live

@@ -4,10 +4,13 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Any, Final, TypeVar, cast
 
 import msgspec
 
+from wsaios.api.dispatcher import Dispatcher
+from wsaios.api.requests import A, Request, TimedWait, TriggerAct
 from wsaios.bootstrap.handlers import check_lane, check_preemptible, check_replaced, spec_of
 from wsaios.bootstrap.http_handler import HttpHandler
 from wsaios.bootstrap.lanes import CALLBACK_LANE
@@ -24,17 +27,16 @@ from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.slot_release import standing_aside
 from wsaios.kernel.errors import InvalidInput, NotPossible
 from wsaios.kernel.ids import encode
-from wsaios.kernel.limit import Limit, LimitView
-from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
+from wsaios.kernel.limit import Limit
+from wsaios.kernel.policy import AnyPolicy, FairShare
 from wsaios.kernel.states import State
 from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MAX_BATCH_SIZE, HandlerSpec, LaneSpec
-from wsaios.kernel.views import BatchView, Status, Transition, Why
 from wsaios.ledger.location import locate
 from wsaios.planning.calls import ASKS, CALL_DEFAULTS, TRIES, retries, seconds, whole
 from wsaios.planning.calls import name as text
 from wsaios.planning.limits import limits_of, of_handler
 from wsaios.planning.workflow.plan import WorkflowPlan
-from wsaios.ports.events import Closed, Verb
+from wsaios.ports.events import Closed
 from wsaios.scheduler.service.submit import Limits
 from wsaios.sdk.definitions import (
     Definition,
@@ -47,17 +49,18 @@ from wsaios.sdk.definitions import (
     recall_handlers,
 )
 from wsaios.sdk.embedded.actions import Actions
-from wsaios.sdk.embedded.folder_watcher import FolderWatcher
+from wsaios.sdk.embedded.folder_watcher import FolderWatcher, WatchedFile
 from wsaios.sdk.embedded.lanes import lanes_of
 from wsaios.sdk.embedded.lifecycle import STARTED, LifecycleMixin
 from wsaios.sdk.embedded.loop_binding import LoopBinding, LoopBoundProxy, at_home, fetched
 from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.embedded.standby import Standby, or_handed_in, or_heard_of
 from wsaios.sdk.embedded.startup import Startup, no_second_start
-from wsaios.sdk.embedded.triggers import Declares
-from wsaios.sdk.embedded.workflows import Flows
-from wsaios.sdk.handles import Batch, Run, Task
-from wsaios.sdk.identifiers import Rows, number_of, ranges_of, scope_of
+from wsaios.sdk.embedded.triggers import TriggerDeclarations
+from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
+from wsaios.sdk.identifiers import Handle, Rows
+from wsaios.sdk.operations import Operations
+from wsaios.sdk.triggers import Declarations, Triggers
 from wsaios.sdk.workflows import check_arguments
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -66,7 +69,7 @@ _MOMENT_S: Final = 1.0
 _HANDLER_OPTIONS: Final = (*TRIES, *ASKS, *CALL_DEFAULTS, "preemptible", "running", "rates", "learn")
 
 
-class Scheduler(LifecycleMixin, Declares, Flows):
+class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
     """Accepts work durably, runs it here, never loses it.
 
     Use it as ``async with Scheduler("sqlite:///work.db") as scheduler:`` or with `start` and `stop`. One
@@ -113,7 +116,9 @@ class Scheduler(LifecycleMixin, Declares, Flows):
         self._specs: dict[str, HandlerSpec] = {}
         self._parts = Wiring(self.url, chosen, self._handlers, self._specs)
         self._service = self._parts.service
-        self._keep_triggers(self._service, self._parts.log)
+        self._dispatcher = Dispatcher(self._service)
+        self._declarations = Declarations(self._service.triggers.declare, self._declaration_failed)
+        self.triggers = Triggers(self._send_to_triggers)
         self._stands_by = chosen.serves and locate(self.url).remote
         self._started = False
         self._stopping: asyncio.Future[None] | None = None
@@ -409,7 +414,7 @@ class Scheduler(LifecycleMixin, Declares, Flows):
 
     @at_home
     @or_handed_in
-    async def result(self, task_id: str | Task, *, timeout_s: float | None = None) -> Any:
+    async def result(self, task_id: str | Handle, *, timeout_s: float | None = None) -> Any:
         """The result of a task, waiting for it; a coroutine handler that waits gives its slot away meanwhile.
 
         Raises:
@@ -418,75 +423,7 @@ class Scheduler(LifecycleMixin, Declares, Flows):
             UnknownTask: there is none.
         """
         with standing_aside():
-            return await self._service.waits.result(number_of(task_id), timeout_s)
-
-    @at_home
-    @or_handed_in
-    async def status(self, task_id: str) -> Status:
-        """Where a task stands."""
-        return await self._service.inspector.status(number_of(task_id))
-
-    @at_home
-    @or_handed_in
-    async def history(self, task_id: str) -> list[Transition]:
-        """Every change of a task, oldest first."""
-        return await self._service.inspector.history(number_of(task_id))
-
-    @at_home
-    @or_handed_in
-    async def why(self, task_id: str) -> Why:
-        """What a task waits for, since when, and how many stand before it."""
-        return await self._service.inspector.why(number_of(task_id))
-
-    @at_home
-    @or_handed_in
-    async def batch_status(self, batch_id: str) -> BatchView:
-        """Where a batch stands."""
-        return await self._service.inspector.batch(number_of(batch_id, "batch"))
-
-    @at_home
-    @or_handed_in
-    async def wait(self, batch_id: str, *, timeout_s: float | None = None) -> BatchView:
-        """Until all rows of a batch have ended."""
-        with standing_aside():
-            return await self._service.waits.batch_end(number_of(batch_id, "batch"), timeout_s)
-
-    @at_home
-    @or_handed_in
-    async def cancel(self, target: str, *, reason: str = "") -> str | int:
-        """End a task, a batch, a run, ``"lane:NAME"`` or ``"all"``; what runs is told to stop and can no longer commit.
-
-        Returns the new state of a task in a word such as ``"cancelled"``, else how many tasks it met.
-        """
-        return await self._act("cancel", target, reason)
-
-    @at_home
-    @or_handed_in
-    async def pause(self, target: str, *, reason: str = "") -> str | int:
-        """Hold a task (also a running one), or start nothing of a batch.
-
-        ``"lane:NAME"`` or ``"all"`` until `resume`. Returns the new state of a task in a word, else 1 (0: the batch
-        is over).
-        """
-        return await self._act("pause", target, reason)
-
-    @at_home
-    @or_handed_in
-    async def resume(self, target: str) -> str | int:
-        """Go on with what was paused under the same name; returns as `pause`."""
-        return await self._act("resume", target, "")
-
-    @at_home
-    @or_handed_in
-    async def replay(self, target: str) -> str | int:
-        """Run again what failed or was lost: one task, or all of a batch, ``"lane:NAME"`` or ``"all"``.
-
-        A task that was cancelled, and such rows of a batch, as well: but not what expired, depended on others that had
-        not succeeded, or gave up its place in a queue.
-
-        Returns the new state of a task in a word, else how many tasks it met.
-        """
-        return await self._act("replay", target, "")
+            return await self._service.waits.result(task_number(task_id), timeout_s)
 
     @at_home
     @or_handed_in
@@ -516,35 +453,48 @@ class Scheduler(LifecycleMixin, Declares, Flows):
 
     @at_home
     @or_handed_in
-    async def order_by(
-        self, policy: str | AnyPolicy | None = None, *, fair_share: bool | FairShare | None = None
-    ) -> Ordering:
-        """Order by another policy from now on, and let tenants share or not; None leaves each as it is.
+    async def publish(self, definition: Definition, /, *, note: str = "", who: str = "") -> int:
+        """Have new runs by the name of a workflow get this definition; runs that began stay with theirs.
 
-        Returns what holds now, which is durable. What waits gets its new place step by step; `why` says so meanwhile.
+        Returns which version of that name it is, from 1; the same content published again keeps its number.
 
         Raises:
-            InvalidInput: there is no such policy, or it has a value that no policy could work with.
+            UnknownHandler, InvalidInput: no run of it could begin; the version before it stays.
         """
-        return await self._service.settings.order_by(policy, fair_share=fair_share)
+        return await self._service.workflows.versions.publish(await plan_from(definition), note, who)
+
+    @at_home
+    async def watch_workflows(self, folder: str | Path) -> list[WatchedFile]:
+        """Publish the definitions in a folder, each again when it changes, until `stop`; what became of each file now.
+
+        A file that is broken, or gone, changes nothing: the last good version stays, and the log says so. What was
+        published before is left as it stands, with its route.
+
+        Raises:
+            InputError: there is no such folder.
+            MissingExtra: nothing that watches folders is installed.
+        """
+        return await self._folders.watch(folder)
 
     @at_home
     @or_handed_in
-    async def limit(self, *limits: Limit) -> list[LimitView]:
-        """Have these limits from now on, each in place of the one for the same; one that bounds nothing removes it.
-
-        Returns all that hold, with what is taken of each; they are durable. Without any, nothing changes.
-
-        Raises:
-            InvalidInput: one of them is no limit that could hold.
-        """
-        return await self._service.settings.limit(limits)
+    async def _send(self, request: Request[A], /) -> A:
+        return await self._dispatcher.ask(request)
 
     @at_home
     @or_handed_in
-    async def flush(self) -> None:
-        """Return when everything said before is durable."""
-        await self._service.control.flush()
+    async def _wait(self, request: TimedWait, timeout_s: float | None, /) -> Any:
+        with standing_aside():
+            return await self._dispatcher.wait(request, timeout_s)
+
+    @at_home
+    async def _send_to_triggers(self, request: Request[A], /) -> A:
+        if isinstance(request, TriggerAct) and request.verb == "remove":
+            self._declarations.discard(request.name)
+        return await self._send(request)
+
+    def _declaration_failed(self, name: str, error: BaseException) -> None:
+        self._parts.log.error("a trigger could not be declared", trigger=name, reason=str(error))
 
     def count(self, name: str) -> None:
         """Count the tasks of this handler as actions."""
@@ -558,6 +508,3 @@ class Scheduler(LifecycleMixin, Declares, Flows):
         for each in closed:
             if each.handler in self._counting:
                 self._stats["ok" if each.outcome.state == State.SUCCEEDED else "fail"] += 1
-
-    async def _act(self, verb: Verb, target: str, reason: str) -> str | int:
-        return await self._service.control.act(verb, scope_of(target), reason)

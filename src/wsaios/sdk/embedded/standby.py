@@ -12,8 +12,7 @@ from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable, NotRunn
 from wsaios.scheduler.runtime.log import Log
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.sdk.embedded.ownership import Ownership
-from wsaios.sdk.handles import Batch, Task
-from wsaios.sdk.identifiers import ranges_of
+from wsaios.sdk.handles import Batch, Task, ranges_of
 from wsaios.sdk.remote.client import AsyncClient
 
 P = ParamSpec("P")

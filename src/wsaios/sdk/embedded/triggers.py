@@ -1,24 +1,19 @@
 """The verbs by which a program declares its triggers, and emits events."""
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable
 from datetime import datetime
 from typing import Any, overload
 
-from wsaios.api import requests as ask
-from wsaios.api.dispatcher import Dispatcher
 from wsaios.engines.invoke.handlers import Handlers
-from wsaios.kernel.ids import encode
 from wsaios.kernel.trigger import When
 from wsaios.planning.triggers import declare
 from wsaios.planning.triggers.declare import Arguments
-from wsaios.scheduler.runtime.log import Log
-from wsaios.scheduler.service.service import Service
-from wsaios.sdk.embedded.loop_binding import LoopBinding, at_home
-from wsaios.sdk.embedded.standby import Standby, or_handed_in
-from wsaios.sdk.triggers import Declarations, F, Triggers
+from wsaios.sdk.embedded.loop_binding import LoopBinding
+from wsaios.sdk.triggers import Declarations, F
 
 
-class Declares:
+class TriggerDeclarations(ABC):
     """What starts by itself. Mixed into `Scheduler`.
 
     A trigger that is declared in code is declared again at each start, and is the same one by its name: it goes on
@@ -26,11 +21,8 @@ class Declares:
     """
 
     home: LoopBinding
-    standby: Standby | None
-    triggers: Triggers
     _declarations: Declarations
     _handlers: Handlers
-    _dispatcher: Dispatcher
 
     @overload
     def cron(
@@ -124,20 +116,6 @@ class Declares:
         """
         return self._declare(declare.change(key, where), handler, arguments, options)
 
-    @at_home
-    @or_handed_in
-    async def emit(self, name: str, data: object = None) -> str:
-        """Tell an event to every trigger that is there and to every step of a run that waits for it.
-
-        It is durable, with all that it starts, when this returns its id. Who comes later does not hear it.
-
-        Raises:
-            InvalidInput: no name, or data that is not JSON or too large.
-            NotPossible: too much waits already in a trigger that would hear it.
-            Unacknowledged: nobody knows whether it was told.
-        """
-        return encode(await self._dispatcher.ask(ask.EmitEvent(name, data, "")), "event")
-
     def _declare(self, when: When, handler: str | None, arguments: Arguments, options: dict[str, Any]) -> Any:
         if handler is not None or options.get("workflow") is not None:
             self.home.run(self._declarations.add, declare.declared(when, handler, arguments, options))
@@ -153,24 +131,6 @@ class Declares:
 
         return register
 
+    @abstractmethod
     def add_handler(self, name: str, function: Callable[..., Any], **options: Any) -> None:
         """Register a handler."""
-        raise NotImplementedError
-
-    def _keep_triggers(self, service: Service, log: Log) -> None:
-        """Be ready to declare."""
-        self._dispatcher = Dispatcher(service)
-        self._declarations = Declarations(
-            service.triggers.declare,
-            lambda name, error: log.error("a trigger could not be declared", trigger=name, reason=str(error)),
-        )
-        self.triggers = Triggers(self._asked)
-
-    @at_home
-    async def _asked(self, question: ask.Request[ask.A], /) -> ask.A:
-        if isinstance(question, ask.TriggerAct) and question.verb == "remove":
-            self._declarations.discard(question.name)
-        standby = self.standby
-        if standby is not None and standby.waiting:
-            return await standby.client.asked(question)
-        return await self._dispatcher.ask(question)

@@ -17,6 +17,7 @@ from wsaios.sdk.triggers import Triggers
 P = ParamSpec("P")
 R = TypeVar("R")
 T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
 
 
 class _Life:
@@ -145,10 +146,10 @@ class _Call(Generic[R]):
         self._over.release()
 
 
-class Blocking(Generic[T]):
+class Blocking(Generic[T_co]):
     """A face over an asynchronous object."""
 
-    def __init__(self, inner: T, home: LoopThread | None = None) -> None:
+    def __init__(self, inner: T_co, home: LoopThread | None = None) -> None:
         self._inner = inner
         self._home = home or LoopThread()
 

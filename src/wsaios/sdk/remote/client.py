@@ -2,31 +2,26 @@
 
 import asyncio
 import os
-from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import aclosing
 from itertools import count
 from types import TracebackType
-from typing import Any, Final, Self
+from typing import Any, Final, Self, cast
 
 import msgspec
 
-from wsaios.api import requests as ask
+from wsaios.api import requests
 from wsaios.bootstrap.ledgers import ledger_url
-from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput, NotPossible
 from wsaios.kernel.ids import encode
-from wsaios.kernel.limit import Limit, LimitView
-from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
-from wsaios.kernel.run import Published
-from wsaios.kernel.states import by_word
-from wsaios.kernel.views import UNOWNED, BatchView, Overview, RunView, Status, StepView, Transition, Why
+from wsaios.kernel.views import UNOWNED, Why
 from wsaios.planning.calls import TaskBuilder
 from wsaios.planning.calls import name as checked_name
-from wsaios.ports.events import Scope, Verb
 from wsaios.scheduler.service.timeouts import in_time
 from wsaios.sdk.definitions import Definition, name_in, plan_from
-from wsaios.sdk.handles import Batch, Run, Task
-from wsaios.sdk.identifiers import Rows, number_of, ranges_of, scope_of
+from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
+from wsaios.sdk.identifiers import Handle, Rows
+from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.blocking import Blocking, BlockingBatch, BlockingRun, BlockingTask, BlockingTriggers, blocking
 from wsaios.sdk.remote.encoding import chunked, chunked_async, plain
 from wsaios.sdk.remote.owner_lookup import live_owner
@@ -36,10 +31,9 @@ from wsaios.transport.retry import RETRY_S
 from wsaios.transport.unix.frames import MAX_FRAME_BYTES
 
 _MARGIN_BYTES: Final = 1 << 16
-_Wait = ask.ResultOf | ask.BatchEnd | ask.RunEnd | ask.RunResult
 
 
-class AsyncClient:
+class AsyncClient(Operations):
     """A scheduler's ledger from another process: submit, wait, inspect, act.
 
     While an owner lives it is asked over its socket; otherwise reads look into the ledger, and writes hold it for one
@@ -111,7 +105,7 @@ class AsyncClient:
             LedgerOwned: a scheduler works on this ledger that lets no clients in.
         """
         data = self._calls.encode(arguments, None, keyed="idempotency_key" in options)
-        question = ask.SubmitOne(checked_name("handler", handler), data, plain(options), self._token())
+        question = requests.SubmitOne(checked_name("handler", handler), data, plain(options), self._token())
         return Task(self, await self._line.ask(question))
 
     async def submit_many(
@@ -145,7 +139,7 @@ class AsyncClient:
         """A batch that is open for rows."""
         meta = {"name": name} if name else {}
         called = checked_name("handler", handler)
-        opening = ask.BatchOpen(called, plain(options), keep, meta, f"client:{self._token()}")
+        opening = requests.BatchOpen(called, plain(options), keep, meta, f"client:{self._token()}")
         return await open_upload(self._line, opening)
 
     def encoded(self, row: Mapping[str, object]) -> bytes:
@@ -169,7 +163,7 @@ class AsyncClient:
             async for page in pages:
                 yield [Task(self, number) for number, _ in page]
 
-    async def result(self, task_id: str | Task, *, timeout_s: float | None = None) -> Any:
+    async def result(self, task_id: str | Handle, *, timeout_s: float | None = None) -> Any:
         """The result of a task, waiting for it; with a timeout it also waits for an owner that is not there yet.
 
         Raises:
@@ -178,78 +172,8 @@ class AsyncClient:
             UnknownTask: there is none.
             NoOwner: it has not ended, no scheduler lives, and no timeout was given.
         """
-        data: bytes = await self._within(ask.ResultOf(number_of(task_id)), timeout_s, task_id)
+        data: bytes = await self._wait(requests.ResultOf(task_number(task_id)), timeout_s)
         return msgspec.json.decode(data)
-
-    async def status(self, task_id: str) -> Status:
-        """Where a task stands."""
-        return await self._line.ask(ask.StatusOf(number_of(task_id)))
-
-    async def history(self, task_id: str) -> list[Transition]:
-        """Every change of a task, oldest first."""
-        return await self._line.ask(ask.HistoryOf(number_of(task_id)))
-
-    async def why(self, task_id: str) -> Why:
-        """What a task waits for, since when, and how many stand before it."""
-        found = await self._line.ask(ask.WhyOf(number_of(task_id)))
-        holder = live_owner(self.url) if UNOWNED in found.detail else None
-        if holder is None:
-            return found
-        owned = f"{holder.described()} owns this ledger, and gave no answer"
-        return msgspec.structs.replace(found, detail=found.detail.replace(UNOWNED, owned))
-
-    async def batch_status(self, batch_id: str) -> BatchView:
-        """Where a batch stands."""
-        return await self._line.ask(ask.BatchStatusOf(number_of(batch_id, "batch")))
-
-    async def wait(self, batch_id: str, *, timeout_s: float | None = None) -> BatchView:
-        """Until all rows of a batch have ended; a timeout works as in `result`."""
-        view: BatchView = await self._within(ask.BatchEnd(number_of(batch_id, "batch")), timeout_s, batch_id)
-        return view
-
-    async def cancel(self, target: str, *, reason: str = "") -> str | int:
-        """End a task, a batch, ``"lane:NAME"`` or ``"all"``, as `Scheduler.cancel`.
-
-        Raises:
-            UnknownTask, UnknownBatch, UnknownLane, NotPossible: nothing changed.
-            NoOwner: a lane, and no scheduler lives that knows what belongs to it.
-        """
-        return await self._act("cancel", target, reason)
-
-    async def pause(self, target: str, *, reason: str = "") -> str | int:
-        """Hold a task, or start nothing of a batch, ``"lane:NAME"`` or ``"all"`` until `resume`."""
-        return await self._act("pause", target, reason)
-
-    async def resume(self, target: str) -> str | int:
-        """Go on with what was paused under the same name."""
-        return await self._act("resume", target, "")
-
-    async def replay(self, target: str) -> str | int:
-        """Run again what failed or was lost: one task, or all of a batch, ``"lane:NAME"`` or ``"all"``.
-
-        A task that was cancelled, and such rows of a batch, as well: but not what expired, depended on others that had
-        not succeeded, or gave up its place in a queue.
-
-        Raises:
-            Unacknowledged: the connection broke before the answer; see their status before another replay.
-        """
-        return await self._act("replay", target, "")
-
-    async def batches(self, *, limit: int = 100) -> list[BatchView]:
-        """Batches, latest first; `limit` 1…1000."""
-        return await self._line.ask(ask.ListBatches(limit))
-
-    async def tasks(self, states: Sequence[str] = (), *, after: str | None = None, limit: int = 100) -> list[Status]:
-        """Tasks in one of the states (none: any) by id, those after the given one; `limit` 1…1000.
-
-        Raises:
-            InvalidInput: no state has that name.
-        """
-        try:
-            numbers = [int(by_word(state)) for state in states]
-        except ValueError as error:
-            raise InvalidInput("states", str(error)) from error
-        return await self._line.ask(ask.ListTasks(numbers, number_of(after) if after else 0, limit))
 
     async def run_workflow(
         self,
@@ -263,131 +187,63 @@ class AsyncClient:
         called = name_in(definition)
         content = b"" if called else (await plan_from(definition)).content
         values = self._calls.encode(input, None, keyed="idempotency_key" in options)
-        question = ask.RunStart(content, values, plain(options), self._token(), name=called)
+        question = requests.RunStart(content, values, plain(options), self._token(), name=called)
         return Run(self, await self._line.ask(question))
 
     async def publish(self, definition: Definition, /, *, note: str = "", who: str = "") -> int:
         """Have new runs by the name of a workflow get this definition, as `Scheduler.publish`."""
         plan = await plan_from(definition)
-        return await self._line.ask(ask.PublishOn(plan.content, note, who))
+        return await self._line.ask(requests.PublishOn(plan.content, note, who))
 
-    async def published(self, name: str) -> Published:
-        """The versions of a workflow that was published, and which of them new runs get."""
-        return await self._line.ask(ask.PublishedOf(name))
-
-    async def route(self, name: str, shares: Mapping[int, int]) -> Published:
-        """Give so many of a hundred new runs these versions, by number, as `Scheduler.route`."""
-        return await self._line.ask(ask.RouteOn(name, dict(shares)))
-
-    async def run_result(self, run_id: str | Run, *, timeout_s: float | None = None) -> Any:
-        """What a run gives back, waiting for it; a timeout works as in `result`.
-
-        Raises:
-            RunFailed: it did not succeed; says which step, and why.
-            NoOwner: it has not ended, no scheduler lives, and no timeout was given.
-        """
-        data: bytes = await self._within(ask.RunResult(number_of(run_id, "run")), timeout_s, run_id)
-        return msgspec.json.decode(data)
-
-    async def run_end(self, run_id: str | Run, *, timeout_s: float | None = None) -> RunView:
-        """Until a run has ended, however."""
-        view: RunView = await self._within(ask.RunEnd(number_of(run_id, "run")), timeout_s, run_id)
-        return view
-
-    async def run_status(self, run_id: str | Run) -> RunView:
-        """Where a run stands."""
-        return await self._line.ask(ask.RunStatus(number_of(run_id, "run")))
-
-    async def run_steps(self, run_id: str | Run) -> list[StepView]:
-        """Where the steps of a run stand, each after those that it depends on."""
-        return await self._line.ask(ask.RunSteps(number_of(run_id, "run")))
-
-    async def run_definition(self, version: str) -> bytes:
-        """The definition of a version that some run has, as canonical JSON."""
-        return await self._line.ask(ask.RunDefinition(version))
-
-    async def runs(
-        self, states: Sequence[str] = (), *, before: str | Run | None = None, limit: int = 100
-    ) -> list[RunView]:
-        """Runs in one of the states (none: any), latest first, those before the given one; `limit` 1…1000."""
-        return await self._line.ask(ask.ListRuns(list(states), number_of(before, "run") if before else 0, limit))
-
-    async def signal(self, event: str = "", data: Any = None, *, run: str | Run | None = None, step: str = "") -> int:
-        """Tell an event to the steps that wait for it, as `Scheduler.signal`.
-
-        A connection that breaks before the answer does not double it.
-
-        Raises:
-            Unacknowledged: no owner came back to say what became of it.
-        """
-        number = 0 if run is None else number_of(run, "run")
-        return await self._line.ask(ask.SignalOn(event, checked(data, "data"), number, step, self._token()))
-
-    async def retry(self, run_id: str | Run, *, from_step: str | None = None) -> str:
-        """Run again what failed of a run that has ended, as `Run.retry`."""
-        scope = Scope("run", number_of(run_id, "run"), from_step or "")
-        return str(await self._line.ask(ask.ActOn("replay", scope, "")))
-
-    async def order_by(
-        self, policy: str | AnyPolicy | None = None, *, fair_share: bool | FairShare | None = None
-    ) -> Ordering:
-        """As `Scheduler.order_by`; also while no scheduler lives."""
-        return await self._line.ask(ask.OrderBy(policy, fair_share))
-
-    async def emit(self, name: str, data: object = None) -> str:
-        """Tell an event to every trigger that is there and to every step of a run that waits for it.
-
-        It is durable, with all that it starts, when this returns its id. While no scheduler runs it is kept for the
-        next one, which tells it to the triggers and steps that are there now. A connection that breaks before the
-        answer does not double it.
-
-        Raises:
-            InvalidInput: no name, or data that is not JSON or too large.
-            NotPossible: too much waits already in a trigger that would hear it.
-            Unacknowledged: no owner came back to say what became of it.
-        """
-        question = ask.EmitEvent(checked_name("event", name), checked(data, "data"), self._token())
-        return encode(await self._line.ask(question), "event")
-
-    async def asked(self, question: ask.Request[ask.A], /) -> ask.A:
-        """The answer to a question as it is sent."""
+    async def asked(self, question: requests.Request[requests.A], /) -> requests.A:
+        """Send a request unchanged and return its answer. Prefer the named methods."""
         return await self._line.ask(question)
 
-    async def limit(self, *limits: Limit) -> list[LimitView]:
-        """As `Scheduler.limit`; also while no scheduler lives."""
-        return await self._line.ask(ask.LimitBy(list(limits)))
+    async def _send(self, request: requests.Request[requests.A], /) -> requests.A:
+        if isinstance(request, requests.Flush):
+            await self._line.flush()
+            return cast("requests.A", None)
+        if request.deduplicated:
+            request = msgspec.structs.replace(request, token=self._token())
+        answer = await self._line.ask(request)
+        return cast("requests.A", self._with_silent_owner(answer)) if isinstance(answer, Why) else answer
 
-    async def overview(self) -> Overview:
-        """Counts over the whole ledger, and tasks that were in flight at too many deaths of their owner."""
-        return await self._line.ask(ask.OverviewOf())
+    def _with_silent_owner(self, why: Why) -> Why:
+        """Correct an explanation that says there is no owner, if there is one that did not answer."""
+        holder = live_owner(self.url) if UNOWNED in why.detail else None
+        if holder is None:
+            return why
+        owned = f"{holder.described()} owns this ledger, and gave no answer"
+        return msgspec.structs.replace(why, detail=why.detail.replace(UNOWNED, owned))
 
-    async def flush(self) -> None:
-        """Return when everything that the owner was told before is durable."""
-        await self._line.flush()
+    async def _wait(self, request: requests.TimedWait, timeout_s: float | None, /) -> Any:
+        line: Transport = self._line
+        waiting: requests.Request[Any] = request
+        if timeout_s is None:
+            return await line.ask(waiting)
+
+        async def last_check() -> Any:
+            return await line.ask(waiting) if await self._finished(request) else None
+
+        return await in_time(timeout_s, lambda: line.ask(waiting, patient=True), last_check, _subject(request))
+
+    async def _finished(self, request: requests.TimedWait) -> bool:
+        """Return whether the work that the request waits for has finished."""
+        if isinstance(request, requests.ResultOf):
+            return (await self._line.ask(requests.StatusOf(request.task))).ended_at is not None
+        if isinstance(request, requests.BatchEnd):
+            return (await self._line.ask(requests.BatchStatusOf(request.batch))).finished
+        return (await self._line.ask(requests.RunStatus(request.run))).ended
 
     def _token(self) -> str:
         return f"{self._line.session}-{next(self._tokens)}"
 
-    async def _act(self, verb: Verb, target: str, reason: str) -> str | int:
-        return await self._line.ask(ask.ActOn(verb, scope_of(target), reason))
 
-    async def _within(self, question: _Wait, timeout_s: float | None, what: object) -> Any:
-        if timeout_s is None:
-            return await self._line.ask(question)
-
-        async def look() -> Any:
-            return await self._line.ask(question) if await self._ended(question) else None
-
-        named = str(getattr(what, "id", what))
-        return await in_time(timeout_s, lambda: self._line.ask(question, patient=True), look, named)
-
-    async def _ended(self, question: _Wait) -> bool:
-        """Whether what the question waits for has ended."""
-        if isinstance(question, ask.ResultOf):
-            return (await self._line.ask(ask.StatusOf(question.task))).ended_at is not None
-        if isinstance(question, ask.BatchEnd):
-            return (await self._line.ask(ask.BatchStatusOf(question.batch))).finished
-        return (await self._line.ask(ask.RunStatus(question.run))).ended
+def _subject(request: requests.TimedWait) -> str:
+    """Return the id of the work that a request waits for."""
+    if isinstance(request, requests.ResultOf):
+        return encode(request.task)
+    return encode(request.batch, "batch") if isinstance(request, requests.BatchEnd) else encode(request.run, "run")
 
 
 class Client(Blocking[AsyncClient]):

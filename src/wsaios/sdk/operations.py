@@ -1,0 +1,222 @@
+"""The operations that `Scheduler` and `AsyncClient` share, each written once as a request."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from wsaios.api import requests
+from wsaios.api.requests import A, Request, TimedWait
+from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ids import encode
+from wsaios.kernel.limit import Limit, LimitView
+from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
+from wsaios.kernel.run import Published
+from wsaios.kernel.states import by_word
+from wsaios.kernel.views import BatchView, Overview, RunView, Status, StepView, Transition, Why
+from wsaios.planning.calls import name as checked_name
+from wsaios.ports.events import Scope
+from wsaios.sdk.identifiers import Handle, number_of, scope_of
+
+
+class Operations(ABC):
+    """Methods that `Scheduler`, `AsyncClient` and `Client` share. Those of `Client` block instead of being awaited.
+
+    A client whose connection breaks sends the request again where that cannot repeat its effect. A write whose fate
+    stays unknown raises `Unacknowledged`.
+    """
+
+    @abstractmethod
+    async def _send(self, request: Request[A], /) -> A:
+        """Return the answer to a request."""
+
+    @abstractmethod
+    async def _wait(self, request: TimedWait, timeout_s: float | None, /) -> Any:
+        """Return the answer to a request that waits for work, or raise TimeoutError after `timeout_s`."""
+
+    @abstractmethod
+    async def result(self, task_id: str | Handle, *, timeout_s: float | None = None) -> Any:
+        """Wait for a task and return its result."""
+
+    async def status(self, task_id: str) -> Status:
+        """Return the current status of a task."""
+        return await self._send(requests.StatusOf(number_of(task_id)))
+
+    async def history(self, task_id: str) -> list[Transition]:
+        """Return every state change of a task, oldest first."""
+        return await self._send(requests.HistoryOf(number_of(task_id)))
+
+    async def why(self, task_id: str) -> Why:
+        """Explain what a task is waiting for, since when, and how many tasks are ahead of it."""
+        return await self._send(requests.WhyOf(number_of(task_id)))
+
+    async def tasks(self, states: Sequence[str] = (), *, after: str | None = None, limit: int = 100) -> list[Status]:
+        """List up to `limit` (1 to 1000) tasks in id order, starting after the id `after`; no `states` means all.
+
+        Raises:
+            InvalidInput: a state name is unknown.
+        """
+        try:
+            numbers = [int(by_word(state)) for state in states]
+        except ValueError as error:
+            raise InvalidInput("states", str(error)) from error
+        return await self._send(requests.ListTasks(numbers, number_of(after) if after else 0, limit))
+
+    async def overview(self) -> Overview:
+        """Return counts for the whole ledger, and the tasks that were running during repeated scheduler crashes."""
+        return await self._send(requests.OverviewOf())
+
+    async def batches(self, *, limit: int = 100) -> list[BatchView]:
+        """List up to `limit` (1 to 1000) batches, newest first."""
+        return await self._send(requests.ListBatches(limit))
+
+    async def batch_status(self, batch_id: str) -> BatchView:
+        """Return the current status of a batch."""
+        return await self._send(requests.BatchStatusOf(number_of(batch_id, "batch")))
+
+    async def wait(self, batch_id: str, *, timeout_s: float | None = None) -> BatchView:
+        """Wait until every row of a batch has finished; `timeout_s` works as in `result`."""
+        view: BatchView = await self._wait(requests.BatchEnd(number_of(batch_id, "batch")), timeout_s)
+        return view
+
+    async def cancel(self, target: str, *, reason: str = "") -> str | int:
+        """Cancel a task, a batch, a run, ``"lane:NAME"`` or ``"all"``.
+
+        Running handlers are asked to stop, and their results are discarded. Returns the new state of a task or run,
+        such as ``"cancelled"``; for other targets, the number of tasks affected.
+
+        Raises:
+            UnknownTask, UnknownBatch, UnknownLane, NotPossible: nothing changed.
+            NoOwner: the target is a lane, and no scheduler is running that knows its tasks.
+        """
+        return await self._send(requests.ActOn("cancel", scope_of(target), reason))
+
+    async def pause(self, target: str, *, reason: str = "") -> str | int:
+        """Pause a task, even a running one, or start nothing more of a batch, a run, ``"lane:NAME"`` or ``"all"``.
+
+        Returns the new state of a task or run; for other targets 1, or 0 for a batch that has finished.
+        """
+        return await self._send(requests.ActOn("pause", scope_of(target), reason))
+
+    async def resume(self, target: str) -> str | int:
+        """Undo a `pause` of the same target; the return value is as for `pause`."""
+        return await self._send(requests.ActOn("resume", scope_of(target), ""))
+
+    async def replay(self, target: str) -> str | int:
+        """Run failed or lost tasks again: one task, or those of a batch, ``"lane:NAME"`` or ``"all"``.
+
+        For a task or a batch this includes cancelled tasks, except those that expired, whose dependencies did not
+        succeed, or that were dropped from a full queue. Returns the new state of a task; for other targets, the number
+        of tasks affected.
+
+        Raises:
+            Unacknowledged: the connection broke before the answer; check the status before replaying again.
+        """
+        return await self._send(requests.ActOn("replay", scope_of(target), ""))
+
+    async def order_by(
+        self, policy: str | AnyPolicy | None = None, *, fair_share: bool | FairShare | None = None
+    ) -> Ordering:
+        """Set the scheduling policy and fair share between tenants; None leaves a setting unchanged.
+
+        Returns the ordering now stored in the ledger. Waiting tasks are re-sorted gradually, and `why` reports that.
+
+        Raises:
+            InvalidInput: the policy is unknown or has an invalid parameter.
+        """
+        return await self._send(requests.OrderBy(policy, fair_share))
+
+    async def limit(self, *limits: Limit) -> list[LimitView]:
+        """Store these limits, and return all limits with their current usage.
+
+        Each replaces the limit on the same subject; one without any bound removes it.
+
+        Raises:
+            InvalidInput: a limit is invalid.
+        """
+        return await self._send(requests.LimitBy(list(limits)))
+
+    async def flush(self) -> None:
+        """Wait until everything that the scheduler has received is committed."""
+        await self._send(requests.Flush())
+
+    async def published(self, name: str) -> Published:
+        """Return the published versions of a workflow, and which of them new runs use.
+
+        Raises:
+            UnknownWorkflow: nothing was published under this name.
+        """
+        return await self._send(requests.PublishedOf(name))
+
+    async def route(self, name: str, shares: Mapping[int, int]) -> Published:
+        """Split new runs between versions, in percent: ``{1: 90, 2: 10}`` is a canary, ``{1: 100}`` a rollback.
+
+        Raises:
+            UnknownWorkflow: the name or a version is unknown.
+            InvalidInput: the shares do not add up to 100.
+        """
+        return await self._send(requests.RouteOn(name, dict(shares or {})))
+
+    async def run_result(self, run_id: str | Handle, *, timeout_s: float | None = None) -> Any:
+        """Wait for a run and return its output; `timeout_s` works as in `result`.
+
+        Raises:
+            RunFailed: the run did not succeed; the error names the step and the cause.
+        """
+        return msgspec.json.decode(await self._wait(requests.RunResult(number_of(run_id, "run")), timeout_s))
+
+    async def run_end(self, run_id: str | Handle, *, timeout_s: float | None = None) -> RunView:
+        """Wait until a run has finished, in any state, and return its status."""
+        view: RunView = await self._wait(requests.RunEnd(number_of(run_id, "run")), timeout_s)
+        return view
+
+    async def run_status(self, run_id: str | Handle) -> RunView:
+        """Return the current status of a run."""
+        return await self._send(requests.RunStatus(number_of(run_id, "run")))
+
+    async def run_steps(self, run_id: str | Handle) -> list[StepView]:
+        """Return the status of a run's steps, each after its dependencies."""
+        return await self._send(requests.RunSteps(number_of(run_id, "run")))
+
+    async def run_definition(self, version: str) -> bytes:
+        """Return the definition of a run's `version` as canonical JSON."""
+        return await self._send(requests.RunDefinition(version))
+
+    async def runs(
+        self, states: Sequence[str] = (), *, before: str | Handle | None = None, limit: int = 100
+    ) -> list[RunView]:
+        """List up to `limit` (1 to 1000) runs older than `before`, newest first; no `states` means all."""
+        return await self._send(requests.ListRuns(list(states), number_of(before, "run") if before else 0, limit))
+
+    async def signal(
+        self, event: str = "", data: Any = None, *, run: str | Handle | None = None, step: str = ""
+    ) -> int:
+        """Send an event to the waiting steps of all runs, or to one `run` as `Run.signal` does.
+
+        Returns the number of steps that received it.
+
+        Raises:
+            NotPossible: no step of `run` can ever receive it.
+        """
+        number = 0 if run is None else number_of(run, "run")
+        return await self._send(requests.SignalOn(event, checked(data, "data"), number, step))
+
+    async def retry(self, run_id: str | Handle, *, from_step: str | None = None) -> str:
+        """Run the failed steps of a finished run again, as `Run.retry` does."""
+        scope = Scope("run", number_of(run_id, "run"), from_step or "")
+        return str(await self._send(requests.ActOn("replay", scope, "")))
+
+    async def emit(self, name: str, data: object = None) -> str:
+        """Send an event to all current triggers and waiting steps, and return its id.
+
+        The event and the work that it starts are durable when this returns. If no scheduler is running, the next one
+        to start delivers it. Triggers and steps that are added later do not receive it.
+
+        Raises:
+            InvalidInput: the name is empty, or the data is not JSON or too large.
+            NotPossible: the queue of a matching trigger is full.
+        """
+        request = requests.EmitEvent(checked_name("event", name), checked(data, "data"), "")
+        return encode(await self._send(request), "event")
