@@ -1,4 +1,4 @@
-"""Runs the systems beside one another, round by round, and writes what came out."""
+"""Run WSAIOS and its peers in interleaved rounds and write the JSON, Markdown and SVG reports."""
 
 import subprocess
 import sys
@@ -24,7 +24,7 @@ LEGEND: Final = "blue: WSAIOS; dark grey: survives a power cut; light grey: may 
 
 
 class Report(msgspec.Struct):
-    """All that is known of one comparison."""
+    """The full result of one comparison, as written to JSON."""
 
     machine: Machine
     began: str
@@ -34,7 +34,7 @@ class Report(msgspec.Struct):
 
 
 def measure(systems: list[System], runs: int, folder: Path, results: Path) -> int:
-    """Measure them all in turn, `runs` times, with stores in `folder`; 0 unless one could not be measured."""
+    """Measure every system `runs` times, with stores in `folder`. Return 1 if any system failed, else 0."""
     began, found = datetime.now(UTC), machine(folder)
     failed = _prepare(systems)
     with Servers() as servers:
@@ -55,7 +55,7 @@ def measure(systems: list[System], runs: int, folder: Path, results: Path) -> in
 def _rounds(
     systems: list[System], runs: int, folder: Path, servers: Servers, failed: dict[str, str]
 ) -> dict[str, list[Outcome]]:
-    """Every round runs everything once, so that a machine that changes its pace does so for all alike."""
+    """Run every system once per round, so that changes in machine speed affect all systems equally."""
     outcomes: dict[str, list[Outcome]] = {}
     for number in range(runs):
         for system in systems:
@@ -71,14 +71,14 @@ def _rounds(
                 continue
             outcomes.setdefault(system.name, []).append(outcome)
             rate, others = outcome.sample.values["per_s"][0], outcome.sample.others_cores
-            noise = "" if others is None else f", others kept {others:.2f} cores busy"
+            noise = "" if others is None else f", background load {others:.2f} cores"
             took = time.monotonic() - begun
             _say(f"{number + 1}/{runs} {system.name}: {rate:,.0f} tasks/s ({took:.0f} s{noise})")
     return outcomes
 
 
 def _prepare(systems: list[System]) -> dict[str, str]:
-    """Install what the systems need, where that is allowed; a reason for every one that has to do without."""
+    """Install the servers and peers where permitted. Return a reason for each system that cannot run."""
     for server, script in (("redis", "redis.sh"), ("postgres", "postgres.sh")):
         if any(system.server == server for system in systems):
             subprocess.run([str(ROOT / "tools" / script)], stdout=sys.stderr, check=False)
@@ -90,7 +90,7 @@ def _prepare(systems: list[System]) -> dict[str, str]:
     )
     if not made.returncode:
         return {}
-    return dict.fromkeys(peers, f"tools/peers.sh could not make {PEERS.name}; it says above why")
+    return dict.fromkeys(peers, f"tools/peers.sh could not create {PEERS.name}; see its output above")
 
 
 def _say(line: str) -> None:

@@ -1,4 +1,4 @@
-"""The comparison as a picture: one bar a row, on a logarithmic scale, drawn as SVG by hand."""
+"""Render the comparison as an SVG bar chart with a logarithmic axis."""
 
 import math
 from typing import Final
@@ -21,7 +21,7 @@ _STYLE: Final = (
 
 
 def picture(rows: list[Row], footnote: str) -> str:
-    """Tasks a second of every row that was measured, with its range; the colour tells whose and whether it survives."""
+    """Draw each measured row's median rate and range. Colours distinguish WSAIOS, durable and non-durable peers."""
     parts = sections(rows)
     least = min((row.low for _, those in parts for row in those), default=1.0)
     most = max((row.high for _, those in parts for row in those), default=10.0)
@@ -47,7 +47,7 @@ def picture(rows: list[Row], footnote: str) -> str:
             f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {_WIDTH} {height}">',
             f"<style>{_STYLE}</style>",
             f'<rect width="{_WIDTH}" height="{height}" fill="#ffffff"/>',
-            '<text class="title" x="12" y="22">No-op tasks a second, from the first submit to the last result</text>',
+            '<text class="title" x="12" y="22">No-op tasks per second, from the first submit to the last result</text>',
             f'<text class="small" x="12" y="40">{escape(footnote)}</text>',
             *grid,
             *body,
@@ -58,7 +58,7 @@ def picture(rows: list[Row], footnote: str) -> str:
 
 
 class _Scale:
-    """Where a rate stands, with a tenfold step equally wide everywhere."""
+    """A logarithmic axis from 10**first to 10**last."""
 
     def __init__(self, first: int, last: int) -> None:
         self.first = first

@@ -1,4 +1,4 @@
-"""What the runs of several systems say beside one another."""
+"""Aggregate the runs of each system into medians and ratios."""
 
 from statistics import median
 from typing import Final
@@ -15,10 +15,10 @@ MARK_SHARE: Final = 0.8
 
 
 class Row(msgspec.Struct):
-    """One system over all its runs, in tasks a second from the first submit to the last result.
+    """One system's results over all runs, in tasks per second from the first submit to the last result.
 
-    `ratio`: our row of the same shape (`beside`) divided by this one, round by round. `times_best`, on our rows: this
-    divided by the fastest peer of the group whose acknowledgement survives. `of_mark`: this divided by its mark.
+    `ratio` is the rate of the WSAIOS row `compared_to` divided by this row's rate: the median over the rounds.
+    `times_best`, set on WSAIOS rows, is this row's rate divided by that of the fastest durable peer in its group.
     """
 
     name: str
@@ -46,7 +46,7 @@ class Row(msgspec.Struct):
 
 
 def compare(systems: list[System], outcomes: dict[str, list[Outcome]], failed: dict[str, str]) -> list[Row]:
-    """One row for every system, also for those that could not be measured."""
+    """Return one row per system, including the systems that failed."""
     rows = [_row(system, outcomes.get(system.name, []), failed.get(system.name, "")) for system in systems]
     for row in rows:
         if row.beside and row.runs:
@@ -57,7 +57,7 @@ def compare(systems: list[System], outcomes: dict[str, list[Outcome]], failed: d
 
 
 def sections(rows: list[Row]) -> list[tuple[str, list[Row]]]:
-    """Rows that may be held beside one another, fastest first; what could not be measured stands in none."""
+    """Group the measured rows by process model and durability, fastest first."""
     found = []
     for group in (IN_PROCESS, ACROSS):
         for survives, says in ((True, SURVIVES), (False, LOSES)):

@@ -1,4 +1,4 @@
-"""One run of one system: its store made, its worker and its client started, what they tell read, all of it ended."""
+"""Run one system once: create its store, start its workers and client, read the timings, and stop them all."""
 
 import contextlib
 import os
@@ -29,7 +29,7 @@ _LOOK_S: Final = 0.1
 
 
 class Told(msgspec.Struct):
-    """One line of a client (`benchmarks.peers.line`)."""
+    """One line of a client's output (see `benchmarks.peers.protocol`)."""
 
     event: str
     system: str = ""
@@ -41,7 +41,7 @@ class Told(msgspec.Struct):
 
 
 class Outcome(msgspec.Struct):
-    """What one run gave, and what the system said of itself."""
+    """The measurements of one run, with the version and durability that the system reported."""
 
     sample: Sample
     system: str
@@ -50,7 +50,7 @@ class Outcome(msgspec.Struct):
 
 
 class Marks(msgspec.Struct):
-    """Wall clock, processor time of the system, and of the whole machine."""
+    """The wall clock, the CPU time of the measured system, and the CPU time of the whole machine."""
 
     wall_s: float
     used_s: float
@@ -58,10 +58,10 @@ class Marks(msgspec.Struct):
 
 
 def run(system: System, folder: Path, servers: Servers, *, timeout_s: float) -> Outcome:
-    """Run it once, in an empty folder.
+    """Run `system` once in the empty directory `folder`.
 
     Raises:
-        Failed: it did not end well or not in time, or not every result was right; says what it told last.
+        BenchmarkFailed: a process failed or timed out, or a result was wrong. The message includes the end of the log.
     """
     with _store(system, folder, servers) as place:
         times = sync_times_ms(place.folder)
@@ -88,7 +88,7 @@ def _store(system: System, folder: Path, servers: Servers) -> Iterator[Place]:
 
 
 def _embedded(system: System, folder: Path, place: Place, timeout_s: float) -> Outcome:
-    """A measure of our own, in a process of its own."""
+    """Run the in-process throughput measure in a subprocess."""
     url = place.url if system.server else ""
     given = Given("throughput", str(folder), {**system.measure, "n": system.n}, str(folder / "answer.json"), url=url)
     given.probed = False
@@ -102,7 +102,7 @@ def _embedded(system: System, folder: Path, place: Place, timeout_s: float) -> O
 
 
 def _across(system: System, folder: Path, place: Place, timeout_s: float) -> Outcome:
-    """A worker, where it has one, and a client that times itself."""
+    """Start the system's workers, if any, and a client that reports its own timings."""
     environment = _environment(system, place)
     log = folder / "worker.log"
     try:
@@ -128,7 +128,7 @@ def _across(system: System, folder: Path, place: Place, timeout_s: float) -> Out
 
 @contextmanager
 def _watched(client: Kept, workers: list[Kept], system: System, timeout_s: float) -> Iterator[list[str]]:
-    """End the client when its time is over or its worker is gone; the list then says so."""
+    """Stop the client on timeout or when a worker exits, and append the reason to the yielded list."""
     over: list[str] = []
     left = threading.Event()
     until = time.monotonic() + timeout_s
@@ -137,7 +137,7 @@ def _watched(client: Kept, workers: list[Kept], system: System, timeout_s: float
         while not left.wait(_LOOK_S):
             ended = [status for worker in workers if (status := worker.ended()) is not None]
             if ended:
-                over.append(f"the worker of {system.name} ended with {ended[0]}")
+                over.append(f"the worker of {system.name} exited with status {ended[0]}")
             elif time.monotonic() > until:
                 over.append(f"{system.name} took more than {timeout_s:g} s")
             if over:
@@ -154,7 +154,7 @@ def _watched(client: Kept, workers: list[Kept], system: System, timeout_s: float
 
 
 def _listen(client: Kept, roots: list[int], system: System, over: list[str]) -> Outcome:
-    """Read what the client tells until it is done."""
+    """Read the client's events until it reports ``done``."""
     ready: Told | None = None
     begun = Marks(0.0, 0.0, None)
     for line in client.lines:
@@ -165,12 +165,12 @@ def _listen(client: Kept, roots: list[int], system: System, over: list[str]) -> 
             ready, begun = told, _marks(roots)
         elif told.event == "done" and ready is not None:
             return _outcome(system, ready, told, begun, _marks(roots))
-    raise Failed(over[0] if over else f"{system.name} ended with {client.stop()} before it was done")
+    raise Failed(over[0] if over else f"{system.name} exited with status {client.stop()} before it finished")
 
 
 def _outcome(system: System, ready: Told, done: Told, begun: Marks, ended: Marks) -> Outcome:
     if done.right != system.n:
-        raise Failed(f"{done.right} of {system.n} results of {system.name} were right")
+        raise Failed(f"{done.right} of {system.n} results of {system.name} were correct")
     wall_s = ended.wall_s - begun.wall_s
     used_s = ended.used_s - begun.used_s
     values = {
@@ -182,7 +182,7 @@ def _outcome(system: System, ready: Told, done: Told, begun: Marks, ended: Marks
     if begun.busy_s is not None and ended.busy_s is not None:
         others = round(max(0.0, ended.busy_s - begun.busy_s - used_s) / wall_s, 2)
     if system.group == IN_PROCESS:
-        # It awaits as it submits: there is no time to submit alone.
+        # Each caller awaits its result before the next submit, so there is no separate submit phase.
         del values["submit_per_s"]
     return Outcome(Sample(values, others_cores=others, wall_s=wall_s), ready.system, ready.durability, ready.survives)
 
@@ -192,7 +192,7 @@ def _marks(roots: list[int]) -> Marks:
 
 
 def _parsed(line: str) -> Told | None:
-    """A line of the protocol; a library may print lines of its own."""
+    """Parse a protocol line. Return None for other output, such as a library's log lines."""
     try:
         return msgspec.json.decode(line, type=Told)
     except msgspec.DecodeError:
@@ -207,18 +207,20 @@ def _prepare(command: list[str], environment: dict[str, str], folder: Path) -> N
     except (OSError, subprocess.TimeoutExpired) as error:
         raise Failed(f"{' '.join(command)} could not be run: {error}") from error
     if done.returncode:
-        raise Failed(f"{' '.join(command)} ended with {done.returncode}:\n{(done.stdout + done.stderr)[-_LAST:]}")
+        raise Failed(
+            f"{' '.join(command)} exited with status {done.returncode}:\n{(done.stdout + done.stderr)[-_LAST:]}"
+        )
 
 
 def _environment(system: System, place: Place) -> dict[str, str]:
     told: dict[str, object] = {**system.told, "url": place.url, "n": system.n}
-    # What is measured is this checkout, whatever is installed.
+    # Measure this checkout, not an installed version.
     paths = os.pathsep.join(str(path) for path in ((ROOT / "src", ROOT) if system.ours else (ROOT,)))
     return os.environ | {"BENCH_TOLD": msgspec.json.encode(told).decode(), "PYTHONPATH": paths}
 
 
 def _command(system: System, words: tuple[str, ...]) -> list[str]:
-    """A program of the environment that the system is in."""
+    """Resolve a command against the system's virtual environment."""
     folder = Path(sys.executable).parent if system.ours else PEERS / "bin"
     return [str(folder / words[0]), *words[1:]]
 

@@ -1,4 +1,4 @@
-"""Small charts of curves, drawn as SVG by hand, that can be read on light and on dark pages."""
+"""Render a grid of small SVG line charts, readable in light and dark themes."""
 
 import math
 from collections.abc import Sequence
@@ -16,31 +16,31 @@ _BOTTOM: Final = 30
 _HEAD: Final = 62
 _ABOVE: Final = 1.15
 _STYLE: Final = """
-svg{--page:#ffffff;--ink:#1f2328;--soft:#57606a;--grid:#d8dee4;--good:#1f6feb;--bad:#cf222e;--told:#6e7781}
+svg{--page:#ffffff;--ink:#1f2328;--soft:#57606a;--grid:#d8dee4;--good:#1f6feb;--bad:#cf222e;--info:#6e7781}
 @media (prefers-color-scheme:dark){
-svg{--page:#0d1117;--ink:#e6edf3;--soft:#9198a1;--grid:#30363d;--good:#58a6ff;--bad:#ff7b72;--told:#9198a1}}
+svg{--page:#0d1117;--ink:#e6edf3;--soft:#9198a1;--grid:#30363d;--good:#58a6ff;--bad:#ff7b72;--info:#9198a1}}
 text{font:11px system-ui,sans-serif;fill:var(--soft)}.title{font-weight:600;font-size:15px;fill:var(--ink)}
 .name{font-weight:600;font-size:12px;fill:var(--ink)}.page{fill:var(--page)}.grid{stroke:var(--grid)}
 polyline{fill:none;stroke-width:2;stroke-linejoin:round}polyline.flat{stroke:var(--good)}
-polyline.grows{stroke:var(--bad)}polyline.told{stroke:var(--told)}circle.flat{fill:var(--good)}circle.grows{fill:var(--bad)}
-polyline.unclear{stroke:var(--told)}circle.told,circle.unclear{fill:var(--told)}text.grows{fill:var(--bad)}
+polyline.grows{stroke:var(--bad)}polyline.info{stroke:var(--info)}circle.flat{fill:var(--good)}circle.grows{fill:var(--bad)}
+polyline.unclear{stroke:var(--info)}circle.info,circle.unclear{fill:var(--info)}text.grows{fill:var(--bad)}
 """
 
 
 class Chart(msgspec.Struct, frozen=True):
-    """One curve over one axis, which begins at 0 upwards; `kind` is a verdict of `steady.Word` and colours it."""
+    """One line chart. Its y axis starts at 0, and `kind`, a `trend.Verdict`, selects the colour."""
 
     name: str
     unit: str
     points: Sequence[tuple[float, float]]
-    kind: str = "told"
+    kind: str = "info"
     says: str = ""
     x_says: str = ""
     logarithmic: bool = False
 
 
 def picture(title: str, footnote: str, rows: Sequence[Sequence[Chart]]) -> str:
-    """All charts in rows."""
+    """Render the rows of charts as one SVG document."""
     width = _WIDTH * max((len(row) for row in rows), default=1)
     height = _HEAD + _HEIGHT * len(rows)
     drawn = [
@@ -101,7 +101,7 @@ def _chart(chart: Chart, left: int, top: int) -> list[str]:
 
 
 def short(value: float) -> str:
-    """A number for an axis: 250, 1.5k, 10M."""
+    """Format an axis label: 250, 1.5k, 10M."""
     for size, letter in ((1e9, "G"), (1e6, "M"), (1e3, "k")):
         if abs(value) >= size:
             return f"{value / size:.3g}{letter}"
@@ -113,7 +113,7 @@ def _along(x: float, *, logarithmic: bool) -> float:
 
 
 def _round_up(value: float) -> float:
-    """The next of 1, 1.5, 2, 3, 5, 7.5 times a power of ten."""
+    """Round up to 1, 1.5, 2, 3, 5 or 7.5 times a power of ten."""
     if value <= 0:
         return 1.0
     power = 10.0 ** math.floor(math.log10(value))

@@ -1,4 +1,4 @@
-"""How long one fdatasync takes in a folder."""
+"""Measure the fdatasync latency of a directory's disk."""
 
 import os
 import time
@@ -12,7 +12,7 @@ ROUNDS = 150
 
 
 def sync_times_ms(folder: Path, rounds: int = ROUNDS) -> list[float]:
-    """Times of writing 4 KiB over existing bytes of a file and syncing it, as a write-ahead log does, in ms."""
+    """Time overwriting and syncing 4 KiB of an existing file, as a write-ahead log does, `rounds` times."""
     path = folder / "fdatasync.probe"
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     try:
@@ -31,5 +31,5 @@ def sync_times_ms(folder: Path, rounds: int = ROUNDS) -> list[float]:
 
 
 def disk(times_ms: list[float]) -> Disk:
-    """Their median and their 99th percentile."""
+    """Return the median and 99th percentile of the sync times."""
     return Disk(percentile(times_ms, 50), percentile(times_ms, 99))

@@ -1,4 +1,4 @@
-"""What is read of a process and of its ledger from outside while it works."""
+"""Read the resource usage of a running process and its ledger from outside."""
 
 import asyncio
 import os
@@ -21,7 +21,7 @@ Readings = dict[str, float]
 
 
 class LedgerGauge(Protocol):
-    """Reads what a ledger takes."""
+    """A reader of a ledger's resource usage."""
 
     def __enter__(self) -> Self: ...
 
@@ -30,15 +30,15 @@ class LedgerGauge(Protocol):
     ) -> None: ...
 
     def read(self) -> Readings:
-        """How it stands now."""
+        """Return the current readings."""
         ...
 
 
 def of_process(pid: int) -> Readings:
-    """Its memory, descriptors, threads and processor time.
+    """Read a process's memory, open descriptors, thread count and CPU time.
 
     Raises:
-        OSError: it is gone.
+        OSError: the process no longer exists.
     """
     place = Path(f"/proc/{pid}")
     status = dict(line.split(":", 1) for line in (place / "status").read_text(encoding="utf-8").splitlines())
@@ -52,7 +52,7 @@ def of_process(pid: int) -> Readings:
 
 
 class SqliteGauge:
-    """The sizes of the files of a ledger."""
+    """Reads the file sizes of a SQLite ledger."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -63,16 +63,16 @@ class SqliteGauge:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Nothing is held."""
+        """Do nothing: this gauge holds no resources."""
 
     def read(self) -> Readings:
-        """Sizes; a file that is not there has none."""
+        """Return the sizes in MiB; a missing file counts as 0."""
         files = {"wal_mib": Path(f"{self._path}-wal"), "ledger_mib": self._path}
         return {key: file.stat().st_size / MIB if file.exists() else 0.0 for key, file in files.items()}
 
 
 class PostgresGauge:
-    """Dead tuples and sizes of the tables in a ledger's schema, over one connection of its own."""
+    """Reads dead tuples and table sizes of a ledger's schema over a dedicated connection."""
 
     def __init__(self, url: str) -> None:
         parts = urlsplit(url)
@@ -91,6 +91,6 @@ class PostgresGauge:
         self._runner.close()
 
     def read(self) -> Readings:
-        """What the server's statistics say, which are up to a second old."""
+        """Return the server's statistics, which can be up to a second old."""
         dead, size, connections = self._runner.run(self._connection.fetchrow(_TABLES, self._schema))
         return {"dead_tuples": dead, "tables_mib": size / MIB, "connections": connections - 1}

@@ -1,7 +1,7 @@
-"""How the cost of a task changes with how much waits, and with how many lanes, tenants and handlers there are.
+"""Measure how the cost of a task changes with the number of waiting tasks, lanes, tenants and handlers.
 
 Usage: ``python -m benchmarks.growth [--sizes 10000,100000,1000000] [--ledger sqlite|postgres]``, or ``make growth``.
-Ends with 1 when a curve is not flat.
+Exits with status 1 if a curve is not flat.
 """
 
 import argparse
@@ -30,7 +30,7 @@ RESULTS: Final = ROOT / "benchmarks" / "results"
 SIZES: Final = (10_000, 100_000, 1_000_000)
 COUNTS: Final = (1, 10, 100, 1_000)
 AXES: Final = {
-    "waiting": "tasks that wait",
+    "waiting": "waiting tasks",
     "lanes": "lanes in use",
     "tenants": "tenants",
     "handlers": "handlers",
@@ -43,9 +43,10 @@ TIMEOUT_S: Final = 600.0
 
 
 class Aspect(msgspec.Struct, frozen=True):
-    """What is measured at each point; it is flat within `times` what it is at the first point, or `least` beyond.
+    """A value measured at each point, with its tolerance.
 
-    `in_turns` is the same where tasks of several lanes, tenants or handlers take turns.
+    A curve is flat if every point is within a factor `max_ratio` of the first point, or within `min_change` of it.
+    `interleaved_ratio` replaces `max_ratio` when tasks of several lanes, tenants or handlers alternate.
     """
 
     key: str
@@ -57,14 +58,14 @@ class Aspect(msgspec.Struct, frozen=True):
     in_turns: float = 0.0
 
     def allowed(self, axis: str) -> float:
-        """How many times the first point it may be along an axis."""
+        """Return the largest allowed ratio to the first point of `axis`."""
         return self.times if axis == "waiting" or not self.in_turns else self.in_turns
 
 
-# What is let pass, and why, stands in docs/how-to/measure.md.
+# docs/how-to/measure.md explains the tolerances.
 ASPECTS: Final = (
     Aspect("per_s", f"{TASKS:,} tasks, submit → result", "/s", 1.25, falls=True, in_turns=1.5),
-    Aspect("cpu_us", "processor time a task", "µs", 1.25, in_turns=1.5),
+    Aspect("cpu_us", "CPU time per task", "µs", 1.25, in_turns=1.5),
     Aspect("p50_ms", "idle round trip, p50", "ms", 1.5, 0.2),
     Aspect("peak_mib", "peak memory", "MiB", 1.0, 64.0),
     Aspect("restart_s", "start → first dispatch", "s", 1.0, 0.4),
@@ -72,7 +73,7 @@ ASPECTS: Final = (
 
 
 class Point(msgspec.Struct):
-    """One ledger: what stands in it, and what every run beside it measured."""
+    """One ledger: its contents and the measurements of every run on it."""
 
     axis: str
     n: int
@@ -82,7 +83,7 @@ class Point(msgspec.Struct):
 
 
 class Curve(msgspec.Struct):
-    """One aspect along one axis: `medians` by size, and the worst ratio to the first point; above 1 is worse."""
+    """One metric along one axis: `medians` by size, and the worst ratio to the first point (above 1 is worse)."""
 
     axis: str
     key: str
@@ -94,7 +95,7 @@ class Curve(msgspec.Struct):
 
 
 class Report(msgspec.Struct):
-    """All that is known of one call of this program."""
+    """The full result of one invocation, as written to JSON."""
 
     machine: Machine
     began: str
@@ -106,9 +107,9 @@ class Report(msgspec.Struct):
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Measure; 0 when every curve is flat, 1 when one is not, 2 when it could not be measured."""
+    """Run the measurement. Return 0 if every curve is flat, 1 if one is not, and 2 if the measurement failed."""
     told = _options(arguments)
-    # Ten million rows must not stay behind when this is ended.
+    # Exit normally on SIGTERM, so that the large temporary ledgers are removed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     began = datetime.now(UTC)
     told.results.mkdir(parents=True, exist_ok=True)
@@ -119,7 +120,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         try:
             synced = _measure(points, told, Path(folder), servers)
         except Failed as error:
-            print(f"it could not be measured: {error}", file=sys.stderr)
+            print(f"the measurement failed: {error}", file=sys.stderr)
             return 2
     curves = list(judge(points))
     report = Report(found, began.isoformat(), told.ledger, told.tasks, synced, curves, points)
@@ -134,7 +135,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def plan(
     sizes: Sequence[int], counts: Sequence[int], tasks: int, rounds: int, axes: Sequence[str] = tuple(AXES)
 ) -> list[Point]:
-    """Every point once; the first one stands at the beginning of all curves."""
+    """List the points to measure. All curves share the first one."""
     alone: dict[str, int | str] = {"waiting": sizes[0], "lanes": 1, "tenants": 1, "handlers": 1}
     work: dict[str, int | str] = {"tasks": tasks, "rounds": rounds}
     points = [Point("", 0, {**alone, **work})]
@@ -145,7 +146,7 @@ def plan(
 
 
 def judge(points: Sequence[Point]) -> Iterator[Curve]:
-    """Each aspect along each axis, held against its first point round by round."""
+    """Compare each metric along each axis with its first point, round by round."""
     base = points[0]
     for axis in AXES:
         along = [point for point in points if point.axis == axis]
@@ -165,7 +166,7 @@ def judge(points: Sequence[Point]) -> Iterator[Curve]:
 
 
 def table(report: Report) -> str:
-    """What was found, for people: a line for each point, then what is not flat."""
+    """Format a text table with one line per point and the worst ratios of each axis."""
     head = ("axis", "size", *(f"{aspect.says} ({aspect.unit})" for aspect in ASPECTS))
     rows = [head]
     for axis in AXES:
@@ -179,16 +180,16 @@ def table(report: Report) -> str:
     lines = ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows]
     flat = sum(curve.flat for curve in report.curves)
     lines.append(
-        f"\n{flat} of {len(report.curves)} curves are flat on {report.ledger}; medians, and worst ratios to the"
+        f"\n{flat} of {len(report.curves)} curves are flat on {report.ledger}; medians, and the worst per-round"
     )
     lines.append(
-        f"first point round by round. fdatasync p50 {report.disk.p50_ms:.2f} ms, p99 {report.disk.p99_ms:.2f} ms"
+        f"ratio to the first point. fdatasync p50 {report.disk.p50_ms:.2f} ms, p99 {report.disk.p99_ms:.2f} ms"
     )
     return "\n".join(lines)
 
 
 def drawn(report: Report) -> str:
-    """A row of charts for each axis."""
+    """Render one row of charts per axis."""
     rows = [
         [
             Chart(
@@ -207,33 +208,33 @@ def drawn(report: Report) -> str:
     ]
     first = report.points[0].size["waiting"]
     about = (
-        f"lanes, tenants and handlers beside {int(first):,} that wait; fdatasync p50 {report.disk.p50_ms:.2f} ms; "
+        f"lanes, tenants and handlers with {int(first):,} waiting tasks; fdatasync p50 {report.disk.p50_ms:.2f} ms; "
         f"{report.machine.processor}, commit {report.machine.commit[:10]}"
     )
-    title = f"The cost of a task as its surroundings grow, on {report.ledger}"
+    title = f"Cost per task by backlog, lanes, tenants and handlers, on {report.ledger}"
     return picture(title, about, [row for row in rows if row])
 
 
 def _measure(points: list[Point], told: argparse.Namespace, folder: Path, servers: Servers) -> Disk:
-    """Make all ledgers, then run the piece beside each of them, round by round."""
+    """Create all ledgers, then run the workload on each of them in interleaved rounds."""
     place = folder
     most = max(int(point.size["waiting"]) for point in points)
     free = shutil.disk_usage(folder).free
     if free < most * BYTES_A_ROW:
-        raise Failed(f"{most:,} waiting rows need {most * BYTES_A_ROW / (1 << 30):.1f} GiB in {folder}; say --folder")
+        raise Failed(f"{most:,} waiting rows need {most * BYTES_A_ROW / (1 << 30):.1f} GiB in {folder}; use --folder")
     for point in points:
         if told.ledger == "postgres":
             server = servers.postgres()
             point.url, place = server[0], Path(server[1])
         begun = time.monotonic()
         _stage(point, told, folder, "make", 0)
-        _say(f"made {_name(point)} in {time.monotonic() - begun:.1f} s")
+        _say(f"created {_name(point)} in {time.monotonic() - begun:.1f} s")
     times_ms: list[float] = []
     for number in range(told.runs):
         times_ms += sync_times_ms(place)
         for point in points:
             begun = time.monotonic()
-            for key, values in _stage(point, told, folder, "piece", number).items():
+            for key, values in _stage(point, told, folder, "workload", number).items():
                 point.runs.setdefault(key, []).extend(values)
             shown = ", ".join(f"{point.runs[each.key][-1]:,.4g} {each.unit}" for each in ASPECTS)
             _say(f"{number + 1}/{told.runs} {_name(point)}: {shown} ({time.monotonic() - begun:.1f} s)")
@@ -248,7 +249,7 @@ def _stage(point: Point, told: argparse.Namespace, folder: Path, stage: str, num
 
 
 def _name(point: Point) -> str:
-    return f"{point.n:,} {AXES[point.axis]}" if point.axis else f"{int(point.size['waiting']):,} tasks that wait"
+    return f"{point.n:,} {AXES[point.axis]}" if point.axis else f"{int(point.size['waiting']):,} waiting tasks"
 
 
 def _say(words: str) -> None:
@@ -262,23 +263,23 @@ def _number(value: float) -> str:
 def _numbers(text: str) -> list[int]:
     numbers = [int(float(word)) for word in text.replace("_", "").split(",")]
     if numbers != sorted(set(numbers)) or numbers[0] < 1:
-        raise argparse.ArgumentTypeError(f"must be numbers from 1 on, in rising order, not {text!r}")
+        raise argparse.ArgumentTypeError(f"must be positive numbers in ascending order, not {text!r}")
     return numbers
 
 
 def _options(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.growth", description=__doc__)
     sizes = ",".join(str(size) for size in SIZES)
-    parser.add_argument("--sizes", type=_numbers, default=list(SIZES), help=f"how many tasks wait ({sizes})")
+    parser.add_argument("--sizes", type=_numbers, default=list(SIZES), help=f"numbers of waiting tasks ({sizes})")
     counts = ",".join(str(count) for count in COUNTS)
     parser.add_argument("--counts", type=_numbers, default=list(COUNTS), help=f"lanes, tenants, handlers ({counts})")
-    parser.add_argument("--axis", choices=tuple(AXES), action="append", help="only along this one; again for more")
+    parser.add_argument("--axis", choices=tuple(AXES), action="append", help="measure only this axis; repeatable")
     parser.add_argument("--ledger", choices=("sqlite", "postgres"), default="sqlite")
     parser.add_argument("--runs", type=int, default=3, help="runs at every point (3)")
-    parser.add_argument("--tasks", type=int, default=TASKS, help=f"the piece of work ({TASKS:,})")
+    parser.add_argument("--tasks", type=int, default=TASKS, help=f"tasks in the workload ({TASKS:,})")
     parser.add_argument("--rounds", type=int, default=ROUNDS, help=f"idle round trips ({ROUNDS})")
-    parser.add_argument("--folder", help="where ledgers are made (the results); they are removed afterwards")
-    parser.add_argument("--results", type=Path, default=RESULTS, help="where the JSON and the picture go")
+    parser.add_argument("--folder", help="directory for the temporary ledgers (default: --results)")
+    parser.add_argument("--results", type=Path, default=RESULTS, help="directory for the JSON and SVG files")
     return parser.parse_args(arguments)
 
 

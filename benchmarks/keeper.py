@@ -1,7 +1,7 @@
-"""Runs one command with everything it starts, and lets nothing of it outlive whoever asked for it.
+"""Run a command so that neither it nor its descendants outlive the parent process.
 
-``python -m benchmarks.keeper COMMAND …``: the command gets a session of its own. It is ended when standard input is
-closed, which also a killed parent does: SIGTERM first, SIGKILL to what is left after `GRACE_S`.
+Usage: ``python -m benchmarks.comparison.supervisor COMMAND …``. The command runs in its own session. When standard
+input closes, which also happens if the parent is killed, the command gets SIGTERM, and SIGKILL after `GRACE_S`.
 """
 
 import contextlib
@@ -24,7 +24,7 @@ _STEP_S: Final = 0.02
 
 
 class Kept:
-    """A command under a keeper of its own; leaving the block ends all of it."""
+    """A command run under a supervisor. Leaving the ``with`` block stops it and all its descendants."""
 
     def __init__(
         self, command: list[str], *, env: dict[str, str], folder: Path, out: int | IO[str], err: IO[str]
@@ -51,29 +51,29 @@ class Kept:
 
     @property
     def pid(self) -> int:
-        """The keeper; what it keeps descends from it."""
+        """The supervisor's process id. The command is its child."""
         return self._process.pid
 
     @property
     def lines(self) -> IO[str]:
-        """What the command says, when `out` was a pipe."""
+        """The command's standard output, if `out` was a pipe."""
         assert self._process.stdout is not None
         return self._process.stdout
 
     def ended(self) -> int | None:
-        """The exit status of the command once it has ended."""
+        """Return the command's exit status, or None while it runs."""
         return self._process.poll()
 
     def stop(self) -> int:
-        """End it, and return its exit status; safe to call twice."""
+        """Stop the command and return its exit status. Safe to call twice."""
         if self._process.stdin is not None:
-            # It may have ended by itself already.
+            # The supervisor may have exited already.
             with contextlib.suppress(BrokenPipeError):
                 self._process.stdin.close()
         try:
             return self._process.wait(3 * GRACE_S)
         except subprocess.TimeoutExpired:
-            # Somebody stopped the keeper; nothing but this still reaches what is below it.
+            # The supervisor is suspended (SIGSTOP) and cannot clean up, so kill its process tree directly.
             for pid in tree(self.pid):
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
@@ -81,12 +81,12 @@ class Kept:
 
 
 def main(command: list[str]) -> int:
-    """Run it; its exit status, 128 and more when a signal ended it."""
+    """Run the command and return its exit status, or 128 plus the number of the signal that killed it."""
     if sys.platform == "linux":
-        # What outlives its own parent becomes a child of this process, so that none is missed.
+        # Adopt orphaned descendants, so that all of them can be found and stopped.
         ctypes.CDLL(None).prctl(_CHILD_SUBREAPER, 1, 0, 0, 0)
     for which in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        # Sent to the whole group of the harness; what is kept ends in its own way. The command does not inherit this.
+        # Ignore signals sent to the harness's process group. The command does not inherit these handlers.
         signal.signal(which, lambda *_: None)
     process = subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True)
     threading.Thread(target=_end_with_parent, args=(process.pid,), daemon=True).start()
@@ -96,7 +96,7 @@ def main(command: list[str]) -> int:
 
 
 def _end_with_parent(group: int) -> None:
-    """Whoever asked holds the other end of standard input."""
+    """Stop the process group when the parent closes its end of standard input."""
     while os.read(0, 1):
         pass
     _signal(group, signal.SIGTERM)
@@ -105,7 +105,7 @@ def _end_with_parent(group: int) -> None:
 
 
 def _end_rest(group: int) -> None:
-    """Wait for what the command left behind; kill what does not go by itself."""
+    """Terminate the processes that the command left behind, and kill those that remain after `GRACE_S`."""
     until = time.monotonic() + GRACE_S
     _signal(group, signal.SIGTERM)
     while _some_left():
@@ -118,7 +118,7 @@ def _end_rest(group: int) -> None:
 
 
 def _some_left() -> bool:
-    """Reap those that have ended; True while others have not."""
+    """Reap exited children and return whether any are still running."""
     with contextlib.suppress(ChildProcessError):
         while True:
             pid, _ = os.waitpid(-1, os.WNOHANG)

@@ -1,4 +1,4 @@
-"""The event loops that figures are measured on."""
+"""The event loops that the benchmarks run on."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
@@ -15,6 +15,6 @@ FACTORIES: dict[str, Callable[[], asyncio.AbstractEventLoop]] = {
 
 
 def run(main: Coroutine[Any, Any, T], loop: str) -> T:
-    """Run a program to its end on the loop of that name."""
+    """Run a coroutine to completion on the named event loop."""
     with asyncio.Runner(loop_factory=FACTORIES[loop]) as runner:
         return runner.run(main)

@@ -1,4 +1,4 @@
-"""On what, and of what, a run was measured; and who else kept the machine busy."""
+"""Describe the hardware and software of a run, and measure the background load on the machine."""
 
 import os
 import platform
@@ -19,7 +19,7 @@ _HEAP = 4_096
 
 
 class Machine(msgspec.Struct, frozen=True):
-    """The machine and the software of a run; `load` is the load average over a minute when it began."""
+    """The hardware and software of a run. `load` is the one-minute load average at its start."""
 
     system: str
     processor: str
@@ -35,7 +35,7 @@ class Machine(msgspec.Struct, frozen=True):
 
 
 def machine(folder: Path) -> Machine:
-    """What this run is measured on, with its ledgers in `folder`."""
+    """Describe this machine and the file system that holds the ledgers in `folder`."""
     return Machine(
         system=f"{platform.system()} {platform.release()}",
         processor=_line("/proc/cpuinfo", "model name") or platform.processor() or platform.machine(),
@@ -52,7 +52,7 @@ def machine(folder: Path) -> Machine:
 
 
 class Watching:
-    """Processor time from its making on: what this process and its children used, and what everyone else did."""
+    """Tracks CPU time since its creation, separating this process and its children from all other processes."""
 
     def __init__(self) -> None:
         self._wall = time.monotonic()
@@ -60,11 +60,11 @@ class Watching:
         self._own = own_s()
 
     def wall_s(self) -> float:
-        """Time since."""
+        """Return the elapsed time."""
         return time.monotonic() - self._wall
 
     def others_cores(self) -> float | None:
-        """How many cores others kept busy, time stolen from a virtual machine included; None where nobody tells."""
+        """Return the mean number of cores that other processes used, including steal time, or None if unavailable."""
         now = busy_s()
         if now is None or self._busy is None:
             return None
@@ -72,7 +72,7 @@ class Watching:
 
 
 def pace_ns(steps: int = 100_000) -> float:
-    """Processor time of one step of a fixed Python loop, in ns: a row is made, kept and put into a heap."""
+    """Return the CPU time per iteration of a fixed Python loop (create a tuple, store it, update a heap)."""
     table: dict[int, tuple[int, int]] = {}
     heap = [(number, number) for number in range(_HEAP)]
     begun = time.process_time_ns()
@@ -83,20 +83,20 @@ def pace_ns(steps: int = 100_000) -> float:
 
 
 def own_s() -> float:
-    """Processor time of this process and of those of its children that have ended, in seconds."""
+    """Return the CPU time of this process and its exited children."""
     kinds = (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN)
     used = [resource.getrusage(kind) for kind in kinds]
     return sum(each.ru_utime + each.ru_stime for each in used)
 
 
 def memory_bytes(what: str) -> int:
-    """Memory of this process: ``"VmRSS"`` now, ``"VmHWM"`` at its highest; 0 where nobody tells."""
+    """Return this process's current (``"VmRSS"``) or peak (``"VmHWM"``) memory, or 0 if unavailable."""
     line = _line("/proc/self/status", what)
     return int(line.split()[0]) * 1024 if line else 0
 
 
 def busy_s() -> float | None:
-    """Seconds that all processors of the machine were busy since it began; None where nobody tells."""
+    """Return the total busy time of all CPUs since boot, or None if unavailable."""
     try:
         fields = Path("/proc/stat").read_text(encoding="ascii").split("\n", 1)[0].split()[1:]
     except OSError:
@@ -114,7 +114,7 @@ def _line(file: str, name: str) -> str:
 
 
 def _filesystem(folder: Path) -> str:
-    """The type of the file system that holds the folder."""
+    """Return the type of the file system that holds `folder`."""
     try:
         mounts = [line.split()[1:3] for line in Path("/proc/mounts").read_text(encoding="utf-8").splitlines()]
     except OSError:
@@ -125,7 +125,7 @@ def _filesystem(folder: Path) -> str:
 
 def _git(*words: str) -> str:
     try:
-        done = subprocess.run(["git", *words], cwd=ROOT, capture_output=True, text=True, check=False)  # noqa: S607  # git is where the user has it
+        done = subprocess.run(["git", *words], cwd=ROOT, capture_output=True, text=True, check=False)  # noqa: S607  # use the git on PATH
     except OSError:
         return ""
     return done.stdout.strip() if done.returncode == 0 else ""

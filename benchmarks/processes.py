@@ -1,4 +1,4 @@
-"""A fresh process for every run: how it is started, and what it does."""
+"""Run each measurement in a new process. This module is both the launcher and the child's entry point."""
 
 import importlib
 import os
@@ -17,14 +17,15 @@ from benchmarks.machine import ROOT, Watching, pace_ns
 
 
 class Failed(Exception):
-    """A measuring process did not end well; the message is what it said last."""
+    """A benchmark process failed. The message includes the end of its output."""
 
 
 class Given(msgspec.Struct):
-    """What a measure gets: an empty folder (a stage: that of its measure), its sizes, how many runs if it makes them.
+    """The input of a measure: its directory, its parameters (`size`) and, if it repeats itself, the number of runs.
 
-    `url` is the ledger on a server, empty: one in the folder; `synced` is the folder whose disk the server waits for.
-    `spawned_s` is the monotonic time at which the process was asked for.
+    The directory is empty, except that the stages of one measure share it. `url` names a PostgreSQL ledger; if it is
+    empty, the ledger is a SQLite file in `folder`. `sync_folder` is on the disk that the server commits to. `spawned_s`
+    is the monotonic time at which the parent started the process.
     """
 
     module: str
@@ -38,27 +39,27 @@ class Given(msgspec.Struct):
     spawned_s: float = 0.0
 
     def number(self, name: str) -> int:
-        """A size that is a number."""
+        """Return an integer parameter."""
         return int(self.size[name])
 
     def word(self, name: str) -> str:
-        """A size that is a name."""
+        """Return a string parameter."""
         return str(self.size[name])
 
     def ledger(self, name: str = "bench") -> str:
-        """The address of a ledger: that on the server, else one in the folder."""
+        """Return the ledger URL: `url` if set, otherwise a SQLite file in `folder`."""
         return self.url or f"sqlite:///{self.folder}/{name}.db"
 
 
 def fresh(given: Given, *, timeout_s: float) -> Sample:
-    """Run a module's `measure` in a new process and return what it found.
+    """Run a module's `measure` function in a new process and return its sample.
 
     Raises:
-        Failed: it ended badly or not in time.
+        BenchmarkFailed: the process failed or timed out.
     """
     given.spawned_s = time.monotonic()
     command = [sys.executable, "-m", "benchmarks.processes", msgspec.json.encode(given).decode()]
-    # What is measured is this checkout, whatever is installed.
+    # Measure this checkout, not an installed version.
     paths = [str(ROOT / "src"), str(ROOT), os.environ.get("PYTHONPATH", "")]
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, paths))}
     lifeline, held = os.pipe()
@@ -81,7 +82,7 @@ def fresh(given: Given, *, timeout_s: float) -> Sample:
     answer = Path(given.answer)
     if done.returncode or not answer.exists():
         raise Failed(
-            f"{given.module} {given.size} ended with {done.returncode}:\n{(done.stdout + done.stderr)[-2000:]}"
+            f"{given.module} {given.size} exited with status {done.returncode}:\n{(done.stdout + done.stderr)[-2000:]}"
         )
     sample = msgspec.json.decode(answer.read_bytes(), type=Sample)
     answer.unlink()
@@ -89,18 +90,18 @@ def fresh(given: Given, *, timeout_s: float) -> Sample:
 
 
 def deliver(given: Given, sample: Sample) -> None:
-    """Hand the answer to the process that asked."""
+    """Write the sample to the file that the parent reads."""
     Path(given.answer).write_bytes(msgspec.json.encode(sample))
 
 
 def end_with_parent() -> None:
-    """Who asked holds the other end of standard input, and lets go of it even when killed."""
+    """Exit when standard input closes, which happens when the parent exits or is killed."""
     os.read(0, 1)
     os._exit(3)
 
 
 def main() -> None:
-    """Measure as told by the only argument."""
+    """Run the job given as JSON in the only argument."""
     threading.Thread(target=end_with_parent, daemon=True).start()
     given = msgspec.json.decode(sys.argv[1], type=Given)
     measure: Callable[[Given], Values] = importlib.import_module(f"benchmarks.measures.{given.module}").measure

@@ -1,7 +1,7 @@
-"""Measure WSAIOS on this machine and hold every figure against its floor.
+"""Measure WSAIOS on this machine, and compare it with peers and baselines from the same run.
 
-Usage: ``python benchmarks/run.py [--only NAME] [--quick] [--list]`` (``--help`` tells the rest), or ``make bench``. The
-table goes to the terminal, everything else about the run as JSON to ``benchmarks/results/``.
+Usage: ``python benchmarks/run.py [--only NAME] [--quick] [--list]`` (see ``--help``), or ``make bench``. The report is
+printed as Markdown and saved, with every sample as JSON, in ``benchmarks/results/``.
 """
 
 import runpy

@@ -1,4 +1,4 @@
-"""Servers that measures need beside themselves: started when the first one asks, stopped at the end."""
+"""Temporary PostgreSQL and Redis servers for the benchmarks, started on first use."""
 
 import asyncio
 import shutil
@@ -19,7 +19,7 @@ from tests.servers.redis import RedisServer
 
 
 class Place(NamedTuple):
-    """The address of a new store, the folder whose disk its commits wait for, and the server's process (0: none)."""
+    """A new store: its URL, a directory on the disk it commits to, and the server's process id (0 without a server)."""
 
     url: str
     folder: Path
@@ -27,7 +27,7 @@ class Place(NamedTuple):
 
 
 class Servers:
-    """One PostgreSQL at most, durable as it comes from its packages, and Redis; on free ports of 127.0.0.1."""
+    """At most one PostgreSQL server with default durability, and Redis servers, on free ports of 127.0.0.1."""
 
     def __init__(self) -> None:
         self._open = ExitStack()
@@ -42,39 +42,39 @@ class Servers:
         self._open.close()
 
     def postgres(self) -> Place:
-        """A ledger of nobody else.
+        """Create a new PostgreSQL ledger.
 
         Raises:
-            Failed: no such server is installed.
+            BenchmarkFailed: PostgreSQL is not installed.
         """
         server, folder = self._running()
         return Place(server.fresh(), folder, server.pid)
 
     @contextmanager
     def database(self, name: str) -> Iterator[Place]:
-        """A database of nobody else, gone afterwards.
+        """Create a database and drop it on exit.
 
         Raises:
-            Failed: no such server is installed, or it refuses.
+            BenchmarkFailed: PostgreSQL is not installed or cannot create the database.
         """
         server, folder = self._running()
         try:
             asyncio.run(_told(server.url(), f"CREATE DATABASE {name}"))
         except (OSError, PostgresError) as error:
-            raise Failed(f"PostgreSQL made no database {name}: {error}") from error
+            raise Failed(f"PostgreSQL could not create database {name}: {error}") from error
         try:
             yield Place(server.url(name), folder, server.pid)
         finally:
-            # A signal to all of us may have ended the server already; its folder goes with it.
+            # A signal to the process group may have stopped the server already; its directory is removed anyway.
             with suppress(OSError, PostgresError):
                 asyncio.run(_told(server.url(), f"DROP DATABASE {name} WITH (FORCE)"))
 
     @contextmanager
     def redis(self) -> Iterator[Place]:
-        """A server of nobody else, with an append-only file that is synced once a second; gone afterwards.
+        """Start a Redis server that syncs its append-only file once a second, and remove it on exit.
 
         Raises:
-            Failed: no such server is installed, or it does not start.
+            BenchmarkFailed: Redis is not installed or does not start.
         """
         with tempfile.TemporaryDirectory(prefix="wsaios-redis-") as folder:
             try:
@@ -93,7 +93,7 @@ class Servers:
         if self._postgres is None:
             if programs() is None:
                 raise Failed(MISSING)
-            # Not where the other ledgers are: the server may run as another user, who must reach its folder.
+            # Use the system's temporary directory: the server may run as another user, who needs access.
             folder = Path(tempfile.mkdtemp(prefix="wsaios-postgres-"))
             self._open.callback(shutil.rmtree, folder, ignore_errors=True)
             server = PostgresServer(folder, durable=True)

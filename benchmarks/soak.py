@@ -1,7 +1,7 @@
-"""Watch a scheduler under a steady mixed load, and say whether anything it holds goes on growing.
+"""Run a scheduler under a steady mixed load and report whether its resource usage keeps growing.
 
-Usage: ``python -m benchmarks.soak [--minutes N] [--ledger sqlite|postgres]``, or ``make soak``. Ends with 1 when
-something grows.
+Usage: ``python -m benchmarks.soak [--minutes N] [--ledger sqlite|postgres]``, or ``make soak``. Exits with status 1 if
+a quantity grows.
 """
 
 import argparse
@@ -33,33 +33,33 @@ SAMPLES: Final = 360
 LEAST_EVERY_S: Final = 2.0
 END_S: Final = 60.0
 ACROSS: Final = 4
-# What is let pass, and why, stands in docs/how-to/measure.md.
+# docs/how-to/measure.md explains the tolerances.
 QUANTITIES: Final = (
-    Quantity("rss_mib", "memory of the process", "MiB", share=0.03, least=3.0),
+    Quantity("rss_mib", "process memory", "MiB", share=0.03, least=3.0),
     Quantity("descriptors", "open descriptors", "", least=2.0),
     Quantity("threads", "threads", "", least=2.0),
     Quantity("wal_mib", "write-ahead log", "MiB", share=0.1, least=2.0),
-    Quantity("ledger_mib", "file of the ledger", "MiB", share=0.05, least=2.0),
+    Quantity("ledger_mib", "ledger file", "MiB", share=0.05, least=2.0),
     Quantity("dead_tuples", "dead tuples", "", share=0.25, least=2_000.0),
     Quantity("tables_mib", "tables and indexes", "MiB", share=0.05, least=2.0),
-    Quantity("connections", "connections to the server", "", least=2.0),
-    Quantity("cpu_us", "processor time a task", "µs", share=0.15),
+    Quantity("connections", "server connections", "", least=2.0),
+    Quantity("cpu_us", "CPU time per task", "µs", share=0.15),
     Quantity("p50_ms", "round trip, p50", "ms", share=0.5, least=1.0),
     Quantity("p99_ms", "round trip, p99", "ms", share=1.0, least=10.0),
-    Quantity("per_s", "tasks ended a second", "/s", share=0.1, falls=True),
-    Quantity("others_cores", "cores that others kept busy", "", judged=False),
+    Quantity("per_s", "tasks finished per second", "/s", share=0.1, falls=True),
+    Quantity("others_cores", "background load in cores", "", judged=False),
 )
 
 
 class Sample(msgspec.Struct):
-    """All that was read at one time since the beginning."""
+    """The readings taken `at_s` seconds after the start."""
 
     at_s: float
     values: Readings
 
 
 class Report(msgspec.Struct):
-    """All that is known of one soak."""
+    """The full result of one soak test, as written to JSON."""
 
     machine: Machine
     began: str
@@ -73,7 +73,7 @@ class Report(msgspec.Struct):
 
 
 class Watched(NamedTuple):
-    """What a soak left: its samples, tasks ended by kind, rows pruned."""
+    """The samples of a soak test, the finished tasks by kind, and the number of pruned rows."""
 
     samples: list[Sample]
     ended: dict[str, int]
@@ -81,9 +81,9 @@ class Watched(NamedTuple):
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Soak; 0 when everything is flat, 1 when something grows, 2 when it could not be measured."""
+    """Run the soak test. Return 0 if nothing grows, 1 if something does, and 2 if the measurement failed."""
     told = _options(arguments)
-    # Neither a ledger nor a server must stay behind when this is ended.
+    # Exit normally on SIGTERM, so that the ledger and the server are removed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     seconds = told.seconds or told.minutes * 60
     began = datetime.now(UTC)
@@ -96,7 +96,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
                 load = Told(url, seconds, told.every or max(LEAST_EVERY_S, seconds / SAMPLES), RETENTION_S)
                 watched = watch(load, gauge, Path(folder))
         except Failed as error:
-            print(f"the soak ended early: {error}", file=sys.stderr)
+            print(f"the soak test failed: {error}", file=sys.stderr)
             return 2
     trends = compare(watched.samples)
     report = Report(
@@ -112,10 +112,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def watch(load: Told, gauge: LedgerGauge, folder: Path) -> Watched:
-    """Let the load run in a process of its own and read what it holds whenever it tells a line.
+    """Run the load in a subprocess and sample its resource usage at each progress line.
 
     Raises:
-        Failed: it ended badly.
+        BenchmarkFailed: the load failed, or the run was too short.
     """
     samples: list[Sample] = []
     before: tuple[Line, Readings] | None = None
@@ -125,7 +125,7 @@ def watch(load: Told, gauge: LedgerGauge, folder: Path) -> Watched:
         for text in lines:
             line = msgspec.json.decode(text, type=Line)
             if before is not None and line.at_s - before[0].at_s < load.every_s / 2:
-                # The last line comes when the time is over; too few tasks end in a moment to say anything.
+                # The final line can follow the previous one closely; so short an interval gives no useful rate.
                 continue
             values = {**of_process(process.pid), **gauge.read()}
             if before is not None:
@@ -133,12 +133,12 @@ def watch(load: Told, gauge: LedgerGauge, folder: Path) -> Watched:
                 print(_progress(samples[-1], load), file=sys.stderr, flush=True)
             before, others = (line, values), Watching()
     if not samples:
-        raise Failed("there was no time for two samples; let it take longer")
+        raise Failed("the run was too short for two samples; increase its duration")
     return Watched(samples, line.ended, line.pruned)
 
 
 def compare(samples: Sequence[Sample]) -> list[Trend]:
-    """A trend for everything that was read."""
+    """Compute the trend of every sampled quantity."""
     found = []
     for quantity in QUANTITIES:
         read = [(each.at_s, each.values[quantity.key]) for each in samples if quantity.key in each.values]
@@ -148,20 +148,20 @@ def compare(samples: Sequence[Sample]) -> list[Trend]:
 
 
 def table(report: Report) -> str:
-    """What was found, for people."""
-    head = ("quantity", "middle third", "last third", "change an hour", "allowed", "noise", "verdict")
+    """Format the trends as a text table."""
+    head = ("quantity", "middle third", "last third", "change per hour", "allowed", "noise", "verdict")
     rows = [head, *(_cells(each) for each in report.trends)]
     widths = [max(len(row[place]) for row in rows) for place in range(len(head))]
     lines = ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows]
     ended = ", ".join(f"{count:,} {kind}" for kind, count in report.ended.items() if count)
     total = sum(report.ended.values())
-    lines += ["", f"{total:,} tasks ended in {report.seconds:,.0f} s on {report.ledger}: {ended}"]
-    lines.append(f"{report.pruned:,} rows pruned; what ended is kept for {report.retention_s:g} s")
+    lines += ["", f"{total:,} tasks finished in {report.seconds:,.0f} s on {report.ledger}: {ended}"]
+    lines.append(f"{report.pruned:,} rows pruned; finished work is kept for {report.retention_s:g} s")
     return "\n".join(lines)
 
 
 def drawn(report: Report) -> str:
-    """The curves over time."""
+    """Render each quantity over time."""
     charts = [
         Chart(
             each.says,
@@ -191,10 +191,10 @@ def _ledger(kind: str, folder: Path, servers: Servers) -> Iterator[tuple[str, Le
 
 @contextmanager
 def _running(load: Told, folder: Path) -> Iterator[tuple[subprocess.Popen[str], Iterator[str]]]:
-    """The process of the load, and its lines; at the end it must have ended well."""
+    """Start the load process and yield it with its output lines. Raise if it exits with an error."""
     command = [sys.executable, "-m", "benchmarks.soak_load", msgspec.json.encode(load).decode()]
     environment = os.environ | {"PYTHONPATH": os.pathsep.join([str(ROOT / "src"), str(ROOT)])}
-    said = folder / "said"
+    said = folder / "stderr.log"
     with (
         said.open("w+", encoding="utf-8") as errors,
         subprocess.Popen(
@@ -216,11 +216,11 @@ def _running(load: Told, folder: Path) -> Iterator[tuple[subprocess.Popen[str], 
         finally:
             process.kill()
         if code:
-            raise Failed(f"the load ended with {code}:\n{said.read_text(encoding='utf-8')[-2000:]}")
+            raise Failed(f"the load exited with status {code}:\n{said.read_text(encoding='utf-8')[-2000:]}")
 
 
 def _between(before: Line, then: Readings, line: Line, now: Readings, others: Watching) -> Readings:
-    """What is read now, and what happened since the sample before."""
+    """Combine the current readings with the rates since the previous sample."""
     values = dict(now)
     ended = sum(line.ended.values()) - sum(before.ended.values())
     used_s = values.pop("cpu_s") - then["cpu_s"]
@@ -231,7 +231,7 @@ def _between(before: Line, then: Readings, line: Line, now: Readings, others: Wa
         values["p50_ms"], values["p99_ms"] = line.p50_ms, line.p99_ms
     cores = others.others_cores()
     if cores is not None:
-        # The load is no child that has ended, so it would count among the others.
+        # The load process is still running, so its CPU time was counted as background load.
         values["others_cores"] = max(0.0, cores - used_s / others.wall_s())
     return values
 
@@ -253,21 +253,19 @@ def _cells(each: Trend) -> tuple[str, ...]:
         f"{each.middle:,.4g}{unit}",
         f"{each.last:,.4g}{unit}",
         f"{each.per_hour:+,.3g}{unit}",
-        "" if each.verdict == "told" else f"{each.allowed:,.3g}{unit}",
+        "" if each.verdict == "info" else f"{each.allowed:,.3g}{unit}",
         f"{each.noise:,.2g}{unit}",
-        "" if each.verdict == "told" else each.verdict.upper() if each.verdict == "grows" else each.verdict,
+        "" if each.verdict == "info" else each.verdict.upper() if each.verdict == "grows" else each.verdict,
     )
 
 
 def _options(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.soak", description=__doc__)
-    parser.add_argument("--minutes", type=float, default=30.0, help="for how long (30)")
-    parser.add_argument("--seconds", type=float, default=0.0, help="the same in seconds, to see that it works")
-    parser.add_argument(
-        "--every", type=float, default=0.0, help="seconds between two samples (360 samples, at least 2 s)"
-    )
+    parser.add_argument("--minutes", type=float, default=30.0, help="duration in minutes (30)")
+    parser.add_argument("--seconds", type=float, default=0.0, help="duration in seconds, for a smoke test")
+    parser.add_argument("--every", type=float, default=0.0, help="seconds between samples (360 samples, at least 2 s)")
     parser.add_argument("--ledger", choices=("sqlite", "postgres"), default="sqlite")
-    parser.add_argument("--results", type=Path, default=RESULTS, help="where the JSON and the picture go")
+    parser.add_argument("--results", type=Path, default=RESULTS, help="directory for the JSON and SVG files")
     return parser.parse_args(arguments)
 
 

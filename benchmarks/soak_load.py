@@ -1,4 +1,4 @@
-"""The scheduler under watch, in a process of its own: a steady mix of work, and a line of JSON for every sample."""
+"""The process that the soak test observes: it runs a steady mix of work and prints one JSON line per sample."""
 
 import asyncio
 import sys
@@ -21,7 +21,7 @@ GRACE_S: Final = 2.0
 
 
 class Told(msgspec.Struct):
-    """What the load is told: the ledger, for how long, between which samples, and how long ended work is kept."""
+    """The ledger URL, the duration, the sampling interval, and the retention of finished work."""
 
     url: str
     seconds: float
@@ -30,7 +30,7 @@ class Told(msgspec.Struct):
 
 
 class Line(msgspec.Struct):
-    """One sample: the time since the beginning, tasks that ended by kind so far, and round trips since the last one."""
+    """One progress line: elapsed time, finished tasks by kind so far, and round-trip times since the previous line."""
 
     at_s: float
     ended: dict[str, int]
@@ -40,9 +40,9 @@ class Line(msgspec.Struct):
 
 
 class Load:
-    """Every kind of work again and again, each with its own period; the next round of a kind waits for the one before.
+    """Repeats each kind of work with its own period. An iteration starts only after the previous one has finished.
 
-    So the load is the same at all times, and what waits is bounded however slow the machine is.
+    This keeps the load constant and the backlog bounded, however slow the machine is.
     """
 
     def __init__(self, scheduler: Scheduler, told: Told) -> None:
@@ -54,11 +54,11 @@ class Load:
         self.pruned = 0
 
     def over(self) -> bool:
-        """Whether its time is."""
+        """Return whether the configured duration has elapsed."""
         return time.monotonic() - self.begun_s >= self.told.seconds
 
     async def keep_on(self, kind: str, period_s: float, act: Callable[["Load", int], Awaitable[int]]) -> None:
-        """One kind of work until the end."""
+        """Repeat one kind of work until the run ends."""
         number = 0
         while not self.over():
             due_s = time.monotonic() + period_s
@@ -67,14 +67,14 @@ class Load:
             await asyncio.sleep(max(0.0, due_s - time.monotonic()))
 
     async def prune(self) -> None:
-        """What is over goes all the time, not every ten minutes."""
-        pruning = self.scheduler._parts.pruning  # noqa: SLF001  # its own rounds come every ten minutes
+        """Prune finished work continuously instead of every ten minutes."""
+        pruning = self.scheduler._parts.pruning  # noqa: SLF001  # no public way to prune this often
         while not self.over():
             await asyncio.sleep(min(1.0, self.told.retention_s / 5))
             self.pruned += await pruning.round()
 
     async def tell(self) -> None:
-        """A line for every sample, the last one at the end."""
+        """Print a progress line at each sampling interval and at the end."""
         while not self.over():
             due_s = self.begun_s + self.told.seconds
             await asyncio.sleep(max(0.0, min(self.told.every_s, due_s - time.monotonic())))
@@ -115,13 +115,13 @@ async def _batch(load: Load, _: int) -> int:
 
 
 async def _retries(load: Load, number: int) -> int:
-    """Of twenty, ten succeed at the second attempt and ten fail for good."""
+    """Submit twenty tasks: ten succeed on the second attempt and ten fail permanently."""
     tasks = await _submitted(load, "flaky", [{"i": number, "fails": 1 + i % 2} for i in range(20)])
     return await _all(_ends(task, number, "failed" if place % 2 else "succeeded") for place, task in enumerate(tasks))
 
 
 async def _dependencies(load: Load, number: int) -> int:
-    """One, ten that wait for it, one that waits for the ten."""
+    """Submit a 1 → 10 → 1 dependency graph."""
     [first] = await _submitted(load, "noop", [{"i": number}])
     middle = await _submitted(load, "noop", [{"i": i} for i in range(10)], depends_on=[first.id])
     [last] = await _submitted(load, "noop", [{"i": number}], depends_on=[task.id for task in middle])
@@ -138,7 +138,7 @@ async def _delays(load: Load, number: int) -> int:
 
 
 async def _cancellations(load: Load, number: int) -> int:
-    """Five that wait, five that run."""
+    """Cancel five waiting and five running tasks."""
     tasks = await _submitted(load, "noop", [{"i": number}] * 5, delay_s=3_600)
     tasks += await _submitted(load, "long", [{"i": number}] * 5)
     await asyncio.sleep(0.05)
@@ -161,7 +161,7 @@ async def _processes(load: Load, number: int) -> int:
 
 
 async def _tenants(load: Load, number: int) -> int:
-    """Tenants and concurrency keys that were never there before."""
+    """Use a new tenant and concurrency key in every iteration."""
     name = f"tenant-{number}"
     return await _handled(load, "noop", 5, number, tenant=name, concurrency_key=name, concurrency_limit=1)
 
@@ -175,7 +175,7 @@ async def _paused(load: Load, _: int) -> int:
 
 
 async def _clients(load: Load, number: int) -> int:
-    """A client that connects, submits, waits and goes."""
+    """Connect a client, run one task and disconnect."""
     async with AsyncClient(load.told.url) as client:
         task = await client.submit("noop", {"i": number})
         _same(await task.result(timeout_s=PATIENCE_S), number)
@@ -212,7 +212,7 @@ async def _handled(load: Load, handler: str, n: int, number: int, **options: Any
 
 
 async def _submitted(load: Load, handler: str, rows: list[dict[str, Any]], **options: Any) -> list[Task]:
-    """All at once: what was submitted first must not be pruned before the last one is."""
+    """Submit the rows concurrently, so that the first is not pruned before the last is submitted."""
     return list(await asyncio.gather(*(load.scheduler.submit(handler, row, **options) for row in rows)))
 
 
@@ -232,7 +232,7 @@ async def _all(works: Any) -> int:
 
 def _same(found: object, wanted: object) -> None:
     if found != wanted:
-        raise AssertionError(f"{found!r} is not {wanted!r}")
+        raise AssertionError(f"expected {wanted!r}, got {found!r}")
 
 
 async def _soaked(told: Told) -> None:
@@ -249,7 +249,7 @@ async def _soaked(told: Told) -> None:
 
 
 def main() -> None:
-    """Work as told by the only argument; ends with the process that asked for it."""
+    """Run the load configured as JSON in the only argument. Exit when the parent does."""
     threading.Thread(target=end_with_parent, daemon=True).start()
     run(_soaked(msgspec.json.decode(sys.argv[1], type=Told)), "uvloop")
 

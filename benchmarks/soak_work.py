@@ -1,4 +1,4 @@
-"""The handlers of a soak, in a module of their own: worker processes import it."""
+"""The handlers of the soak test, in a separate module so that worker processes can import them."""
 
 import asyncio
 
@@ -9,35 +9,35 @@ LONG_S = 3_600.0
 
 
 async def noop(i: int) -> int:
-    """Return what came."""
+    """Return the argument."""
     return i
 
 
 def threaded(i: int) -> int:
-    """The same in a thread."""
+    """Return the argument from a thread."""
     return i
 
 
 def computed(i: int) -> int:
-    """The same in a worker process, which is replaced after 200 of them."""
+    """Return the argument from a worker process, which is replaced after 200 tasks."""
     return i
 
 
 async def flaky(i: int, fails: int, context: Context) -> int:
-    """Fail so many times first."""
+    """Fail the first `fails` attempts."""
     if context.attempt <= fails:
         raise ValueError(f"attempt {context.attempt} of {i} fails")
     return i
 
 
 async def long(i: int) -> int:
-    """Go on until somebody ends it."""
+    """Sleep until cancelled or timed out."""
     await asyncio.sleep(LONG_S)
     return i
 
 
 def register(scheduler: Scheduler) -> None:
-    """Make all of them known."""
+    """Register all handlers of this module."""
     for handler in (noop, threaded, long):
         scheduler.add_handler(handler.__name__, handler)
     scheduler.add_handler("computed", computed, lane="process")

@@ -1,7 +1,7 @@
-"""``python benchmarks/stages.py``: where a task's time goes, stage by stage, on its way through one process on SQLite.
+"""Break down the CPU time of a task by stage, for an in-process scheduler on SQLite.
 
-A stage is a function of the product, wrapped while this runs. Its time is that of its thread on the processor, without
-the stages inside of it, so that other work on the machine hardly shows; wrapping costs about half a microsecond a call.
+Usage: ``python benchmarks/stages.py``. Each stage is a WSAIOS method wrapped with a timer. The timer counts thread CPU
+time and excludes nested stages, so background load has little effect. It costs about 0.5 µs per call.
 """
 
 import argparse
@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 
 if __name__ == "__main__":
-    # The folder of the checkout, where a script has its own.
+    # Python puts the script's directory on the path; the imports below need the repository root.
     sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from benchmarks.loops import FACTORIES, run
@@ -34,27 +34,27 @@ from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.reports import Reports
 from wsaios.scheduler.runtime.waiters import Waiters
 
-LEDGER: Final = "statements and COMMIT (ledger's thread)"
+LEDGER: Final = "statements and COMMIT (ledger thread)"
 STAGES: Final[list[tuple[str, type, str]]] = [
-    ("arguments and results to JSON", JsonWriter, "write"),
-    ("check the call and its options", TaskBuilder, "build"),
-    ("accept it: record, place, window", Admission, "submit"),
-    ("choose what runs next, reserve", Cycle, "run"),
-    ("take in events, timers", Core, "take"),
-    ("gather what changed", TaskTable, "finish"),
+    ("encode arguments and results", JsonWriter, "write"),
+    ("validate the call", TaskBuilder, "build"),
+    ("admit: record, sort key, window", Admission, "submit"),
+    ("select and reserve", Cycle, "run"),
+    ("process events and timers", Core, "take"),
+    ("collect changes", TaskTable, "finish"),
     ("refill windows", Core, "finish"),
-    ("rows for the ledger", SqliteLedger, "prepare"),
+    ("build ledger rows", SqliteLedger, "prepare"),
     (LEDGER, SqliteLedger, "_commit"),
     ("start the handler", LocalEngine, "_take"),
-    ("hand its end in", Tracker, "finish"),
-    ("end the task: history, outcome, slot", Reports, "take"),
-    ("tell who waits", Waiters, "closed"),
+    ("report the result", Tracker, "finish"),
+    ("finish: history, outcome, slot", Reports, "take"),
+    ("notify waiters", Waiters, "closed"),
 ]
 REST: Final = "asyncio, futures, the handler itself"
 
 
 class Stopwatch:
-    """Time and calls by stage; the time of a stage is without those inside of it."""
+    """Accumulates CPU time and calls per stage, excluding nested stages."""
 
     def __init__(self) -> None:
         self.ns: defaultdict[str, int] = defaultdict(int)
@@ -62,7 +62,7 @@ class Stopwatch:
         self._here = threading.local()
 
     def wrap(self, stage: str, owner: type, name: str) -> None:
-        """Count the time of a method from now on."""
+        """Patch a method so that its time counts towards `stage`."""
         function: Callable[..., Any] = getattr(owner, name)
 
         @functools.wraps(function)
@@ -81,7 +81,7 @@ class Stopwatch:
         setattr(owner, name, timed)
 
     def clear(self) -> None:
-        """Forget what was counted."""
+        """Reset the counters."""
         self.ns.clear()
         self.calls.clear()
 
@@ -101,7 +101,7 @@ async def _play(scheduler: Scheduler, n: int, callers: int) -> None:
 
 
 async def _measured(url: str, n: int, callers: int, watch: Stopwatch) -> tuple[float, float, float]:
-    """Seconds by the clock, of this thread's processor, and of the whole process's."""
+    """Return the wall time, this thread's CPU time and the process's CPU time, in seconds."""
     async with Scheduler(url) as scheduler:
         scheduler.add_handler("noop", _noop)
         await _play(scheduler, min(n, 2000), callers)
@@ -114,10 +114,10 @@ async def _measured(url: str, n: int, callers: int, watch: Stopwatch) -> tuple[f
 
 
 def main() -> None:
-    """Measure without stages, then with them, and print both."""
+    """Run the workload without and with stage timers, and print both results."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--tasks", type=int, default=40_000)
-    parser.add_argument("--callers", type=int, default=1000, help="each submits a task and awaits it before the next")
+    parser.add_argument("--callers", type=int, default=1000, help="concurrent callers, one task at a time each")
     parser.add_argument("--loop", choices=tuple(FACTORIES), default="asyncio")
     options = parser.parse_args()
     n, watch = options.tasks, Stopwatch()
@@ -128,12 +128,12 @@ def main() -> None:
         for stage, owner, name in STAGES:
             watch.wrap(stage, owner, name)
         _, timed_s, _ = run(_measured(f"sqlite:///{folder}/timed.db", n, options.callers, watch), options.loop)
-    print(f"{n:,} tasks by {options.callers:,} callers on {sys.version.split()[0]}: {n / wall_s:,.0f}/s by the clock")
-    print(f"µs a task: {thread_s * 1e6 / n:.1f} on the loop's thread, {process_s * 1e6 / n:.1f} on all threads\n")
+    print(f"{n:,} tasks by {options.callers:,} callers on {sys.version.split()[0]}: {n / wall_s:,.0f}/s")
+    print(f"CPU µs per task: {thread_s * 1e6 / n:.1f} on the loop thread, {process_s * 1e6 / n:.1f} on all threads\n")
     on_loop = sum(ns for stage, ns in watch.ns.items() if stage != LEDGER)
     rows = [(stage, watch.ns[stage] / n / 1000, watch.calls[stage] / n) for stage, _, _ in STAGES]
     rows.append((REST, timed_s * 1e6 / n - on_loop / n / 1000, 0.0))
-    print(f"{'stage, with the stopwatch on':<42}{'µs a task':>10}{'calls a task':>14}")
+    print(f"{'stage (timers enabled)':<42}{'µs/task':>10}{'calls/task':>14}")
     for stage, us, calls in rows:
         print(f"{stage:<42}{us:>10.2f}{calls or '':>14.2f}" if calls else f"{stage:<42}{us:>10.2f}")
 

@@ -1,4 +1,4 @@
-"""Whether a quantity that was watched over time stays as it is, or goes on growing."""
+"""Decide whether a sampled quantity is stable or keeps growing."""
 
 import math
 from collections.abc import Sequence
@@ -10,19 +10,21 @@ import msgspec
 
 BLOCKS: Final = 5
 CERTAIN: Final = 3.0
-"""How many standard errors a change must exceed to be one: 3 lets noise pass for growth in about 1 of 100 comparisons.
+"""The standard errors that a change must exceed to be significant. With 3, about 1 % of results are false positives.
 
-The errors come from five blocks a third, so this is a t of 8 degrees of freedom, and one-sided.
+This is a one-sided t-test with 8 degrees of freedom: five blocks in each of two thirds.
 """
 HOUR_S: Final = 3_600.0
 
-Word = Literal["flat", "unclear", "grows", "told"]
+Word = Literal["flat", "unclear", "grows", "info"]
 
 
 class Quantity(msgspec.Struct, frozen=True):
-    """What is watched. A change for the worse of at most `share` of it, or of `least` in its unit, is none.
+    """A monitored quantity.
 
-    `falls`: worse is less. `judged` False: told, without a verdict.
+    A deterioration up to the fraction `share`, or up to `min_change` in its unit, is tolerated.
+
+    If `checked` is false, the quantity is reported without a verdict.
     """
 
     key: str
@@ -35,10 +37,9 @@ class Quantity(msgspec.Struct, frozen=True):
 
 
 class Trend(msgspec.Struct, frozen=True):
-    """The last third of a run beside its middle third.
+    """The last third of a run compared with its middle third.
 
-    `change` is for the worse when it is positive; `allowed` is how much of that is taken for none, `noise` the standard
-    error of the change.
+    A positive `change` is a deterioration. `allowed` is the tolerance and `noise` the standard error of the change.
     """
 
     key: str
@@ -54,11 +55,11 @@ class Trend(msgspec.Struct, frozen=True):
 
 
 def trend(quantity: Quantity, times_s: Sequence[float], values: Sequence[float]) -> Trend:
-    """Compare the last third of a run with its middle third; the first third may warm up.
+    """Compare the last third of a run with its middle third. The first third is warm-up.
 
-    It grows when the change is both larger than what is allowed and too certain to be noise; where it is only larger,
-    it is unclear. Samples that follow each other are alike, so that their scatter says too little of the noise: each
-    third is cut into five blocks, and the scatter of the medians of the blocks counts.
+    The verdict is "grows" if the change exceeds the tolerance and is significant, and "unclear" if it only exceeds the
+    tolerance. Consecutive samples are correlated, so their variance understates the noise. Each third is therefore
+    split into five blocks, and the noise is estimated from the block medians.
     """
     middle, last = _third(times_s, values, 1), _third(times_s, values, 2)
     before, after = median(middle), median(last)
@@ -67,7 +68,7 @@ def trend(quantity: Quantity, times_s: Sequence[float], values: Sequence[float])
     worse = -change if quantity.falls else change
     allowed = max(quantity.share * abs(before), quantity.least)
     noise = math.sqrt(_error(_blocks(middle)) + _error(_blocks(last)))
-    word: Word = "told"
+    word: Word = "info"
     if quantity.judged:
         word = "flat" if worse <= allowed else "grows" if worse > CERTAIN * noise else "unclear"
     per_hour = change * HOUR_S / apart_s if apart_s else 0.0
@@ -91,5 +92,5 @@ def _blocks(values: Sequence[float]) -> list[float]:
 
 
 def _error(blocks: Sequence[float]) -> float:
-    """The variance of their mean."""
+    """Return the variance of the blocks' mean."""
     return pvariance(blocks) / (len(blocks) - 1) if len(blocks) > 1 else 0.0

@@ -1,4 +1,4 @@
-"""Runs what is chosen, round by round, and tells what came out."""
+"""Run the selected benchmarks in interleaved rounds and print the report."""
 
 import argparse
 import shutil
@@ -30,7 +30,7 @@ OWN_RUNS_TIMEOUT_S: Final = 7_200.0
 
 
 class Report(msgspec.Struct):
-    """All that is known of one call of this program."""
+    """The full result of the measures, as written to JSON."""
 
     machine: Machine
     began: str
@@ -42,9 +42,9 @@ class Report(msgspec.Struct):
 
 
 def main() -> int:
-    """Measure; 0 unless something could not be measured."""
+    """Run the benchmarks. Return 1 if any failed, 2 if none matched, and otherwise 0."""
     told = _arguments()
-    # Ten million rows must not stay behind when this is ended.
+    # Exit normally on SIGTERM, so that the large temporary ledgers are removed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     only = [word for words in told.only for word in words.split(",") if word]
     measures = [measure for measure in catalogue(told.rows, quick=told.quick) if _chosen(measure.name, only)]
@@ -86,7 +86,7 @@ def _floors(measures: list[Measure], told: argparse.Namespace) -> int:
 def _rounds(
     measures: list[Measure], told: argparse.Namespace, folder: Path, servers: Servers
 ) -> tuple[dict[str, list[Sample]], dict[str, str]]:
-    """Every round runs everything once, so that a machine that changes its pace does so for all alike."""
+    """Run every measure once per round, so that changes in machine speed affect all measures equally."""
     samples: dict[str, list[Sample]] = {}
     failed: dict[str, str] = {}
     for number in range(told.runs):
@@ -123,7 +123,7 @@ def _once(measure: Measure, told: argparse.Namespace, folder: Path, servers: Ser
 
 @contextmanager
 def _empty(folder: Path) -> Iterator[Path]:
-    """A folder for one run, gone afterwards."""
+    """Create a directory for one run and remove it on exit."""
     own = Path(tempfile.mkdtemp(prefix="run-", dir=folder))
     try:
         yield own
@@ -154,7 +154,7 @@ def _chosen(name: str, only: list[str]) -> bool:
 
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
-        prog="benchmarks/run.py", description="Measure WSAIOS and hold it against its floors."
+        prog="benchmarks/run.py", description="Measure WSAIOS against peers and baselines from the same run."
     )
     parser.add_argument(
         "--only",
@@ -164,13 +164,11 @@ def _arguments() -> argparse.Namespace:
         help="a measure or a system, or the beginning of some, with commas or again for more; wsaios: "
         "everything but the peers; peers: all systems; floors: all measures",
     )
-    parser.add_argument("--quick", action="store_true", help="small sizes: to see that everything works, not to quote")
+    parser.add_argument("--quick", action="store_true", help="smoke test with small sizes; do not quote its figures")
     parser.add_argument("--runs", type=int, default=3, help="runs of every measure (3)")
-    parser.add_argument(
-        "--rows", type=int, help="how many wait in `waiting`; a tenth of them is blocked in `blocked` (10,000,000)"
-    )
-    parser.add_argument("--folder", help="where ledgers are made (benchmarks/results); they are removed afterwards")
-    parser.add_argument("--list", action="store_true", help="name the measures and end")
+    parser.add_argument("--rows", type=int, help="tasks in the `waiting` measure; `blocked` uses a tenth (10,000,000)")
+    parser.add_argument("--folder", help="directory for the temporary ledgers (benchmarks/results)")
+    parser.add_argument("--list", action="store_true", help="list the measures and systems, then exit")
     told = parser.parse_args()
     if told.runs < 1 or (told.rows is not None and told.rows < 1):
         parser.error("--runs and --rows must be 1 or more")

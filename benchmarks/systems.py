@@ -1,4 +1,4 @@
-"""The systems that are held beside one another, each as its own documentation recommends (docs/adr/0030)."""
+"""The systems to compare, each configured as its documentation recommends (see docs/adr/0030-peers.md)."""
 
 from typing import Final, Literal
 
@@ -12,11 +12,12 @@ ACROSS: Final = "submitted from another process, run by a worker process"
 
 
 class System(msgspec.Struct, frozen=True):
-    """One row: what drives it, with how many tasks, and what it is held beside.
+    """One row of the comparison: how to run a system, and with how many tasks (`n`).
 
-    `module` is one of `benchmarks.peers`; `worker` (`workers` of it) and `before` are programs of its environment with
-    their arguments. `measure` instead: a measure of our own, in one process. `server` holds its store; none: that is a
-    file. `beside` names our row of the same shape. `mark` is about what it reached on two quiet cores, tasks/s.
+    `module` names its client in `benchmarks.peers`, which receives `config`. `before` (run once) and `worker` (started
+    `workers` times) are commands in its virtual environment. In-process WSAIOS rows set `measure` instead: the
+    parameters of the throughput measure. `server` holds the store; if it is empty, the store is a file. `compared_to`
+    names the WSAIOS row for this peer's ratio.
     """
 
     name: str
@@ -36,24 +37,24 @@ class System(msgspec.Struct, frozen=True):
 
     @property
     def ours(self) -> bool:
-        """Run with the Python of this project."""
+        """Whether this is a WSAIOS row, which runs in the project's own environment."""
         return self.name.startswith("wsaios")
 
 
 CALLERS: Final = 1_000
-_ONE: Final = "one caller, task by task"
-_CALLERS: Final = f"{CALLERS:,} callers, task by task"
-_MANY: Final = "one call for all"
+_ONE: Final = "1 caller"
+_CALLERS: Final = f"{CALLERS:,} callers"
+_MANY: Final = "one batch, batch.wait"
 
 
 def systems(*, quick: bool = False) -> list[System]:
-    """Every row, in the order of a round. `quick`: sizes that show that everything works, and nothing else."""
+    """List every row in running order. `quick` selects small sizes for a smoke test."""
     rows = [*_ours(), *_peers()]
     return [_small(row) for row in rows] if quick else rows
 
 
 def chosen(rows: list[System], only: list[str]) -> list[System]:
-    """Those that are named, by the whole name or its beginning; ``"peers"`` names all, and so does no word at all."""
+    """Select rows by name or name prefix. ``"peers"`` or an empty list selects all."""
     if not only or "peers" in only:
         return rows
     return [
@@ -122,11 +123,11 @@ def _with_client(name: str, server: Store) -> list[System]:
 
 def _peers() -> list[System]:
     huey = ("huey_consumer", "benchmarks.peers.huey_app.huey", "-k", "process", "-w", "2", "-q")
-    # On SQLite a worker that finds nothing sleeps; nobody wakes it.
+    # On SQLite an idle worker is not notified; it polls.
     polling = (*huey, "-d", "0.01", "-m", "0.05")
     celery = ("celery", "-A", "benchmarks.peers.celery_app", "worker", "-c", "2", "-l", "ERROR")
     procrastinate = ("procrastinate", "--log-level", "error", "-a", "benchmarks.peers.procrastinate_app.app")
-    # Else the server tells every worker of every job.
+    # With LISTEN, the server would notify every worker of every job.
     work = (*procrastinate, "worker", "--concurrency", "10", "--no-listen-notify", "-p", "0.05")
     schema = (*procrastinate, "schema", "--apply")
     callers = "wsaios-sqlite.client-callers"
@@ -159,7 +160,7 @@ def _peers() -> list[System]:
         System(
             "procrastinate",
             ACROSS,
-            "11 callers, task by task",
+            "11 callers",
             4_000,
             "postgres",
             "procrastinate_app",
@@ -173,7 +174,7 @@ def _peers() -> list[System]:
         System(
             "procrastinate.many",
             ACROSS,
-            "1,000 tasks a call",
+            "1,000 tasks per call",
             4_000,
             "postgres",
             "procrastinate_app",
@@ -186,7 +187,7 @@ def _peers() -> list[System]:
         System(
             "dbos",
             IN_PROCESS,
-            "16 callers, task by task",
+            "16 callers",
             4_000,
             "postgres",
             "dbos_app",

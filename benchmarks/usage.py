@@ -1,4 +1,4 @@
-"""How much processor time a process and everything below it has used."""
+"""Measure the CPU time of a process tree."""
 
 import os
 from collections import defaultdict
@@ -7,24 +7,24 @@ from pathlib import Path
 from typing import Final
 
 _TICKS: Final = os.sysconf("SC_CLK_TCK")
-# After the name in /proc/PID/stat: the parent, and the times of the process and of its children that have ended.
+# Fields after the name in /proc/PID/stat: the parent id, and the CPU times of the process and its exited children.
 _PARENT: Final = 1
 _TIMES: Final = slice(11, 15)
 
 
 def tree_s(*roots: int) -> float:
-    """Seconds that these processes, what descends from them, and what of that has ended were on a processor."""
+    """Return the total CPU time of the given processes and their descendants, including exited ones."""
     used = _all()
     return sum(used[pid][1] for pid in _tree(used, roots))
 
 
 def tree(root: int) -> list[int]:
-    """This process and all that descend from it."""
+    """Return the ids of a process and all its descendants."""
     return _tree(_all(), [root])
 
 
 def _all() -> dict[int, tuple[int, float]]:
-    """The parent and the processor time of every process."""
+    """Map every process id to its parent id and CPU time."""
     found: dict[int, tuple[int, float]] = {}
     for folder in Path("/proc").glob("[0-9]*"):
         try:

@@ -1,4 +1,4 @@
-"""Answer questions with the functions whose docstrings are nearest in meaning.
+"""Answer questions with the functions whose docstrings are most similar in meaning.
 
 Usage: ask.py FUNCTIONS.csv EMBEDDINGS.jsonl [QUESTION ...]
 """
@@ -25,21 +25,21 @@ N_ANSWERS = 5
 
 @dataclass(frozen=True, slots=True)
 class Index:
-    """What was embedded: names and texts by row, vectors (n_rows, dim) of length 1."""
+    """Names and texts by row, with their unit-length embeddings of shape (n_rows, dim)."""
 
     names: list[str]
     texts: list[str]
     vectors: NDArray[np.float32]
 
     def nearest(self, vector: NDArray[np.float32], n_answers: int) -> list[tuple[float, str, str]]:
-        """List (similarity from −1 to 1, name, text), the nearest first; of equal ones the earlier row first."""
+        """Return (similarity from −1 to 1, name, text), most similar first. Ties keep row order."""
         similarities = self.vectors @ vector
         best = np.argsort(-similarities, kind="stable")[:n_answers]
         return [(float(similarities[row]), self.names[row], self.texts[row]) for row in best]
 
 
 def load(functions: Path, embeddings: Path) -> Index:
-    """Read what the batch wrote, beside the texts that it was made from; rows that failed are left out."""
+    """Join the batch's embeddings with their source texts, skipping rows that failed."""
     with functions.open(encoding="utf-8", newline="") as file:
         texts = {row["name"]: row["text"] for row in csv.DictReader(file)}
     with embeddings.open(encoding="utf-8") as file:
@@ -50,7 +50,7 @@ def load(functions: Path, embeddings: Path) -> Index:
 
 
 def answer(index: Index, questions: list[str]) -> list[Table]:
-    """Make one table for each question."""
+    """Build one table of answers per question."""
     rows: list[dict[str, object]] = [{"text": question} for question in questions]
     vectors = np.array(resolve(MODEL).function(rows), np.float32)
     tables = []

@@ -21,16 +21,16 @@ from tokenizers import Tokenizer
 
 from wsaios.inference.weights import minilm_folder
 
-MAX_TOKENS = 64  # of the model, the two that mark beginning and end included
+MAX_TOKENS = 64  # model tokens, including the start and end markers
 
 SKIPPED = frozenset(
-    # to import them opens a browser or a window, prints, touches the terminal or runs tests
+    # Importing these opens a browser or a window, prints, changes the terminal or runs tests.
     {"antigravity", "idlelib", "readline", "rlcompleter", "test", "this", "tkinter", "turtle", "turtledemo"}
-    # replaced by installers, or carried for them
+    # Replaced by installers, or bundled for them.
     | {"distutils", "ensurepip", "lib2to3"}
-    # other names of what stands here under a better one
+    # Implementation modules whose contents are listed under their public names.
     | {"genericpath", "nt", "ntpath", "posix", "posixpath", "sre_compile", "sre_constants", "sre_parse"}
-    # codecs, data, examples
+    # Codecs, data and examples.
     | {"encodings", "pydoc_data", "xxlimited", "xxlimited_35", "xxsubtype"}
 )
 SKIPPED_PARTS = frozenset(("test", "tests"))
@@ -40,8 +40,8 @@ ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+")
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
-    """A thing under one of its names; of several names the smallest `rank` is the one that people write."""
+class Candidate:
+    """An object under one of its names. The name with the smallest `rank` is the conventional one."""
 
     rank: tuple[bool, int, bool, str]
     name: str
@@ -49,11 +49,11 @@ class Finding:
 
 
 def collect(clip: Callable[[str], str]) -> list[tuple[str, str]]:
-    """List (name, text) of all that is public and has a docstring in prose, by name; every name and text once.
+    """Return (name, text) for every public object with a prose docstring, sorted by name and without duplicates.
 
-    The same on every run of one installation. `clip` shortens a text to what the model is to see of it.
+    The result is deterministic for one Python installation. `clip` truncates a text to the model's input length.
     """
-    named = _named(finding for place, module in _modules() for finding in _public(place, module))
+    named = _named(candidate for place, module in _modules() for candidate in _public(place, module))
     texts: dict[str, str] = {}
     for name, thing in sorted(named, key=lambda item: (item[0].count("."), item[0])):
         text = clip(first_prose(_docstring(thing)))
@@ -63,7 +63,7 @@ def collect(clip: Callable[[str], str]) -> list[tuple[str, str]]:
 
 
 def first_prose(docstring: str) -> str:
-    """Return the first paragraph on one line, bare signatures and single words passed over; empty if there is none."""
+    """Return the first paragraph as one line, skipping bare signatures and single words, or "" if there is none."""
     for paragraph in re.split(r"\n\s*\n", inspect.cleandoc(docstring)):
         text = ADDRESS.sub("", " ".join(paragraph.split()))
         if " " in text and not SIGNATURE.fullmatch(text):
@@ -72,7 +72,7 @@ def first_prose(docstring: str) -> str:
 
 
 def model_clip(max_tokens: int) -> Callable[[str], str]:
-    """Return a function that cuts a text, between tokens, to at most `max_tokens` tokens of the model."""
+    """Return a function that truncates a text at a token boundary to at most `max_tokens` model tokens."""
     tokenizer = Tokenizer.from_file(str(minilm_folder() / "tokenizer.json"))
     tokenizer.no_padding()
     tokenizer.no_truncation()
@@ -86,16 +86,16 @@ def model_clip(max_tokens: int) -> Callable[[str], str]:
 
 
 def write(path: Path, rows: list[tuple[str, str]]) -> None:
-    """Write the rows under a header name,text; the file appears whole or not at all."""
+    """Write the rows atomically as CSV with the header name,text."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    aside = path.with_suffix(".part")
-    with aside.open("w", encoding="utf-8", newline="") as file:
+    partial = path.with_suffix(".part")
+    with partial.open("w", encoding="utf-8", newline="") as file:
         writer = csv.writer(file, lineterminator="\n")
         writer.writerow(("name", "text"))
         writer.writerows(rows)
         file.flush()
         os.fsync(file.fileno())
-    aside.replace(path)
+    partial.replace(path)
 
 
 def _modules() -> Iterator[tuple[str, ModuleType]]:
@@ -111,14 +111,14 @@ def _walk(name: str) -> Iterator[tuple[str, ModuleType]]:
     try:
         with warnings.catch_warnings(action="ignore"), contextlib.redirect_stdout(io.StringIO()):
             module = importlib.import_module(name)
-    except (Exception, SystemExit):  # noqa: BLE001  # whatever keeps a module from loading here, it has no names to list
+    except (Exception, SystemExit):  # noqa: BLE001  # skip any module that cannot be imported here
         return
     yield name, module
     for part in sorted(info.name for info in pkgutil.iter_modules(getattr(module, "__path__", ()))):
         yield from _walk(f"{name}.{part}")
 
 
-def _public(place: str, module: ModuleType) -> Iterator[Finding]:
+def _public(place: str, module: ModuleType) -> Iterator[Candidate]:
     listed = getattr(module, "__all__", None)
     for name in sorted(set(vars(module) if listed is None else listed)):
         thing = getattr(module, name, None)
@@ -126,21 +126,21 @@ def _public(place: str, module: ModuleType) -> Iterator[Finding]:
         if name.startswith("_") or not (listed or own) or not (inspect.isclass(thing) or inspect.isroutine(thing)):
             continue
         rank = (listed is None and module.__name__ != "builtins", place.count("."), not own, f"{place}.{name}")
-        yield Finding(rank, f"{place}.{name}", thing)
+        yield Candidate(rank, f"{place}.{name}", thing)
 
 
-def _named(findings: Iterator[Finding]) -> Iterator[tuple[str, object]]:
-    best: dict[int, Finding] = {}
-    for finding in findings:
-        known = best.get(id(finding.thing))
-        if known is None or finding.rank < known.rank:
-            best[id(finding.thing)] = finding
-    for finding in best.values():
-        yield finding.name, finding.thing
-        if inspect.isclass(finding.thing):
-            for name, member in vars(finding.thing).items():
+def _named(candidates: Iterator[Candidate]) -> Iterator[tuple[str, object]]:
+    best: dict[int, Candidate] = {}
+    for candidate in candidates:
+        known = best.get(id(candidate.thing))
+        if known is None or candidate.rank < known.rank:
+            best[id(candidate.thing)] = candidate
+    for candidate in best.values():
+        yield candidate.name, candidate.thing
+        if inspect.isclass(candidate.thing):
+            for name, member in vars(candidate.thing).items():
                 if not name.startswith("_") and inspect.isroutine(member):
-                    yield f"{finding.name}.{name}", member
+                    yield f"{candidate.name}.{name}", member
 
 
 def _docstring(thing: object) -> str:

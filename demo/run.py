@@ -1,6 +1,6 @@
-"""Index this Python's standard library with a sentence-embedding model, as a batch, and ask it three questions.
+"""Index this Python's standard library with a sentence-embedding model, as a batch, and answer three questions.
 
-Run again, it finds the batch done and answers at once; killed and run again, it goes on where it was.
+A second run reuses the finished batch and answers at once. A run that was killed resumes where it stopped.
 """
 
 from __future__ import annotations
@@ -14,24 +14,24 @@ from pathlib import Path
 
 PR_SET_PDEATHSIG = 1
 HERE = Path(__file__).resolve().parent
-# One folder for each version of Python: another version has another library, hence another batch.
+# One directory per Python version, because each version's library is a different batch.
 WORK = HERE / "work" / platform.python_version()
 
 
 def die_with_parent() -> None:
-    """Let the kernel end this step when the demo is killed: an orphan would hold the ledger against the next start."""
+    """Have the kernel kill this step when the demo dies. An orphan would keep the ledger locked for the next run."""
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
 def main() -> int:
-    """Return 0 if every row was embedded and the questions were answered, else what the step that failed returned."""
+    """Run the steps. Return 0 on success, or the exit status of the step that failed."""
     functions, embeddings, ledger = WORK / "functions.csv", WORK / "embeddings.jsonl", WORK / "demo.db"
     collect: list[object] = [HERE / "collect.py", functions]
     embed: list[object] = ["-m", "wsaios", "batch", "run", functions, "--model", "all-MiniLM-L6-v2"]
     embed += ["--map", "text=text", "--id", "name", "--out", embeddings, "--ledger", f"sqlite:///{ledger}"]
     ask: list[object] = [HERE / "ask.py", functions, embeddings]
     steps = [embed, ask] if functions.exists() else [collect, embed, ask]
-    # Ctrl-C reaches the step as well, which stops in its own good order; this process waits for that.
+    # The running step also receives Ctrl-C and shuts down cleanly; this process waits for it.
     signal.signal(signal.SIGINT, lambda *_: None)
     for step in steps:
         command = [sys.executable, *map(str, step)]

@@ -1,7 +1,7 @@
-"""Draw docs/images/demo.svg: what a terminal shows of the demo, killed on its way and started again.
+"""Record docs/images/demo.svg: the terminal output of the demo, killed midway and restarted.
 
-Nothing in it is made up; only the folder of the checkout is shown as ~/wsaios. Empties demo/work first, and takes as
-long as the demo.
+The output is real, except that the checkout's path is shown as ~/wsaios. This deletes demo/work first and takes as long
+as the demo.
 
 Usage: ``python -m tools.demo_picture``
 """
@@ -40,10 +40,10 @@ _FONTS: Final = re.compile(r"@font-face \{.*?\}\s*", re.DOTALL)
 def main() -> None:
     """Run the demo twice and write the picture."""
     shutil.rmtree(ROOT / "demo" / "work", ignore_errors=True)
-    killed, _ = _seen(lambda screen: _share(screen) >= KILLED_AT)
-    whole, status = _seen(lambda _: False)
+    killed, _ = _record(lambda screen: _progress(screen) >= KILLED_AT)
+    whole, status = _record(lambda _: False)
     if status:
-        sys.exit(f"the demo ended with {status}:\n{whole}")
+        sys.exit(f"the demo exited with status {status}:\n{whole}")
     console = Console(width=WIDTH, record=True, file=io.StringIO(), highlight=False)
     console.print(f"{_PROMPT}make demo")
     _draw(console, killed)
@@ -56,8 +56,8 @@ def main() -> None:
     print(f"written: {PICTURE.relative_to(ROOT)}")
 
 
-def _seen(enough: Callable[[str], bool]) -> tuple[str, int]:
-    """Run the demo on a terminal of its own until `enough` says so of its screen; the screen and the exit status."""
+def _record(should_kill: Callable[[str], bool]) -> tuple[str, int]:
+    """Run the demo in a pseudo-terminal until it exits or `should_kill(output)`. Return output and exit status."""
     process, terminal = pty.fork()
     if not process:
         demo = [sys.executable, str(ROOT / "demo" / "run.py")]
@@ -66,7 +66,7 @@ def _seen(enough: Callable[[str], bool]) -> tuple[str, int]:
     screen = ""
     while piece := _read(terminal):
         screen += piece
-        if enough(screen):
+        if should_kill(screen):
             os.killpg(process, signal.SIGKILL)
             break
     os.close(terminal)
@@ -81,7 +81,7 @@ def _read(terminal: int) -> str:
         return ""
 
 
-def _share(screen: str) -> float:
+def _progress(screen: str) -> float:
     found = _ROWS.findall(screen)
     done, total = (int(number.replace(",", "")) for number in found[-1]) if found else (0, 1)
     return done / total

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes the environment of the systems that `make bench` runs beside WSAIOS, from constraints/peers.txt; cheap to repeat.
+# Create the virtual environment of the benchmark peers from constraints/peers.txt, unless it is up to date.
 # Usage: tools/peers.sh PYTHON FOLDER
 set -eu
 python=$1
@@ -8,9 +8,9 @@ cd "$(dirname "$0")/.."
 here=$(pwd -P)
 pins=constraints/peers.txt
 
-# Scripts of an environment hold its path, so a checkout that moved gets a new one; so does one with other pins.
+# An environment's scripts contain its absolute path, so recreate it if the checkout moved or the pins changed.
 [ "$(cat "$folder/.place" 2>/dev/null)" = "$here" ] && cmp -s "$pins" "$folder/.pins" && exit 0
-printf 'making %s with the systems of %s\n' "$folder" "$pins" >&2
+printf 'creating %s from %s\n' "$folder" "$pins" >&2
 "$python" -m venv --clear "$folder"
 "$folder/bin/python" -m pip --disable-pip-version-check --no-input install -q --no-deps -r "$pins" >&2
 "$folder/bin/python" -m pip --disable-pip-version-check check >&2

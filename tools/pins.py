@@ -1,7 +1,8 @@
-"""Compare constraints/versions.txt with what the environment holds.
+"""Check constraints/versions.txt against the installed packages.
 
-Everything that pyproject.toml reaches must be pinned, at the version that is installed, and nothing else; ``--write``
-rewrites the file from the environment (to raise a version: ``.venv/bin/python -m pip install -U NAME``, then this).
+The file must pin exactly the direct and transitive dependencies of pyproject.toml, at their installed versions.
+``--write`` regenerates it from the environment. To upgrade a package, run ``.venv/bin/python -m pip install -U NAME``
+first.
 
 Usage: ``python -m tools.pins [--write]``
 """
@@ -27,7 +28,7 @@ HEADER = """\
 
 
 def main(arguments: list[str]) -> int:
-    """Print where pins and environment differ, or write the pins; 0 when they agree."""
+    """Compare the pins with the environment, after rewriting them if asked. Return 0 if they agree."""
     installed, reachable = resolve(ROOT / "pyproject.toml")
     if arguments == ["--write"]:
         lines = [f"{name}=={version}\n" for name, version in sorted(installed.items())]
@@ -43,7 +44,7 @@ def main(arguments: list[str]) -> int:
 
 
 def resolve(pyproject: Path) -> tuple[dict[str, str], set[str]]:
-    """Return versions of what the project needs on this machine, and the names that it may need on any."""
+    """Return the installed versions of the project's dependencies, and the names it may need on any platform."""
     project = tomllib.loads(pyproject.read_text(encoding="utf-8"))
     extras: dict[str, list[str]] = project["project"]["optional-dependencies"]
     listed = [*project["build-system"]["requires"], *project["project"]["dependencies"]]
@@ -69,7 +70,7 @@ def resolve(pyproject: Path) -> tuple[dict[str, str], set[str]]:
 
 
 def _needs(distribution: metadata.Distribution, extra: str) -> list[Requirement]:
-    """Return the requirements under `extra`, those of other machines with a marker that does not hold here."""
+    """Return a distribution's requirements for `extra`. Those for other platforms keep their environment marker."""
     needs = []
     for text in distribution.requires or []:
         requirement = Requirement(text)
@@ -85,7 +86,7 @@ def _needs(distribution: metadata.Distribution, extra: str) -> list[Requirement]
 
 
 def read_pins(text: str) -> tuple[dict[str, str], list[str]]:
-    """Return name → version, and what in the file is no exact pin or not wanted."""
+    """Return the pins as name → version, and a message for each malformed or forbidden line."""
     pins: dict[str, str] = {}
     problems: list[str] = []
     for number, line in enumerate(text.splitlines(), 1):
@@ -93,16 +94,16 @@ def read_pins(text: str) -> tuple[dict[str, str], list[str]]:
             continue
         match = re.fullmatch(r"([a-z0-9-]+)==([A-Za-z0-9.+!]+)", line)
         if match is None:
-            problems.append(f"{VERSIONS.name}, line {number}: {line!r} is no exact pin of the form name==version")
+            problems.append(f"{VERSIONS.name}, line {number}: {line!r} is not an exact pin of the form name==version")
         elif match[1].startswith(UNWANTED):
-            problems.append(f"{VERSIONS.name}, line {number}: {match[1]} must not be needed")
+            problems.append(f"{VERSIONS.name}, line {number}: {match[1]} is a forbidden dependency")
         else:
             pins[match[1]] = match[2]
     return pins, problems
 
 
 def compare(pinned: dict[str, str], installed: dict[str, str], reachable: set[str]) -> list[str]:
-    """Return one line for each pin that is missing, different or needed by nobody."""
+    """Return one message for each pin that is missing, different or unused."""
     remedy = "run `python -m tools.pins --write`"
     problems = [
         f"{name}: {version} is installed, {pinned.get(name, 'no version')} is pinned; {remedy}"

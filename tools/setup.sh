@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes an environment and installs WSAIOS (editable) with EXTRAS into it; cheap to repeat.
+# Create a virtual environment if needed, and install WSAIOS (editable) with EXTRAS into it.
 # Usage: tools/setup.sh FOLDER EXTRAS        PYTHON=… chooses the interpreter.
 set -eu
 folder=$1
@@ -11,7 +11,7 @@ say() { printf '%s\n' "$*" >&2; }
 fits() { "$1" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; }
 makes_environments() { "$1" -c 'import ensurepip, venv' >/dev/null 2>&1; }
 
-# The first interpreter that is new enough; one that can make environments goes before one that cannot.
+# Print the first interpreter that is new enough, preferring one that can create virtual environments.
 find_python() {
     spare=
     for name in ${PYTHON:-python3 python3.11 python3.12 python3.13 python3.14 /usr/bin/python3}; do
@@ -22,7 +22,7 @@ find_python() {
     echo "$spare"
 }
 
-# Debian ships ensurepip as a package of its own.
+# Debian ships ensurepip as a separate package.
 add_venv() {
     package=$("$1" -c 'import sys; print(f"python3.{sys.version_info[1]}-venv")')
     if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
@@ -32,7 +32,7 @@ add_venv() {
     makes_environments "$1" && return
     say "error: $1 cannot make environments: its module ensurepip is missing."
     say "       On Debian or Ubuntu run: sudo apt-get install $package"
-    say "       then this again; or name another interpreter: make PYTHON=/path/to/python3 ..."
+    say "       and retry, or choose another interpreter: make PYTHON=/path/to/python3 ..."
     exit 1
 }
 
@@ -49,7 +49,7 @@ make_environment() {
     "$python" -m venv --clear "$folder"
 }
 
-# Scripts of an environment hold its path, so a checkout that moved gets a new one; so does one half made or too old.
+# An environment's scripts contain its absolute path, so recreate it if the checkout moved, or if it is broken or too old.
 place=$(cat "$folder/.place" 2>/dev/null || echo "$here")
 if [ "$place" != "$here" ] || ! fits "$folder/bin/python" || ! "$folder/bin/python" -m pip --version >/dev/null 2>&1; then
     make_environment
@@ -57,8 +57,8 @@ fi
 
 pip() { "$folder/bin/python" -m pip --disable-pip-version-check --no-input "$@"; }
 
-say "installing wsaios[$extras] and what it needs"
-# The build backend first, pinned like the rest: an isolated build would fetch whatever is newest.
+say "installing wsaios[$extras] and its dependencies"
+# Install the pinned build backend first: an isolated build would fetch its newest version.
 pip install -q -c constraints/versions.txt hatchling
 pip install -q -c constraints/versions.txt --no-build-isolation -e ".[$extras]"
 echo "$here" >"$folder/.place"

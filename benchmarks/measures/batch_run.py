@@ -1,4 +1,4 @@
-"""``wsaios batch run`` over a CSV file with an empty handler: rows a second, the start of the process included."""
+"""Measure the rows per second of ``wsaios batch run`` on a CSV file with a no-op handler, including start-up."""
 
 import subprocess
 import sys
@@ -20,7 +20,7 @@ def thread(text: str) -> str:
 
 
 def measure(given: Given) -> Values:
-    """`n` rows through the `handler` of that kind; its results are counted afterwards."""
+    """Run `n` rows through the given kind of `handler` and check the number of results."""
     folder, n = Path(given.folder), given.number("n")
     (folder / "work.py").write_text(_HANDLERS, encoding="utf-8")
     with (folder / "rows.csv").open("w", encoding="utf-8") as file:
@@ -32,9 +32,11 @@ def measure(given: Given) -> Values:
     done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     wall_s = time.perf_counter() - begun
     if done.returncode:
-        raise AssertionError(f"wsaios batch run ended with {done.returncode}: {(done.stdout + done.stderr)[-1000:]}")
+        raise AssertionError(
+            f"wsaios batch run exited with status {done.returncode}: {(done.stdout + done.stderr)[-1000:]}"
+        )
     with (folder / "results.jsonl").open("rb") as file:
         found = sum(1 for _ in file)
     if found != n:
-        raise AssertionError(f"{found} results of {n} rows")
+        raise AssertionError(f"expected {n} results, got {found}")
     return {"per_s": [n / wall_s]}

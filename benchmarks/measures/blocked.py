@@ -1,4 +1,4 @@
-"""One task behind very many blocked ones of another tenant: how soon it starts."""
+"""Measure the start latency of a task that is queued behind many blocked tasks of another tenant."""
 
 import asyncio
 import time
@@ -18,7 +18,7 @@ WARM_UP: Final = 20
 
 
 def measure(given: Given) -> Values:
-    """`rows` blocked tasks, half behind a concurrency key, half in a paused batch: made once, `runs` starts."""
+    """Create `rows` blocked tasks, half behind a concurrency key and half in a paused batch; measure `runs` times."""
     if "stage" in given.size:
         return run({"make": _make, "start": _start}[given.word("stage")](given), "asyncio")
     _stage(given, "make")
@@ -43,15 +43,15 @@ async def _make(given: Given) -> Values:
         scheduler.add_handler("noop", noop)
         scheduler.add_handler("hold", _hold)
         await scheduler.pause(LANE)
-        paused = await scheduler.submit_many("noop", ({"i": i} for i in range(half)), tenant="crowd")
+        paused = await scheduler.submit_many("noop", ({"i": i} for i in range(half)), tenant="bulk")
         await scheduler.pause(paused.id)
         keyed = ({"i": i} for i in range(half))
-        await scheduler.submit_many("hold", keyed, tenant="crowd", concurrency_key="door", concurrency_limit=1)
+        await scheduler.submit_many("hold", keyed, tenant="bulk", concurrency_key="shared", concurrency_limit=1)
     return {}
 
 
 async def _start(given: Given) -> Values:
-    """`rounds` tasks of another tenant, of the lowest priority, so that every blocked one stands before them."""
+    """Time `rounds` tasks of another tenant, at the lowest priority so that every blocked task sorts ahead of them."""
     begun: dict[int, float] = {}
     held = asyncio.Event()
 

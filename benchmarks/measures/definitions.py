@@ -1,4 +1,4 @@
-"""A definition of a workflow from its text to its order: parse, check, order, hash."""
+"""Measure the time to parse, validate, sort and hash a large workflow definition."""
 
 import time
 from typing import Any
@@ -18,10 +18,10 @@ _PARTS = 4
 
 
 def measure(given: Given) -> Values:
-    """`steps` steps, each with up to two parents among the 50 before it whose result it reads, a tenth conditional.
+    """Time a definition of `steps` steps. Each depends on up to two of the previous 50; every tenth is conditional.
 
-    `growth` is the time of all by the time of a quarter of them, divided by four: 1 is linear. Libraries are loaded
-    before.
+    `growth` is the full time divided by four times the time for a quarter of the steps, so 1 means linear. A warm-up
+    loads the libraries first.
     """
     form, n = given.word("form"), given.number("steps")
     _time(_text(100, form), form)

@@ -1,4 +1,4 @@
-"""1 → 100 → 1 tasks that depend on each other: from the start of the first to the result of the last."""
+"""Measure a 1 → 100 → 1 dependency graph, from the start of the first task to the result of the last."""
 
 import asyncio
 import time
@@ -14,7 +14,7 @@ LANE: Final = "lane:default"
 
 
 def measure(given: Given) -> Values:
-    """`rounds` of 1 → `width` → 1 on `loop`, after a warm-up."""
+    """Time `rounds` graphs of 1 → `width` → 1 tasks on `loop`, after a warm-up."""
     return run(_measured(given), given.word("loop"))
 
 
@@ -34,7 +34,7 @@ async def _measured(given: Given) -> Values:
 
 
 async def _round(scheduler: Scheduler, number: int, width: int, begun: dict[int, float]) -> float:
-    """Submitted while the lane is paused, so that nothing has begun before everything stands."""
+    """Time one graph. The lane is paused during submission, so that no task starts before the graph is complete."""
     await scheduler.pause(LANE)
     arguments = {"number": number}
     first = await scheduler.submit("step", arguments)

@@ -1,4 +1,4 @@
-"""A fixed piece of work beside much that waits, or over many lanes, tenants and handlers; in processes of its own."""
+"""Run a fixed workload on a ledger with many waiting tasks, lanes, tenants or handlers."""
 
 import asyncio
 import time
@@ -12,7 +12,7 @@ from benchmarks.measures.throughput import noop
 from benchmarks.processes import Given
 from wsaios import LaneSpec, Scheduler
 
-ASIDE: Final = LaneSpec("aside", 1)
+ASIDE: Final = LaneSpec("paused", 1)
 CALLERS: Final = 250
 WARM_UP: Final = 500
 AT_ONCE: Final = 50
@@ -21,14 +21,15 @@ SLOTS: Final = 1_000
 
 
 def measure(given: Given) -> Values:
-    """The `stage` that is asked for: ``make`` what waits, or do the ``piece`` beside it."""
-    return run({"make": _make, "piece": _piece}[given.word("stage")](given), "uvloop")
+    """Run one `stage`: ``make`` fills the ledger, ``workload`` measures on it."""
+    return run({"make": _make, "workload": _piece}[given.word("stage")](given), "uvloop")
 
 
 async def _make(given: Given) -> Values:
-    """`waiting` tasks, a third each in a paused lane, without a handler, and with a time; and one for every start.
+    """Submit `waiting` tasks: a third in a paused lane, a third without a handler and a third delayed.
 
-    They belong to the `tenants`, and those without a handler to as many as there are `handlers`.
+    They are spread over `tenants` tenants, and those without a handler over `handlers` names. One more task per run
+    serves to time the first dispatch.
     """
     tenants, handlers = given.number("tenants"), given.number("handlers")
     shares = max(tenants, handlers)
@@ -56,7 +57,7 @@ async def _make(given: Given) -> Values:
 
 
 async def _piece(given: Given) -> Values:
-    """From `start` to the first dispatch, then `tasks` from `submit` to their results, then one at a time."""
+    """Time the first dispatch after `start`, then `tasks` concurrent tasks, then sequential round trips."""
     first: asyncio.Future[float] = asyncio.get_running_loop().create_future()
 
     async def starts(i: int) -> int:
@@ -99,7 +100,7 @@ async def _run(scheduler: Scheduler, given: Given, tasks: int) -> None:
 
 
 async def _trip(scheduler: Scheduler, given: Given, number: int) -> float:
-    """One task; its handler, its lane and its tenant take turns."""
+    """Return the round-trip time of one task in ms. Handler, lane and tenant rotate with `number`."""
     handlers = max(given.number("lanes"), given.number("handlers"))
     begun = time.perf_counter()
     task = await scheduler.submit(
@@ -108,12 +109,12 @@ async def _trip(scheduler: Scheduler, given: Given, number: int) -> float:
     result = await task.result()
     took_ms = (time.perf_counter() - begun) * MS
     if result != number:
-        raise AssertionError(f"{result!r} is not {number}")
+        raise AssertionError(f"expected {number}, got {result!r}")
     return took_ms
 
 
 def _lanes(given: Given) -> dict[str, int | LaneSpec]:
-    """Together they have as many slots as one lane alone."""
+    """Define the lanes, dividing a fixed total of slots among them."""
     lanes = given.number("lanes")
     slots = max(1, SLOTS // lanes)
     many = {f"lane-{number}": LaneSpec(f"lane-{number}", slots) for number in range(lanes)} if lanes > 1 else {}

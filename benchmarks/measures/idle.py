@@ -1,4 +1,4 @@
-"""The idle round trip: one durable task at a time, from `submit` to its result."""
+"""Measure the round trip of one durable task at a time on an idle scheduler, from `submit` to the result."""
 
 import time
 from typing import Final
@@ -13,7 +13,7 @@ WARM_UP: Final = 200
 
 
 def measure(given: Given) -> Values:
-    """`rounds` of them on `loop`, after a warm-up."""
+    """Time `rounds` round trips on `loop`, after a warm-up."""
     return run(_measured(given), given.word("loop"))
 
 
@@ -29,7 +29,7 @@ async def _measured(given: Given) -> Values:
             times_ms.append((time.perf_counter() - begun) * MS)
             submits_ms.append((submitted - begun) * MS)
             if result != number:
-                raise AssertionError(f"{result!r} is not {number}")
+                raise AssertionError(f"expected {number}, got {result!r}")
     del times_ms[:WARM_UP], submits_ms[:WARM_UP]
     return {
         "p50_ms": [percentile(times_ms, 50)],

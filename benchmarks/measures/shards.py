@@ -1,4 +1,4 @@
-"""Policy and shards alone: tasks in and out of the executor at a standing depth, without ledger and engine."""
+"""Measure enqueue and dequeue operations of the executor at a constant queue depth, without a ledger or engine."""
 
 import random
 import time
@@ -18,9 +18,9 @@ _SPREAD: Final = 10
 
 
 def measure(given: Given) -> Values:
-    """`rounds` of 16 in and 16 out at `depth`, over `shards`; with `priorities` 1 of mixed priority, else all alike.
+    """Enqueue and dequeue 16 tasks `rounds` times, at `depth`, over `shards` shards. `priorities` 1 mixes priorities.
 
-    What came out goes in again as a new task, so that no record is made and none is older than the standing ones.
+    Dequeued records are reused as new tasks, so the loop allocates none and each is newer than those in the queue.
     """
     n_shards, depth, rounds = given.number("shards"), given.number("depth"), given.number("rounds")
     executor = Executor(Ordering())
@@ -42,19 +42,19 @@ def measure(given: Given) -> Values:
     wall_s, used_s = time.perf_counter() - begun, time.process_time() - used_s
     left = sum(window.ready(depth + BATCH) for window in executor.windows.values())
     if left != standing * BATCH:
-        raise AssertionError(f"{left} tasks stand where {standing * BATCH} did")
+        raise AssertionError(f"the queue depth changed from {standing * BATCH} to {left}")
     operations = rounds * BATCH * 2
     return {"per_s": [operations / wall_s], "cpu_us": [used_s * 1e6 / operations]}
 
 
 def _made(spread: int, rng: random.Random) -> list[Task]:
-    """Records of 16 ready tasks."""
+    """Create the records of 16 ready tasks."""
     bodies = [Body(0, rng.randint(-spread, spread), history=[]) for _ in range(BATCH)]
     return [Task(0, 0, State.READY, 1, 0, None, None, body) for body in bodies]
 
 
 def _push(executor: Executor, shard: Shard, tasks: list[Task], first: int) -> None:
-    """As intake does it: a number, a time, a place, and in."""
+    """Enqueue tasks as admission does: assign an id, a time and a sort key, then offer each to the executor."""
     place, offer = executor.place, executor.offer
     for number, task in enumerate(tasks, first):
         body = task.body
@@ -64,7 +64,7 @@ def _push(executor: Executor, shard: Shard, tasks: list[Task], first: int) -> No
 
 
 def _take(executor: Executor, now_us: int) -> list[Task]:
-    """As the cycle does it: the best window, and from it all that no other window has anything better than."""
+    """Dequeue as the dispatch cycle does: take from the best window until another window has a better task."""
     taken: list[Task] = []
     while len(taken) < BATCH:
         window = executor.choose(LANE)

@@ -1,4 +1,4 @@
-"""``wsaios simulate`` over a made-up trace: the whole command, with reading and figures."""
+"""Measure the total run time of ``wsaios simulate`` on a synthetic trace, including input and statistics."""
 
 import json
 import subprocess
@@ -12,7 +12,7 @@ from benchmarks.processes import Given
 
 
 def measure(given: Given) -> Values:
-    """`n` requests of two priorities on 16 slots, with exponential gaps of 1 ms and services of 15 ms."""
+    """Simulate `n` requests of two priorities on 16 slots, with exponential gaps (1 ms) and service times (15 ms)."""
     trace, n, rng, at_s = Path(given.folder) / "trace.csv", given.number("n"), Random(1), 0.0
     with trace.open("w", encoding="utf-8") as file:
         file.write("arrival,service,priority\n")
@@ -25,5 +25,5 @@ def measure(given: Given) -> Values:
     wall_s = time.perf_counter() - begun
     ended = json.loads(done.stdout)["policies"][0]["classes"][0]["count"]
     if ended != n:
-        raise AssertionError(f"{ended} of {n} requests ended")
+        raise AssertionError(f"{ended} of {n} requests finished")
     return {"s": [wall_s]}

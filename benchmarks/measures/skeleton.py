@@ -1,6 +1,7 @@
-"""The honest floor: the least that a durable loop of this kind must do, with nothing of a scheduler in it.
+"""The baseline: a minimal durable task loop with no scheduler features.
 
-Structs, a heap, coroutines, two group commits a task through apsw with FULL; no history, fences, retries or policy.
+It uses structs, a heap, coroutines, and two group commits per task through apsw with ``synchronous=FULL``. It has no
+history, fences, retries or ordering policy.
 """
 
 import asyncio
@@ -38,7 +39,7 @@ class Row(msgspec.Struct, gc=False):
 
 
 class Skeleton:
-    """A loop that accepts rows, runs `slots` of them at a time and commits what came in and what ended, in turns."""
+    """Accepts tasks, runs `slots` of them at a time, and commits new and finished tasks between steps."""
 
     def __init__(self, path: str, slots: int) -> None:
         self._connection = apsw.Connection(path)
@@ -55,7 +56,7 @@ class Skeleton:
         self._stopping = False
 
     async def submit(self, payloads: list[bytes]) -> list[asyncio.Future[bytes]]:
-        """Accept rows; durable when this returns the futures of their results."""
+        """Commit new tasks and return the futures of their results."""
         loop = asyncio.get_running_loop()
         rows = []
         for payload in payloads:
@@ -70,12 +71,12 @@ class Skeleton:
         return futures
 
     def stop(self) -> None:
-        """End after what has come in."""
+        """Stop after the pending submissions and results are committed."""
         self._stopping = True
         self._wake()
 
     async def drive(self) -> None:
-        """Step, commit, let go, for ever."""
+        """Until stopped, select tasks, commit, and then acknowledge, start and complete them."""
         loop = asyncio.get_running_loop()
         while True:
             if not self._inbox and not self._ended:
@@ -96,7 +97,7 @@ class Skeleton:
             for _, done in inbox:
                 done.set_result(None)
             for row in begin:
-                loop.create_task(self._run(row))  # noqa: RUF006  # the loop holds it until the next step, and it never waits
+                loop.create_task(self._run(row))  # noqa: RUF006  # finishes in its first step, so it needs no reference
             for number, result in ended:
                 self._waiting.pop(number).set_result(result.encode())
         self._thread.shutdown()
@@ -125,7 +126,7 @@ class Skeleton:
 
 
 def measure(given: Given) -> Values:
-    """`n` tasks in chunks of 2,000 with `slots` at a time, then `rounds` one after the other, on `loop`."""
+    """Time `n` tasks in chunks of 2,000, `slots` at a time, then `rounds` sequential round trips, on `loop`."""
     return run(_measured(given), given.word("loop"))
 
 

@@ -1,4 +1,4 @@
-"""Many handlers asleep at once, and new ones coming at a steady rate that does not wait for anyone: ready → started."""
+"""Measure the latency from ready to started under open-loop arrivals, while many handlers sleep."""
 
 import asyncio
 import time
@@ -14,7 +14,7 @@ SAMPLES: Final = 3_000
 
 
 class Load:
-    """An open loop: `rate` tasks a second, each asleep for `sleep_s`; when each was due, and when its handler began."""
+    """An open-loop load of `rate` tasks per second that each sleep for `sleep_s`. Records due and start times."""
 
     def __init__(self, scheduler: Scheduler, rate: int, sleep_s: float) -> None:
         self._scheduler = scheduler
@@ -29,7 +29,7 @@ class Load:
         self._left = 0
 
     async def sleeper(self, i: int) -> None:
-        """The handler."""
+        """Record the start time and sleep."""
         self.begun_at_us[i] = time.time_ns() // 1000
         self.begun_s[i] = time.perf_counter()
         self.asleep += 1
@@ -40,9 +40,9 @@ class Load:
             self._over.set()
 
     async def run(self, seconds: float) -> list[int]:
-        """Keep it up for so long, then wait for the last to wake; how many slept, ten times a second."""
+        """Submit for `seconds` and wait for the last task. Return the count of sleeping handlers at 0.1 s intervals."""
         begun, number, asleep = time.perf_counter(), 0, []
-        # What is over is let go: a load that keeps it measures how long the interpreter takes to look through it.
+        # Drop finished submissions: keeping them would add garbage collection time to the measurement.
         submits: set[asyncio.Task[None]] = set()
         count = self._left = int(seconds * self._rate)
         while number < count:
@@ -66,7 +66,7 @@ class Load:
 
 
 def measure(given: Given) -> Values:
-    """`rate` tasks a second for `seconds` that sleep so long that `asleep` of them are in flight, on `loop`."""
+    """Submit `rate` tasks per second for `seconds` on `loop`, with a sleep time that keeps `asleep` of them running."""
     return run(_measured(given), given.word("loop"))
 
 
@@ -91,7 +91,7 @@ async def _measured(given: Given) -> Values:
 
 
 async def _since_ready_ms(scheduler: Scheduler, load: Load, number: int) -> float:
-    """From the moment that its history calls ready to the first line of its handler."""
+    """Return the time from the task's ``ready`` history entry to the first line of its handler."""
     history = await scheduler.history(load.ids[number])
     ready = next(change.at for change in history if change.to_state == "ready")
     return load.begun_at_us[number] / MS - ready.timestamp() * MS

@@ -1,4 +1,4 @@
-"""Durable no-op tasks end to end: accepted, run, their results committed and told to who submitted them."""
+"""Measure end-to-end throughput of durable no-op tasks: submit, run, commit the result and notify the caller."""
 
 import asyncio
 import time
@@ -15,12 +15,12 @@ WARM_UP: Final = 2_000
 
 
 async def noop(i: int) -> int:
-    """Return what came."""
+    """Return the argument."""
     return i
 
 
 def noop_thread(i: int) -> int:
-    """Return what came."""
+    """Return the argument."""
     return i
 
 
@@ -33,9 +33,9 @@ LANES: Final = {"coroutine": "default", "thread": "thread", "process": "process"
 
 
 def measure(given: Given) -> Values:
-    """`n` tasks of the `handler`, submitted and awaited `how` it says, on `loop`; `slots` 0: as the lane comes.
+    """Time `n` tasks of the kind `handler` on `loop`, submitted and awaited as `how` specifies.
 
-    Beside them so many handlers as `busy` says compute in threads, in plain Python.
+    `slots` 0 keeps the lane's default. `busy` is the number of CPU-bound Python handlers that run in threads meanwhile.
     """
     return run(_measured(given), given.word("loop"))
 
@@ -66,7 +66,7 @@ async def _measured(given: Given) -> Values:
 
 
 def compute(context: Context) -> int:
-    """Until told to end."""
+    """Use the CPU until cancelled."""
     rounds = 0
     while not context.cancelled:
         for number in range(10_000):
@@ -78,7 +78,7 @@ async def _busy(scheduler: Scheduler, given: Given) -> list[Task]:
     scheduler.add_handler("compute", compute, lane="thread")
     tasks = [await scheduler.submit("compute") for _ in range(int(given.size.get("busy", 0)))]
     for task in tasks:
-        while (await task.status()).state != "running":  # noqa: ASYNC110  # nobody tells
+        while (await task.status()).state != "running":  # noqa: ASYNC110  # no event signals this state
             await asyncio.sleep(0.01)
     return tasks
 
@@ -101,7 +101,7 @@ async def _wait(scheduler: Scheduler, n: int, _: Given) -> tuple[int, float]:
 
 
 async def _single(scheduler: Scheduler, n: int, given: Given) -> tuple[int, float]:
-    """As many callers as said, each submitting one task and awaiting its result before the next."""
+    """Run `callers` concurrent callers. Each awaits one task's result before it submits the next."""
     numbers = iter(range(n))
     right = 0
 

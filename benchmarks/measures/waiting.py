@@ -1,4 +1,4 @@
-"""Very many tasks that wait: the memory that they cost, and the restart of their owner to its first dispatch."""
+"""Measure the memory usage and restart time of a scheduler with very many waiting tasks."""
 
 import shutil
 from pathlib import Path
@@ -16,13 +16,13 @@ TIMEOUT_S: Final = 600.0
 
 
 def measure(given: Given) -> Values:
-    """A ledger of `rows` waiting tasks, made once, beside some of 10,000; all else in `runs` processes of its own."""
+    """Compare one ledger of `rows` waiting tasks with ledgers of 10,000. Every stage runs in a new process."""
     rows, folder = given.number("rows"), Path(given.folder)
     free = shutil.disk_usage(folder).free
     if free < 2 * rows * BYTES_A_ROW:
         gib = 2 * rows * BYTES_A_ROW / (1 << 30)
         raise Failed(
-            f"{rows:,} waiting rows need about {gib:.1f} GiB in {folder}; make room, or say --rows or --folder"
+            f"{rows:,} waiting rows need about {gib:.1f} GiB in {folder}; free some space, or use --rows or --folder"
         )
     few = [_stage(given, "make", {"name": f"few-{number}", "rows": FEW}) for number in range(given.runs)]
     many = _stage(given, "make", {"name": "many", "rows": rows}, MAKE_TIMEOUT_S)
@@ -37,7 +37,7 @@ def measure(given: Given) -> Values:
     values["few_mib"] = [_restart(given, f"few-{number}", "clean")["peak_mib"][0] for number in range(given.runs)]
     for kind in ("clean", "cold", "killed"):
         if kind == "killed":
-            # The first that is killed finds a ledger that was left in good order.
+            # Discard the first of these runs: it starts from a cleanly closed ledger.
             _restart(given, "many", kind)
         found = [_restart(given, "many", kind) for _ in range(given.runs)]
         values[f"restart_{kind}_s"] = [run["start_s"][0] for run in found]
@@ -50,7 +50,7 @@ def measure(given: Given) -> Values:
 
 
 def _restart(given: Given, name: str, kind: str) -> Values:
-    """``clean``: stopped in good order before and after; ``cold``: its file is first dropped from the page cache."""
+    """Restart on a ledger: after a normal stop (``clean``), with a cold page cache (``cold``) or after a kill."""
     return _stage(given, "restart", {"name": name, "kind": kind})
 
 

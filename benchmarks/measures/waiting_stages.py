@@ -1,4 +1,4 @@
-"""What happens to a ledger of waiting tasks, each in a process of its own: made, let go, started again."""
+"""The stages of the `waiting` measure: fill a ledger, resume its lane, and restart a scheduler on it."""
 
 import asyncio
 import os
@@ -19,13 +19,13 @@ GRACE_S: Final = 2.0
 
 
 def measure(given: Given) -> Values:
-    """The `stage` that is asked for, on the ledger of that `name`."""
+    """Run `stage` on the ledger called `name`."""
     stages = {"make": _make, "admit": _admit, "restart": _restart}
     return run(stages[given.word("stage")](given), "asyncio")
 
 
 async def _make(given: Given) -> Values:
-    """`rows` waiting tasks of one batch, submitted while their lane is paused."""
+    """Submit one batch of `rows` tasks to a paused lane."""
     rows = given.number("rows")
     async with Scheduler(given.ledger(given.word("name"))) as scheduler:
         scheduler.add_handler("noop", noop)
@@ -39,14 +39,14 @@ async def _make(given: Given) -> Values:
 
 
 async def _admit(given: Given) -> Values:
-    """Resume the lane in a process that does not know the handler: everything waits for one that does."""
+    """Resume the lane without registering the handler, so that the tasks keep waiting."""
     async with Scheduler(given.ledger(given.word("name"))) as scheduler:
         await scheduler.resume(LANE)
     return {}
 
 
 async def _restart(given: Given) -> Values:
-    """From `start` to the first line of a handler; then 4,000 tasks and the peak of memory, or death at once."""
+    """Time `start` to the first handler call. Then run 4,000 tasks and read peak memory, or exit if ``killed``."""
     name, kind = given.word("name"), given.word("kind")
     if kind == "cold":
         _drop_from_page_cache(Path(given.folder), name)
@@ -68,7 +68,7 @@ async def _restart(given: Given) -> Values:
     begun = time.perf_counter()
     await scheduler.start()
     start_s = await first - begun
-    # The monotonic clock is the same for all processes, so the one that asked for this one told it when.
+    # All processes share the monotonic clock, so the parent's spawn time is comparable.
     process_s = begun + start_s - time.perf_counter() + time.monotonic() - given.spawned_s
     values = {"start_s": [start_s], "process_s": [process_s]}
     if kind == "killed":

@@ -1,4 +1,4 @@
-"""A run of a workflow whose steps do nothing, in layers: from `run_workflow` to its end."""
+"""Measure a workflow of no-op steps arranged in layers, from `run_workflow` to completion."""
 
 import time
 from typing import Final
@@ -13,7 +13,7 @@ _WARM_UP: Final = 500
 
 
 def measure(given: Given) -> Values:
-    """A run of `steps` steps in layers of `width`, each step with two parents in the layer above."""
+    """Time a run of `steps` steps in layers of `width`. Each step depends on two steps of the previous layer."""
     return run(_measured(given), given.word("loop"))
 
 

@@ -1,4 +1,4 @@
-"""celery on Redis, as broker and as result backend."""
+"""Benchmark client and app for Celery, with Redis as broker and result backend."""
 
 from importlib.metadata import version
 from typing import Any
@@ -22,16 +22,16 @@ noop = app.task(name="noop")(_noop)
 
 
 def submit(n: int) -> list[Any]:
-    """One by one; a group sends one message a task too."""
+    """Submit the tasks one at a time. A group would also send one message per task."""
     return [noop.delay(i) for i in range(n)]
 
 
 def collect(results: list[Any]) -> int:
-    """Wait for every result, with the backend's own way for many."""
+    """Wait for all results with the backend's bulk call, and count the correct ones."""
     return sum(value == i for i, value in enumerate(ResultSet(results).join_native()))
 
 
 def main() -> None:
-    """Submit, collect, tell."""
+    """Run the benchmark and report the timings."""
     said, survives = durability(TOLD["url"])
     drive(submit, collect, facts("celery", version("celery"), said, survives=survives))

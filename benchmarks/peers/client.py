@@ -1,4 +1,4 @@
-"""Drive one system: ``python -m benchmarks.peers.client MODULE``; its worker imports the same module."""
+"""Run one system's client: ``python -m benchmarks.peers.client MODULE``. Its worker imports the same module."""
 
 import importlib
 import sys

@@ -1,4 +1,4 @@
-"""dbos on PostgreSQL: workflows without steps, in the process that calls them."""
+"""Benchmark client for DBOS on PostgreSQL: workflows without steps, run in the calling process."""
 
 from concurrent.futures import ThreadPoolExecutor
 from importlib.metadata import version
@@ -17,21 +17,21 @@ noop = DBOS.workflow()(_noop)
 
 
 def run(n: int) -> list[int]:
-    """Call a workflow and wait for its result, from as many threads as said."""
+    """Call `n` workflows from the configured number of threads and return their results."""
     with ThreadPoolExecutor(TOLD["callers"]) as threads:
         return list(threads.map(noop, range(n)))
 
 
 def collect(results: list[int]) -> int:
-    """They are there."""
+    """Count the correct results."""
     return sum(value == i for i, value in enumerate(results))
 
 
 def main() -> None:
-    """Submit, collect, tell."""
+    """Run the benchmark and report the timings."""
     said, survives = durability(TOLD["url"])
     url = TOLD["url"].replace("postgresql://", "postgresql+psycopg://")
-    # SQLAlchemy would ask a connection whether it lives before each transaction.
+    # By default SQLAlchemy pings the connection before each transaction.
     engine = {"pool_pre_ping": False}
     DBOS(config={"name": "bench", "system_database_url": url, "log_level": "ERROR", "db_engine_kwargs": engine})
     DBOS.launch()

@@ -1,4 +1,4 @@
-"""dramatiq on Redis, with its results kept there too."""
+"""Benchmark client and actor for Dramatiq, with Redis as broker and result backend."""
 
 from importlib.metadata import version
 from typing import Any
@@ -25,16 +25,16 @@ noop = dramatiq.actor(actor_name="noop", store_results=True)(_noop)
 
 
 def submit(n: int) -> list[Any]:
-    """One by one; a group does the same."""
+    """Submit the tasks one at a time, as a group would."""
     return [noop.send(i) for i in range(n)]
 
 
 def collect(messages: list[Any]) -> int:
-    """Wait for every result, in order."""
+    """Wait for the results in order and count the correct ones."""
     return sum(message.get_result(block=True, timeout=TIMEOUT_MS) == i for i, message in enumerate(messages))
 
 
 def main() -> None:
-    """Submit, collect, tell."""
+    """Run the benchmark and report the timings."""
     said, survives = durability(TOLD["url"])
     drive(submit, collect, facts("dramatiq", version("dramatiq"), said, survives=survives))

@@ -1,7 +1,7 @@
-"""What a measured program tells: one JSON object a line on standard output.
+"""The protocol from a benchmark client to the harness: one JSON object per line on standard output.
 
-``ready`` comes when a few tasks have gone the whole way, with what the system says of itself; ``done`` when every
-result is there. It is run with the Python of the system that it drives, so it needs nothing but the standard library.
+A client sends ``ready``, with its version and durability, after the warm-up, and ``done`` when it has every result.
+This module runs in the peers' environment too, so it uses only the standard library.
 """
 
 import json
@@ -12,26 +12,26 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 TOLD: dict[str, Any] = json.loads(os.environ.get("BENCH_TOLD", "{}"))
-"""What the harness told: ``url``, ``n``, and what the system's own row says."""
+"""Settings from the harness: ``url``, ``n`` and the row's own `config`."""
 
 WARM_UP = 200
 
 
 def say(event: str, **facts: object) -> None:
-    """One line, at once."""
+    """Print one event and flush."""
     print(json.dumps({"event": event, **facts}), flush=True)
 
 
 def facts(name: str, version: str, durability: str, *, survives: bool) -> dict[str, object]:
-    """What a system says of itself; `survives`: what it acknowledged is there after a power cut."""
+    """Build the fields of the ``ready`` event. `survives` is true if acknowledged work survives a power cut."""
     return {"system": f"{name} {version}", "durability": durability, "survives": survives}
 
 
 def drive(submit: Callable[[int], Sequence[Any]], collect: Callable[[Any], int], told: dict[str, object]) -> None:
-    """Submit `n` tasks, then wait for the results of all; `collect` returns how many were right."""
+    """Warm up, then submit `n` tasks and wait for all results. `collect` returns the number of correct results."""
     warm = collect(submit(WARM_UP))
     if warm != WARM_UP:
-        sys.exit(f"{warm} of {WARM_UP} results of the first tasks were right")
+        sys.exit(f"{warm} of {WARM_UP} warm-up results were correct")
     say("ready", **told)
     begun = time.perf_counter()
     handles = submit(TOLD["n"])
@@ -43,10 +43,10 @@ def drive(submit: Callable[[int], Sequence[Any]], collect: Callable[[Any], int],
 async def drive_async(
     submit: Callable[[int], Awaitable[Any]], collect: Callable[[Any], Awaitable[int]], told: dict[str, object]
 ) -> None:
-    """The same with coroutines."""
+    """Do the same as `drive`, with coroutines."""
     warm = await collect(await submit(WARM_UP))
     if warm != WARM_UP:
-        sys.exit(f"{warm} of {WARM_UP} results of the first tasks were right")
+        sys.exit(f"{warm} of {WARM_UP} warm-up results were correct")
     say("ready", **told)
     begun = time.perf_counter()
     handles = await submit(TOLD["n"])

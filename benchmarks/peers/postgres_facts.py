@@ -1,4 +1,4 @@
-"""What a PostgreSQL server would lose in a power cut."""
+"""Read the durability settings of a PostgreSQL server."""
 
 from typing import Any
 
@@ -9,7 +9,7 @@ SELECT current_setting('server_version'), current_setting('fsync'), current_sett
 
 
 def durability(url: str) -> tuple[str, bool]:
-    """In words, and whether everything acknowledged survives."""
+    """Return the server's settings and whether acknowledged work survives a power cut."""
     with psycopg.connect(url) as connection:
         row: Any = connection.execute(ASKED).fetchone()
     version, fsync, commit = row

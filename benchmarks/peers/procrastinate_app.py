@@ -1,4 +1,4 @@
-"""procrastinate on PostgreSQL. It keeps no results: a job that succeeded is the end of it."""
+"""Benchmark client and app for Procrastinate on PostgreSQL. It stores no results, so succeeded jobs are counted."""
 
 import asyncio
 from importlib.metadata import version
@@ -20,12 +20,12 @@ SELECT count(*) AS jobs FROM procrastinate_jobs WHERE id >= %(first)s AND status
 
 
 def pool(**told: Any) -> AsyncConnectionPool:
-    """Without procrastinate's `check`, which asks a connection whether it lives before each statement."""
+    """Create a pool without Procrastinate's `check`, which pings the connection before each statement."""
     return AsyncConnectionPool(**told | {"check": None})
 
 
 async def autocommit(connection: AsyncConnection[Any]) -> None:
-    """All it sends is one statement at a time, which needs no BEGIN and no COMMIT around it."""
+    """Enable autocommit. Procrastinate sends single statements, which need no BEGIN and COMMIT."""
     await connection.set_autocommit(True)
 
 
@@ -44,7 +44,7 @@ noop = app.task(name="noop")(_noop)
 
 
 async def defer(n: int) -> list[int]:
-    """One call a job, from as many coroutines as the pool has connections."""
+    """Defer one job per call, from one coroutine per pooled connection."""
     numbers = iter(range(n))
     jobs: list[int] = []
 
@@ -56,7 +56,7 @@ async def defer(n: int) -> list[int]:
 
 
 async def defer_many(n: int) -> list[int]:
-    """A thousand jobs a call."""
+    """Defer 1,000 jobs per call."""
     jobs: list[int] = []
     for first in range(0, n, CHUNK):
         jobs += await noop.batch_defer_async(*({"i": i} for i in range(first, min(n, first + CHUNK))))
@@ -64,7 +64,7 @@ async def defer_many(n: int) -> list[int]:
 
 
 async def collect(jobs: list[int]) -> int:
-    """Until none of them is left to do."""
+    """Poll until no job is pending, then count the succeeded jobs."""
     first = min(jobs)
     while True:
         if not (await app.connector.execute_query_one_async(OPEN, first=first))["left"]:
@@ -80,5 +80,5 @@ async def _main() -> None:
 
 
 def main() -> None:
-    """Submit, collect, tell."""
+    """Run the benchmark and report the timings."""
     asyncio.run(_main())

@@ -1,10 +1,10 @@
-"""What the server that a Redis address names would lose in a power cut."""
+"""Read the durability settings of a Redis server."""
 
 import redis
 
 
 def durability(url: str) -> tuple[str, bool]:
-    """In words, and whether everything acknowledged survives: only with an append-only file synced at every write."""
+    """Return the server's settings and whether acknowledged work survives a power cut (``appendfsync always``)."""
     with redis.Redis.from_url(url) as client:
         found = client.config_get("append*")
         version = client.info("server")["redis_version"]

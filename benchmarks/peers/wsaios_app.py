@@ -1,4 +1,4 @@
-"""WSAIOS with a worker process and a client in another one; run with the Python of this project."""
+"""Benchmark client and worker for WSAIOS, in separate processes. Both run in the project's own environment."""
 
 import asyncio
 import sys
@@ -16,12 +16,12 @@ WAIT_S = 120.0
 
 
 async def noop(i: int) -> int:
-    """Return what came."""
+    """Return the argument."""
     return i
 
 
 def work() -> None:
-    """Serve until SIGTERM."""
+    """Run a scheduler until SIGTERM."""
     scheduler = Scheduler(URL)
     scheduler.add_handler("noop", noop)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
@@ -29,7 +29,7 @@ def work() -> None:
 
 
 def _one(client: Client, told: dict[str, object]) -> None:
-    """One caller, each task acknowledged before the next is submitted."""
+    """Submit from one caller, which waits for each acknowledgement before the next submit."""
 
     def submit(n: int) -> list[Any]:
         return [client.submit("noop", {"i": i}) for i in range(n)]
@@ -41,7 +41,7 @@ def _one(client: Client, told: dict[str, object]) -> None:
 
 
 def _many(client: Client, told: dict[str, object]) -> None:
-    """One call for all."""
+    """Submit all tasks in one call."""
 
     def submit(n: int) -> list[Any]:
         return [client.submit_many("noop", ({"i": i} for i in range(n)))]
@@ -54,7 +54,7 @@ def _many(client: Client, told: dict[str, object]) -> None:
 
 
 async def _callers(told: dict[str, object]) -> None:
-    """As many callers as said, each task acknowledged by a call of its own."""
+    """Submit from the configured number of concurrent callers, one task per call."""
     async with AsyncClient(URL) as client:
 
         async def submit(n: int) -> list[Any]:
@@ -85,7 +85,7 @@ async def _callers(told: dict[str, object]) -> None:
 
 
 def main() -> None:
-    """Submit, collect, tell."""
+    """Run the benchmark and report the timings."""
     where = "SQLite, WAL, synchronous=FULL" if URL.startswith("sqlite") else "PostgreSQL, synchronous_commit on"
     told = facts("wsaios", version("wsaios"), where, survives=True)
     if TOLD["how"] == "callers":

@@ -50,11 +50,11 @@ def test_what_grows_is_told_and_ends_with_one(
     monkeypatch.setattr(soak, "watch", lambda *_: soak.Watched(samples, {"singles": 9}, 3))
     assert soak.main(["--seconds", "300", "--results", str(tmp_path)]) == 1
     lines = {line.split("  ")[0]: line for line in capsys.readouterr().out.splitlines()}
-    assert lines["memory of the process"].endswith("GROWS")
-    assert "MiB   +361 MiB" in lines["memory of the process"]
+    assert lines["process memory"].endswith("GROWS")
+    assert "MiB   +361 MiB" in lines["process memory"]
     assert lines["open descriptors"].endswith("flat")
 
 
 def test_a_load_that_fails_says_why(tmp_path: Path) -> None:
-    with pytest.raises(Failed, match=r"(?s)ended with 1.*not a ledger URL"):
+    with pytest.raises(Failed, match=r"(?s)exited with status 1.*not a ledger URL"):
         soak.watch(Told("nothing://", 1.0, 0.2, 0.1), SqliteGauge(tmp_path / "none.db"), tmp_path)

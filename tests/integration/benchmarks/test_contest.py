@@ -120,7 +120,7 @@ def test_a_run_that_ends_well_is_timed_by_its_client_and_nothing_is_left(folder:
     assert not any(alive(pid) for pid in pids(folder))
 
 
-@pytest.mark.parametrize("end,says", [("wrong", "99 of 100 results of fake were right"), ("badly", "no such table")])
+@pytest.mark.parametrize("end,says", [("wrong", "99 of 100 results of fake were correct"), ("badly", "no such table")])
 def test_a_run_that_ends_otherwise_says_how_and_nothing_is_left(folder: Path, end: str, says: str) -> None:
     with Servers() as servers, pytest.raises(Failed, match=says):
         contest.run(fake("fake", end), folder, servers, timeout_s=20)
@@ -135,7 +135,7 @@ def test_a_run_that_never_ends_is_ended(folder: Path) -> None:
 
 def test_a_worker_that_dies_ends_its_run_at_once(folder: Path) -> None:
     system = System("fake", ACROSS, "a fake", 100, module="fake", worker=("python", "-c", DYING))
-    with Servers() as servers, pytest.raises(Failed, match="the worker of fake ended with 7"):
+    with Servers() as servers, pytest.raises(Failed, match="the worker of fake exited with status 7"):
         contest.run(msgspec.structs.replace(system, told={"end": "never"}), folder, servers, timeout_s=60)
     assert not alive(int((folder / "client.pid").read_text()))
 

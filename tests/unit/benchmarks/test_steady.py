@@ -83,4 +83,4 @@ def test_few_samples_are_compared_as_far_as_they_go(count: int) -> None:
 
 def test_what_is_not_judged_is_only_told() -> None:
     others = Quantity("others", "others", "", judged=False)
-    assert trend(others, SECONDS, SECONDS).verdict == "told"
+    assert trend(others, SECONDS, SECONDS).verdict == "info"
