@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from benchmarks.figures import Figure, Measure
+from benchmarks.harness.figures import Figure, Measure
 
 LOOPS: Final = ("uvloop", "asyncio")
 HANDLERS: Final = {"coroutine": 40_000.0, "thread": 15_000.0}
@@ -31,7 +31,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += [_processes(how, loop, slots, quick=quick) for loop in LOOPS for how in _HOW for slots in (SLOTS, 0)]
     measures += [_postgres(how, quick=quick) for how in _HOW]
     measures.append(_postgres_idle(100 if quick else 2_000))
-    measures += [_skeleton(loop, slots, quick=quick) for slots in (SLOTS, 2_048) for loop in LOOPS]
+    measures += [_bare_loop(loop, slots, quick=quick) for slots in (SLOTS, 2_048) for loop in LOOPS]
     measures += [_idle(loop, 100 if quick else 2_000) for loop in LOOPS]
     shapes = ((1, False), (100, False), (16, True))
     measures += [_shards(n_shards, mixed=mixed, rounds=2_000 if quick else 50_000) for n_shards, mixed in shapes]
@@ -50,7 +50,7 @@ def _throughput(handler: str, how: str, loop: str, *, quick: bool, slots: int = 
         Figure("per_s", _said(how, quick=quick), "/s", HANDLERS[handler]),
         {"handler": handler, "how": how, "loop": loop, "slots": slots, "n": 60_000 if how == "single" else 200_000},
         quick=quick,
-        beside=f"skeleton.{loop}" if handler == "coroutine" and not slots else "",
+        compared_to=f"bare_loop.{loop}" if handler == "coroutine" and not slots else "",
     )
 
 
@@ -62,7 +62,7 @@ def _busy(loop: str, *, quick: bool) -> Measure:
         Figure("per_s", f"{_said(how, quick=quick)}, two threads compute beside", "/s"),
         {"handler": "coroutine", "how": how, "loop": loop, "slots": 0, "n": 100_000, "busy": 2},
         quick=quick,
-        beside=f"coroutine.{how}.{loop}",
+        compared_to=f"coroutine.{how}.{loop}",
     )
 
 
@@ -91,13 +91,15 @@ def _postgres(how: str, *, quick: bool) -> Measure:
 
 
 def _end_to_end(
-    name: str, rate: Figure, size: dict[str, int | str], *, quick: bool, postgres: bool = False, beside: str = ""
+    name: str, rate: Figure, size: dict[str, int | str], *, quick: bool, postgres: bool = False, compared_to: str = ""
 ) -> Measure:
     """Tasks from `submit` to their end; `size["how"]` says whether one by one or all in a batch."""
     callers = _callers(str(size["how"]), quick=quick)
     figures = (rate, _CPU) if callers else (rate, _CPU, _SUBMIT)
     small = {"n": 4_000} if quick else {}
-    return Measure(name, "throughput", figures, {**size, "callers": callers, **small}, postgres=postgres, beside=beside)
+    return Measure(
+        name, "throughput", figures, {**size, "callers": callers, **small}, postgres=postgres, compared_to=compared_to
+    )
 
 
 def _callers(how: str, *, quick: bool) -> int:
@@ -117,7 +119,7 @@ def _postgres_idle(rounds: int) -> Measure:
     return Measure("postgres.idle", "idle", figures, {"loop": "uvloop", "rounds": rounds}, postgres=True)
 
 
-def _skeleton(loop: str, slots: int, *, quick: bool) -> Measure:
+def _bare_loop(loop: str, slots: int, *, quick: bool) -> Measure:
     figures = (
         Figure("per_s", f"a bare loop, {slots:,} at a time, two group commits a task, no history", "/s"),
         _CPU,
@@ -125,8 +127,8 @@ def _skeleton(loop: str, slots: int, *, quick: bool) -> Measure:
         Figure("idle_p99_ms", "its idle round trip, p99", "ms"),
     )
     size: dict[str, int | str] = {"n": 4_000, "rounds": 100} if quick else {"n": 200_000, "rounds": 1_000}
-    name = f"skeleton.{loop}" + (f".{slots}-slots" if slots != SLOTS else "")
-    return Measure(name, "skeleton", figures, {"loop": loop, "slots": slots, **size})
+    name = f"bare_loop.{loop}" + (f".{slots}-slots" if slots != SLOTS else "")
+    return Measure(name, "bare_loop", figures, {"loop": loop, "slots": slots, **size})
 
 
 def _idle(loop: str, rounds: int) -> Measure:
@@ -205,7 +207,7 @@ def _blocked(rows: int, rounds: int) -> Measure:
         Figure("p50_ms", "the same, p50", "ms"),
         Figure("max_ms", "the same, the slowest of all", "ms"),
     )
-    return Measure("blocked", "blocked", figures, {"rows": rows, "rounds": rounds}, own_runs=True)
+    return Measure("blocked", "blocked", figures, {"rows": rows, "rounds": rounds}, repeats_itself=True)
 
 
 def _waiting(rows: int) -> Measure:
@@ -224,4 +226,4 @@ def _waiting(rows: int) -> Measure:
         Figure("make_per_s", "rows submitted a second", "/s"),
         Figure("size_gib", "the ledger on disk", "GiB"),
     )
-    return Measure("waiting", "waiting", figures, {"rows": rows}, own_runs=True)
+    return Measure("waiting", "waiting", figures, {"rows": rows}, repeats_itself=True)

@@ -9,7 +9,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import asyncpg
 
-from benchmarks.figures import MIB
+from benchmarks.harness.figures import MIB
 
 _TICKS: Final = os.sysconf("SC_CLK_TCK")
 _TABLES: Final = """
@@ -40,12 +40,12 @@ def of_process(pid: int) -> Readings:
     Raises:
         OSError: the process no longer exists.
     """
-    place = Path(f"/proc/{pid}")
-    status = dict(line.split(":", 1) for line in (place / "status").read_text(encoding="utf-8").splitlines())
-    times = (place / "stat").read_text(encoding="utf-8").rpartition(")")[2].split()
+    proc = Path(f"/proc/{pid}")
+    status = dict(line.split(":", 1) for line in (proc / "status").read_text(encoding="utf-8").splitlines())
+    times = (proc / "stat").read_text(encoding="utf-8").rpartition(")")[2].split()
     return {
         "rss_mib": int(status["VmRSS"].split()[0]) * 1024 / MIB,
-        "descriptors": float(len(list((place / "fd").iterdir()))),
+        "descriptors": float(len(list((proc / "fd").iterdir()))),
         "threads": float(status["Threads"]),
         "cpu_s": (int(times[11]) + int(times[12])) / _TICKS,
     }

@@ -18,13 +18,13 @@ from typing import Final
 
 import msgspec
 
-from benchmarks.curves import Chart, picture
-from benchmarks.disk import disk, sync_times_ms
-from benchmarks.figures import Disk, Values
-from benchmarks.machine import ROOT, Machine, machine
-from benchmarks.processes import Failed, Given, fresh
-from benchmarks.servers import Servers
-from benchmarks.table import print_machine
+from benchmarks.harness.disk import disk, sync_times_ms
+from benchmarks.harness.figures import Disk, Values
+from benchmarks.harness.line_chart import Chart, render_svg
+from benchmarks.harness.machine import ROOT, Machine, machine
+from benchmarks.harness.processes import BenchmarkFailed, Job, run_in_subprocess
+from benchmarks.harness.servers import Servers
+from benchmarks.report import print_machine
 
 RESULTS: Final = ROOT / "benchmarks" / "results"
 SIZES: Final = (10_000, 100_000, 1_000_000)
@@ -37,12 +37,12 @@ AXES: Final = {
 }
 TASKS: Final = 5_000
 ROUNDS: Final = 300
-BYTES_A_ROW: Final = 800
+BYTES_PER_ROW: Final = 800
 MAKE_TIMEOUT_S: Final = 3_600.0
 TIMEOUT_S: Final = 600.0
 
 
-class Aspect(msgspec.Struct, frozen=True):
+class Metric(msgspec.Struct, frozen=True):
     """A value measured at each point, with its tolerance.
 
     A curve is flat if every point is within a factor `max_ratio` of the first point, or within `min_change` of it.
@@ -50,25 +50,25 @@ class Aspect(msgspec.Struct, frozen=True):
     """
 
     key: str
-    says: str
+    label: str
     unit: str
-    times: float
-    least: float = 0.0
-    falls: bool = False
-    in_turns: float = 0.0
+    max_ratio: float
+    min_change: float = 0.0
+    higher_is_better: bool = False
+    interleaved_ratio: float = 0.0
 
     def allowed(self, axis: str) -> float:
         """Return the largest allowed ratio to the first point of `axis`."""
-        return self.times if axis == "waiting" or not self.in_turns else self.in_turns
+        return self.max_ratio if axis == "waiting" or not self.interleaved_ratio else self.interleaved_ratio
 
 
 # docs/how-to/measure.md explains the tolerances.
-ASPECTS: Final = (
-    Aspect("per_s", f"{TASKS:,} tasks, submit → result", "/s", 1.25, falls=True, in_turns=1.5),
-    Aspect("cpu_us", "CPU time per task", "µs", 1.25, in_turns=1.5),
-    Aspect("p50_ms", "idle round trip, p50", "ms", 1.5, 0.2),
-    Aspect("peak_mib", "peak memory", "MiB", 1.0, 64.0),
-    Aspect("restart_s", "start → first dispatch", "s", 1.0, 0.4),
+METRICS: Final = (
+    Metric("per_s", f"{TASKS:,} tasks, submit → result", "/s", 1.25, higher_is_better=True, interleaved_ratio=1.5),
+    Metric("cpu_us", "CPU time per task", "µs", 1.25, interleaved_ratio=1.5),
+    Metric("p50_ms", "idle round trip, p50", "ms", 1.5, 0.2),
+    Metric("peak_mib", "peak memory", "MiB", 1.0, 64.0),
+    Metric("restart_s", "start → first dispatch", "s", 1.0, 0.4),
 )
 
 
@@ -87,7 +87,7 @@ class Curve(msgspec.Struct):
 
     axis: str
     key: str
-    says: str
+    label: str
     unit: str
     medians: dict[int, float]
     worst: float
@@ -108,26 +108,29 @@ class Report(msgspec.Struct):
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the measurement. Return 0 if every curve is flat, 1 if one is not, and 2 if the measurement failed."""
-    told = _options(arguments)
+    options = _options(arguments)
     # Exit normally on SIGTERM, so that the large temporary ledgers are removed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     began = datetime.now(UTC)
-    told.results.mkdir(parents=True, exist_ok=True)
-    points = plan(told.sizes, told.counts, told.tasks, told.rounds, told.axis or tuple(AXES))
-    with tempfile.TemporaryDirectory(prefix="growth-", dir=told.folder or told.results) as folder, Servers() as servers:
-        found = machine(Path(folder))
-        print_machine(found)
+    options.results.mkdir(parents=True, exist_ok=True)
+    points = plan(options.sizes, options.counts, options.tasks, options.rounds, options.axis or tuple(AXES))
+    with (
+        tempfile.TemporaryDirectory(prefix="growth-", dir=options.folder or options.results) as folder,
+        Servers() as servers,
+    ):
+        host = machine(Path(folder))
+        print_machine(host)
         try:
-            synced = _measure(points, told, Path(folder), servers)
-        except Failed as error:
+            sync_times = _measure(points, options, Path(folder), servers)
+        except BenchmarkFailed as error:
             print(f"the measurement failed: {error}", file=sys.stderr)
             return 2
-    curves = list(judge(points))
-    report = Report(found, began.isoformat(), told.ledger, told.tasks, synced, curves, points)
+    curves = list(evaluate(points))
+    report = Report(host, began.isoformat(), options.ledger, options.tasks, sync_times, curves, points)
     print(f"\n{table(report)}")
-    path = told.results / f"growth-{told.ledger}.json"
+    path = options.results / f"growth-{options.ledger}.json"
     path.write_bytes(msgspec.json.format(msgspec.json.encode(report), indent=1))
-    path.with_suffix(".svg").write_text(drawn(report), encoding="utf-8")
+    path.with_suffix(".svg").write_text(render_charts(report), encoding="utf-8")
     print(f"\n{path}\n{path.with_suffix('.svg')}")
     return int(not all(curve.flat for curve in curves))
 
@@ -136,47 +139,47 @@ def plan(
     sizes: Sequence[int], counts: Sequence[int], tasks: int, rounds: int, axes: Sequence[str] = tuple(AXES)
 ) -> list[Point]:
     """List the points to measure. All curves share the first one."""
-    alone: dict[str, int | str] = {"waiting": sizes[0], "lanes": 1, "tenants": 1, "handlers": 1}
+    base: dict[str, int | str] = {"waiting": sizes[0], "lanes": 1, "tenants": 1, "handlers": 1}
     work: dict[str, int | str] = {"tasks": tasks, "rounds": rounds}
-    points = [Point("", 0, {**alone, **work})]
+    points = [Point("", 0, {**base, **work})]
     for axis in axes:
         many = sizes[1:] if axis == "waiting" else [count for count in counts if count > 1]
-        points += [Point(axis, n, {**alone, **work, axis: n}) for n in many]
+        points += [Point(axis, n, {**base, **work, axis: n}) for n in many]
     return points
 
 
-def judge(points: Sequence[Point]) -> Iterator[Curve]:
+def evaluate(points: Sequence[Point]) -> Iterator[Curve]:
     """Compare each metric along each axis with its first point, round by round."""
     base = points[0]
     for axis in AXES:
         along = [point for point in points if point.axis == axis]
-        for aspect in ASPECTS if along else ():
-            first = base.runs[aspect.key]
+        for metric in METRICS if along else ():
+            first = base.runs[metric.key]
             medians = {int(base.size[axis]): median(first)}
             worst, flat = 1.0, True
             for point in along:
-                runs = point.runs[aspect.key]
+                runs = point.runs[metric.key]
                 pairs = list(zip(runs, first, strict=True))
-                ratio = median(one / other if not aspect.falls else other / one for one, other in pairs)
-                more = median(other - one if aspect.falls else one - other for one, other in pairs)
+                ratio = median(one / other if not metric.higher_is_better else other / one for one, other in pairs)
+                more = median(other - one if metric.higher_is_better else one - other for one, other in pairs)
                 medians[point.n] = median(runs)
                 worst = max(worst, ratio)
-                flat = flat and (ratio <= aspect.allowed(axis) or more <= aspect.least)
-            yield Curve(axis, aspect.key, aspect.says, aspect.unit, medians, worst, flat)
+                flat = flat and (ratio <= metric.allowed(axis) or more <= metric.min_change)
+            yield Curve(axis, metric.key, metric.label, metric.unit, medians, worst, flat)
 
 
 def table(report: Report) -> str:
     """Format a text table with one line per point and the worst ratios of each axis."""
-    head = ("axis", "size", *(f"{aspect.says} ({aspect.unit})" for aspect in ASPECTS))
+    head = ("axis", "size", *(f"{metric.label} ({metric.unit})" for metric in METRICS))
     rows = [head]
     for axis in AXES:
         curves = [curve for curve in report.curves if curve.axis == axis]
-        for place, n in enumerate(curves[0].medians if curves else ()):
-            name = "" if place else AXES[axis]
+        for index, n in enumerate(curves[0].medians if curves else ()):
+            name = "" if index else AXES[axis]
             rows.append((name, f"{n:,}", *(_number(curve.medians[n]) for curve in curves)))
         if curves:
             rows.append(("", "worst", *(f"{curve.worst:.2f} ×{'' if curve.flat else ' NOT FLAT'}" for curve in curves)))
-    widths = [max(len(row[place]) for row in rows) for place in range(len(head))]
+    widths = [max(len(row[index]) for row in rows) for index in range(len(head))]
     lines = ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows]
     flat = sum(curve.flat for curve in report.curves)
     lines.append(
@@ -188,12 +191,12 @@ def table(report: Report) -> str:
     return "\n".join(lines)
 
 
-def drawn(report: Report) -> str:
+def render_charts(report: Report) -> str:
     """Render one row of charts per axis."""
     rows = [
         [
             Chart(
-                f"{curve.says}, {curve.unit}",
+                f"{curve.label}, {curve.unit}",
                 curve.unit,
                 list(curve.medians.items()),
                 "flat" if curve.flat else "grows",
@@ -212,48 +215,50 @@ def drawn(report: Report) -> str:
         f"{report.machine.processor}, commit {report.machine.commit[:10]}"
     )
     title = f"Cost per task by backlog, lanes, tenants and handlers, on {report.ledger}"
-    return picture(title, about, [row for row in rows if row])
+    return render_svg(title, about, [row for row in rows if row])
 
 
-def _measure(points: list[Point], told: argparse.Namespace, folder: Path, servers: Servers) -> Disk:
+def _measure(points: list[Point], options: argparse.Namespace, folder: Path, servers: Servers) -> Disk:
     """Create all ledgers, then run the workload on each of them in interleaved rounds."""
-    place = folder
+    sync_folder = folder
     most = max(int(point.size["waiting"]) for point in points)
     free = shutil.disk_usage(folder).free
-    if free < most * BYTES_A_ROW:
-        raise Failed(f"{most:,} waiting rows need {most * BYTES_A_ROW / (1 << 30):.1f} GiB in {folder}; use --folder")
+    if free < most * BYTES_PER_ROW:
+        raise BenchmarkFailed(
+            f"{most:,} waiting rows need {most * BYTES_PER_ROW / (1 << 30):.1f} GiB in {folder}; use --folder"
+        )
     for point in points:
-        if told.ledger == "postgres":
+        if options.ledger == "postgres":
             server = servers.postgres()
-            point.url, place = server[0], Path(server[1])
+            point.url, sync_folder = server[0], Path(server[1])
         begun = time.monotonic()
-        _stage(point, told, folder, "make", 0)
-        _say(f"created {_name(point)} in {time.monotonic() - begun:.1f} s")
+        _stage(point, options, folder, "make", 0)
+        _log(f"created {_name(point)} in {time.monotonic() - begun:.1f} s")
     times_ms: list[float] = []
-    for number in range(told.runs):
-        times_ms += sync_times_ms(place)
+    for number in range(options.runs):
+        times_ms += sync_times_ms(sync_folder)
         for point in points:
             begun = time.monotonic()
-            for key, values in _stage(point, told, folder, "workload", number).items():
+            for key, values in _stage(point, options, folder, "workload", number).items():
                 point.runs.setdefault(key, []).extend(values)
-            shown = ", ".join(f"{point.runs[each.key][-1]:,.4g} {each.unit}" for each in ASPECTS)
-            _say(f"{number + 1}/{told.runs} {_name(point)}: {shown} ({time.monotonic() - begun:.1f} s)")
+            shown = ", ".join(f"{point.runs[each.key][-1]:,.4g} {each.unit}" for each in METRICS)
+            _log(f"{number + 1}/{options.runs} {_name(point)}: {shown} ({time.monotonic() - begun:.1f} s)")
     return disk(times_ms)
 
 
-def _stage(point: Point, told: argparse.Namespace, folder: Path, stage: str, number: int) -> Values:
+def _stage(point: Point, options: argparse.Namespace, folder: Path, stage: str, number: int) -> Values:
     name = f"{point.axis or 'first'}-{point.n}"
     size = {**point.size, "stage": stage, "name": name, "run": number}
-    given = Given("growth", str(folder), size, str(folder / "answer.json"), told.runs, probed=False, url=point.url)
-    return fresh(given, timeout_s=MAKE_TIMEOUT_S if stage == "make" else TIMEOUT_S).values
+    job = Job("growth", str(folder), size, str(folder / "result.json"), options.runs, probe_disk=False, url=point.url)
+    return run_in_subprocess(job, timeout_s=MAKE_TIMEOUT_S if stage == "make" else TIMEOUT_S).values
 
 
 def _name(point: Point) -> str:
     return f"{point.n:,} {AXES[point.axis]}" if point.axis else f"{int(point.size['waiting']):,} waiting tasks"
 
 
-def _say(words: str) -> None:
-    print(f"  {words}", file=sys.stderr, flush=True)
+def _log(message: str) -> None:
+    print(f"  {message}", file=sys.stderr, flush=True)
 
 
 def _number(value: float) -> str:

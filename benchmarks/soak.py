@@ -18,36 +18,36 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from benchmarks.curves import Chart, picture
 from benchmarks.gauges import LedgerGauge, PostgresGauge, Readings, SqliteGauge, of_process
-from benchmarks.machine import ROOT, Machine, Watching, machine
-from benchmarks.processes import Failed
-from benchmarks.servers import Servers
-from benchmarks.soak_load import Line, Told
-from benchmarks.steady import Quantity, Trend, trend
-from benchmarks.table import print_machine
+from benchmarks.harness.line_chart import Chart, render_svg
+from benchmarks.harness.machine import ROOT, CpuMonitor, Machine, machine
+from benchmarks.harness.processes import BenchmarkFailed
+from benchmarks.harness.servers import Servers
+from benchmarks.report import print_machine
+from benchmarks.soak_load import LoadConfig, Progress
+from benchmarks.trend import Quantity, Trend, trend
 
 RESULTS: Final = ROOT / "benchmarks" / "results"
 RETENTION_S: Final = 30.0
 SAMPLES: Final = 360
-LEAST_EVERY_S: Final = 2.0
+MIN_INTERVAL_S: Final = 2.0
 END_S: Final = 60.0
-ACROSS: Final = 4
+CHARTS_PER_ROW: Final = 4
 # docs/how-to/measure.md explains the tolerances.
 QUANTITIES: Final = (
-    Quantity("rss_mib", "process memory", "MiB", share=0.03, least=3.0),
-    Quantity("descriptors", "open descriptors", "", least=2.0),
-    Quantity("threads", "threads", "", least=2.0),
-    Quantity("wal_mib", "write-ahead log", "MiB", share=0.1, least=2.0),
-    Quantity("ledger_mib", "ledger file", "MiB", share=0.05, least=2.0),
-    Quantity("dead_tuples", "dead tuples", "", share=0.25, least=2_000.0),
-    Quantity("tables_mib", "tables and indexes", "MiB", share=0.05, least=2.0),
-    Quantity("connections", "server connections", "", least=2.0),
+    Quantity("rss_mib", "process memory", "MiB", share=0.03, min_change=3.0),
+    Quantity("descriptors", "open descriptors", "", min_change=2.0),
+    Quantity("threads", "threads", "", min_change=2.0),
+    Quantity("wal_mib", "write-ahead log", "MiB", share=0.1, min_change=2.0),
+    Quantity("ledger_mib", "ledger file", "MiB", share=0.05, min_change=2.0),
+    Quantity("dead_tuples", "dead tuples", "", share=0.25, min_change=2_000.0),
+    Quantity("tables_mib", "tables and indexes", "MiB", share=0.05, min_change=2.0),
+    Quantity("connections", "server connections", "", min_change=2.0),
     Quantity("cpu_us", "CPU time per task", "µs", share=0.15),
-    Quantity("p50_ms", "round trip, p50", "ms", share=0.5, least=1.0),
-    Quantity("p99_ms", "round trip, p99", "ms", share=1.0, least=10.0),
-    Quantity("per_s", "tasks finished per second", "/s", share=0.1, falls=True),
-    Quantity("others_cores", "background load in cores", "", judged=False),
+    Quantity("p50_ms", "round trip, p50", "ms", share=0.5, min_change=1.0),
+    Quantity("p99_ms", "round trip, p99", "ms", share=1.0, min_change=10.0),
+    Quantity("per_s", "tasks finished per second", "/s", share=0.1, higher_is_better=True),
+    Quantity("background_cores", "background load in cores", "", checked=False),
 )
 
 
@@ -72,7 +72,7 @@ class Report(msgspec.Struct):
     samples: list[Sample]
 
 
-class Watched(NamedTuple):
+class SoakResult(NamedTuple):
     """The samples of a soak test, the finished tasks by kind, and the number of pruned rows."""
 
     samples: list[Sample]
@@ -82,59 +82,59 @@ class Watched(NamedTuple):
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the soak test. Return 0 if nothing grows, 1 if something does, and 2 if the measurement failed."""
-    told = _options(arguments)
+    options = _options(arguments)
     # Exit normally on SIGTERM, so that the ledger and the server are removed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    seconds = told.seconds or told.minutes * 60
+    seconds = options.seconds or options.minutes * 60
     began = datetime.now(UTC)
-    told.results.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(prefix="soak-", dir=told.results) as folder, Servers() as servers:
+    options.results.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(prefix="soak-", dir=options.results) as folder, Servers() as servers:
         found = machine(Path(folder))
         print_machine(found)
         try:
-            with _ledger(told.ledger, Path(folder), servers) as (url, gauge):
-                load = Told(url, seconds, told.every or max(LEAST_EVERY_S, seconds / SAMPLES), RETENTION_S)
-                watched = watch(load, gauge, Path(folder))
-        except Failed as error:
+            with _ledger(options.ledger, Path(folder), servers) as (url, gauge):
+                load = LoadConfig(url, seconds, options.every or max(MIN_INTERVAL_S, seconds / SAMPLES), RETENTION_S)
+                result = watch(load, gauge, Path(folder))
+        except BenchmarkFailed as error:
             print(f"the soak test failed: {error}", file=sys.stderr)
             return 2
-    trends = compare(watched.samples)
+    trends = compare(result.samples)
     report = Report(
-        found, began.isoformat(), told.ledger, seconds, RETENTION_S, watched.ended, watched.pruned, trends, []
+        found, began.isoformat(), options.ledger, seconds, RETENTION_S, result.ended, result.pruned, trends, []
     )
-    report.samples = watched.samples
+    report.samples = result.samples
     print(f"\n{table(report)}")
-    path = told.results / f"soak-{told.ledger}.json"
+    path = options.results / f"soak-{options.ledger}.json"
     path.write_bytes(msgspec.json.format(msgspec.json.encode(report), indent=1))
-    path.with_suffix(".svg").write_text(drawn(report), encoding="utf-8")
+    path.with_suffix(".svg").write_text(render_charts(report), encoding="utf-8")
     print(f"\n{path}\n{path.with_suffix('.svg')}")
     return int(any(each.verdict == "grows" for each in trends))
 
 
-def watch(load: Told, gauge: LedgerGauge, folder: Path) -> Watched:
+def watch(load: LoadConfig, gauge: LedgerGauge, folder: Path) -> SoakResult:
     """Run the load in a subprocess and sample its resource usage at each progress line.
 
     Raises:
         BenchmarkFailed: the load failed, or the run was too short.
     """
     samples: list[Sample] = []
-    before: tuple[Line, Readings] | None = None
-    line = Line(0.0, {})
+    before: tuple[Progress, Readings] | None = None
+    line = Progress(0.0, {})
     with _running(load, folder) as (process, lines):
-        others = Watching()
+        background = CpuMonitor()
         for text in lines:
-            line = msgspec.json.decode(text, type=Line)
+            line = msgspec.json.decode(text, type=Progress)
             if before is not None and line.at_s - before[0].at_s < load.every_s / 2:
                 # The final line can follow the previous one closely; so short an interval gives no useful rate.
                 continue
             values = {**of_process(process.pid), **gauge.read()}
             if before is not None:
-                samples.append(Sample(line.at_s, _between(*before, line, values, others)))
+                samples.append(Sample(line.at_s, _between(*before, line, values, background)))
                 print(_progress(samples[-1], load), file=sys.stderr, flush=True)
-            before, others = (line, values), Watching()
+            before, background = (line, values), CpuMonitor()
     if not samples:
-        raise Failed("the run was too short for two samples; increase its duration")
-    return Watched(samples, line.ended, line.pruned)
+        raise BenchmarkFailed("the run was too short for two samples; increase its duration")
+    return SoakResult(samples, line.ended, line.pruned)
 
 
 def compare(samples: Sequence[Sample]) -> list[Trend]:
@@ -151,7 +151,7 @@ def table(report: Report) -> str:
     """Format the trends as a text table."""
     head = ("quantity", "middle third", "last third", "change per hour", "allowed", "noise", "verdict")
     rows = [head, *(_cells(each) for each in report.trends)]
-    widths = [max(len(row[place]) for row in rows) for place in range(len(head))]
+    widths = [max(len(row[index]) for row in rows) for index in range(len(head))]
     lines = ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows]
     ended = ", ".join(f"{count:,} {kind}" for kind, count in report.ended.items() if count)
     total = sum(report.ended.values())
@@ -160,11 +160,11 @@ def table(report: Report) -> str:
     return "\n".join(lines)
 
 
-def drawn(report: Report) -> str:
+def render_charts(report: Report) -> str:
     """Render each quantity over time."""
     charts = [
         Chart(
-            each.says,
+            each.label,
             each.unit,
             [(sample.at_s / 60, sample.values[each.key]) for sample in report.samples if each.key in sample.values],
             each.verdict,
@@ -173,10 +173,10 @@ def drawn(report: Report) -> str:
         )
         for each in report.trends
     ]
-    rows = [charts[place : place + ACROSS] for place in range(0, len(charts), ACROSS)]
+    rows = [charts[index : index + CHARTS_PER_ROW] for index in range(0, len(charts), CHARTS_PER_ROW)]
     title = f"A steady mixed load for {report.seconds / 60:,.3g} minutes on {report.ledger}"
     about = f"middle third → last third; {report.machine.processor}, commit {report.machine.commit[:10]}"
-    return picture(title, about, rows)
+    return render_svg(title, about, rows)
 
 
 @contextmanager
@@ -190,13 +190,13 @@ def _ledger(kind: str, folder: Path, servers: Servers) -> Iterator[tuple[str, Le
 
 
 @contextmanager
-def _running(load: Told, folder: Path) -> Iterator[tuple[subprocess.Popen[str], Iterator[str]]]:
+def _running(load: LoadConfig, folder: Path) -> Iterator[tuple[subprocess.Popen[str], Iterator[str]]]:
     """Start the load process and yield it with its output lines. Raise if it exits with an error."""
     command = [sys.executable, "-m", "benchmarks.soak_load", msgspec.json.encode(load).decode()]
     environment = os.environ | {"PYTHONPATH": os.pathsep.join([str(ROOT / "src"), str(ROOT)])}
-    said = folder / "stderr.log"
+    log = folder / "stderr.log"
     with (
-        said.open("w+", encoding="utf-8") as errors,
+        log.open("w+", encoding="utf-8") as errors,
         subprocess.Popen(
             command,
             cwd=folder,
@@ -212,14 +212,14 @@ def _running(load: Told, folder: Path) -> Iterator[tuple[subprocess.Popen[str], 
             yield process, iter(process.stdout.readline, "")
             code = process.wait(END_S)
         except (OSError, subprocess.TimeoutExpired) as error:
-            raise Failed(f"{error}\n{said.read_text(encoding='utf-8')[-2000:]}") from error
+            raise BenchmarkFailed(f"{error}\n{log.read_text(encoding='utf-8')[-2000:]}") from error
         finally:
             process.kill()
         if code:
-            raise Failed(f"the load exited with status {code}:\n{said.read_text(encoding='utf-8')[-2000:]}")
+            raise BenchmarkFailed(f"the load exited with status {code}:\n{log.read_text(encoding='utf-8')[-2000:]}")
 
 
-def _between(before: Line, then: Readings, line: Line, now: Readings, others: Watching) -> Readings:
+def _between(before: Progress, then: Readings, line: Progress, now: Readings, background: CpuMonitor) -> Readings:
     """Combine the current readings with the rates since the previous sample."""
     values = dict(now)
     ended = sum(line.ended.values()) - sum(before.ended.values())
@@ -229,19 +229,19 @@ def _between(before: Line, then: Readings, line: Line, now: Readings, others: Wa
         values["cpu_us"] = used_s * 1e6 / ended
     if line.p50_ms is not None and line.p99_ms is not None:
         values["p50_ms"], values["p99_ms"] = line.p50_ms, line.p99_ms
-    cores = others.others_cores()
+    cores = background.background_cores()
     if cores is not None:
         # The load process is still running, so its CPU time was counted as background load.
-        values["others_cores"] = max(0.0, cores - used_s / others.wall_s())
+        values["background_cores"] = max(0.0, cores - used_s / background.wall_s())
     return values
 
 
-def _progress(sample: Sample, load: Told) -> str:
+def _progress(sample: Sample, load: LoadConfig) -> str:
     values = sample.values
     parts = [
-        f"{values[each.key]:,.4g} {each.unit} {each.says}".replace("  ", " ")
+        f"{values[each.key]:,.4g} {each.unit} {each.label}".replace("  ", " ")
         for each in QUANTITIES
-        if each.key in values and each.key not in {"cpu_us", "others_cores", "threads"}
+        if each.key in values and each.key not in {"cpu_us", "background_cores", "threads"}
     ]
     return f"  {sample.at_s:,.0f}/{load.seconds:,.0f} s: {', '.join(parts)}"
 
@@ -249,7 +249,7 @@ def _progress(sample: Sample, load: Told) -> str:
 def _cells(each: Trend) -> tuple[str, ...]:
     unit = f" {each.unit}" if each.unit else ""
     return (
-        each.says,
+        each.label,
         f"{each.middle:,.4g}{unit}",
         f"{each.last:,.4g}{unit}",
         f"{each.per_hour:+,.3g}{unit}",

@@ -20,7 +20,7 @@ if __name__ == "__main__":
     # Python puts the script's directory on the path; the imports below need the repository root.
     sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from benchmarks.loops import FACTORIES, run
+from benchmarks.harness.loops import FACTORIES, run
 from wsaios import Scheduler
 from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.local.tracker import Tracker
@@ -90,11 +90,11 @@ async def _noop(i: int) -> int:
     return i
 
 
-async def _play(scheduler: Scheduler, n: int, callers: int) -> None:
-    turns = iter(range(n))
+async def _run_workload(scheduler: Scheduler, n: int, callers: int) -> None:
+    numbers = iter(range(n))
 
     async def call() -> None:
-        for i in turns:
+        for i in numbers:
             await (await scheduler.submit("noop", {"i": i})).result()
 
     await asyncio.gather(*(call() for _ in range(callers)))
@@ -104,10 +104,10 @@ async def _measured(url: str, n: int, callers: int, watch: Stopwatch) -> tuple[f
     """Return the wall time, this thread's CPU time and the process's CPU time, in seconds."""
     async with Scheduler(url) as scheduler:
         scheduler.add_handler("noop", _noop)
-        await _play(scheduler, min(n, 2000), callers)
+        await _run_workload(scheduler, min(n, 2000), callers)
         watch.clear()
         began = (time.perf_counter(), time.thread_time(), time.process_time())
-        await _play(scheduler, n, callers)
+        await _run_workload(scheduler, n, callers)
         ended = (time.perf_counter(), time.thread_time(), time.process_time())
     wall_s, thread_s, process_s = (after - before for before, after in zip(began, ended, strict=True))
     return wall_s, thread_s, process_s

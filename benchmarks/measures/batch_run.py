@@ -6,8 +6,8 @@ import time
 from pathlib import Path
 from typing import Final
 
-from benchmarks.figures import Values
-from benchmarks.processes import Given
+from benchmarks.harness.figures import Values
+from benchmarks.harness.processes import Job
 
 _HANDLERS: Final = """
 async def coroutine(text: str) -> str:
@@ -19,15 +19,15 @@ def thread(text: str) -> str:
 """
 
 
-def measure(given: Given) -> Values:
+def measure(job: Job) -> Values:
     """Run `n` rows through the given kind of `handler` and check the number of results."""
-    folder, n = Path(given.folder), given.number("n")
+    folder, n = Path(job.folder), job.number("n")
     (folder / "work.py").write_text(_HANDLERS, encoding="utf-8")
     with (folder / "rows.csv").open("w", encoding="utf-8") as file:
         file.write("text\n")
         file.writelines(f"row {number}\n" for number in range(n))
-    command = [sys.executable, "-m", "wsaios", "batch", "run", "rows.csv", "--handler", f"work:{given.word('handler')}"]
-    command += ["--map", "text=text", "--out", "results.jsonl", "--ledger", given.ledger(), "--quiet"]
+    command = [sys.executable, "-m", "wsaios", "batch", "run", "rows.csv", "--handler", f"work:{job.string('handler')}"]
+    command += ["--map", "text=text", "--out", "results.jsonl", "--ledger", job.ledger(), "--quiet"]
     begun = time.perf_counter()
     done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     wall_s = time.perf_counter() - begun

@@ -6,10 +6,10 @@ from typing import Final
 
 import msgspec
 
-from benchmarks.figures import MS, Values, percentile
-from benchmarks.loops import run
+from benchmarks.harness.figures import MS, Values, percentile
+from benchmarks.harness.loops import run
+from benchmarks.harness.processes import Job, run_in_subprocess
 from benchmarks.measures.throughput import noop
-from benchmarks.processes import Given, fresh
 from wsaios import Scheduler
 
 LANE: Final = "lane:default"
@@ -17,19 +17,19 @@ TIMEOUT_S: Final = 1_200.0
 WARM_UP: Final = 20
 
 
-def measure(given: Given) -> Values:
+def measure(job: Job) -> Values:
     """Create `rows` blocked tasks, half behind a concurrency key and half in a paused batch; measure `runs` times."""
-    if "stage" in given.size:
-        return run({"make": _make, "start": _start}[given.word("stage")](given), "asyncio")
-    _stage(given, "make")
-    found = [_stage(given, "start") for _ in range(given.runs)]
+    if "stage" in job.size:
+        return run({"make": _make, "start": _start}[job.string("stage")](job), "asyncio")
+    _stage(job, "make")
+    found = [_stage(job, "start") for _ in range(job.runs)]
     return {key: [values[key][0] for values in found] for key in found[0]}
 
 
-def _stage(given: Given, stage: str) -> Values:
-    size = {**given.size, "stage": stage}
-    told = msgspec.structs.replace(given, size=size, answer=f"{given.folder}/stage.json", probed=False)
-    return fresh(told, timeout_s=TIMEOUT_S).values
+def _stage(job: Job, stage: str) -> Values:
+    size = {**job.size, "stage": stage}
+    stage_job = msgspec.structs.replace(job, size=size, result_path=f"{job.folder}/stage.json", probe_disk=False)
+    return run_in_subprocess(stage_job, timeout_s=TIMEOUT_S).values
 
 
 async def _hold(i: int) -> int:
@@ -37,9 +37,9 @@ async def _hold(i: int) -> int:
     return i
 
 
-async def _make(given: Given) -> Values:
-    half = given.number("rows") // 2
-    async with Scheduler(given.ledger()) as scheduler:
+async def _make(job: Job) -> Values:
+    half = job.number("rows") // 2
+    async with Scheduler(job.ledger()) as scheduler:
         scheduler.add_handler("noop", noop)
         scheduler.add_handler("hold", _hold)
         await scheduler.pause(LANE)
@@ -50,7 +50,7 @@ async def _make(given: Given) -> Values:
     return {}
 
 
-async def _start(given: Given) -> Values:
+async def _start(job: Job) -> Values:
     """Time `rounds` tasks of another tenant, at the lowest priority so that every blocked task sorts ahead of them."""
     begun: dict[int, float] = {}
     held = asyncio.Event()
@@ -64,16 +64,16 @@ async def _start(given: Given) -> Values:
         return i
 
     times_ms = []
-    async with Scheduler(given.ledger(), grace_s=0.2) as scheduler:
+    async with Scheduler(job.ledger(), grace_s=0.2) as scheduler:
         for name, handler in (("noop", noop), ("hold", hold), ("mark", mark)):
             scheduler.add_handler(name, handler)
         await scheduler.resume(LANE)
         await held.wait()
         await scheduler.flush()
-        for number in range(WARM_UP + given.number("rounds")):
-            asked = time.perf_counter()
+        for number in range(WARM_UP + job.number("rounds")):
+            submitted = time.perf_counter()
             task = await scheduler.submit("mark", {"i": number}, tenant="other", priority=-100)
             await task.result(timeout_s=60)
-            times_ms.append((begun[number] - asked) * MS)
+            times_ms.append((begun[number] - submitted) * MS)
     del times_ms[:WARM_UP]
     return {"p50_ms": [percentile(times_ms, 50)], "p99_ms": [percentile(times_ms, 99)], "max_ms": [max(times_ms)]}

@@ -6,9 +6,9 @@ from typing import Any
 import msgspec
 import yaml
 
-from benchmarks.figures import Values
-from benchmarks.machine import own_s
-from benchmarks.processes import Given
+from benchmarks.harness.figures import Values
+from benchmarks.harness.machine import own_cpu_s
+from benchmarks.harness.processes import Job
 from wsaios.expressions import Cel
 from wsaios.planning.workflow.check import check_text
 from wsaios.planning.workflow.plan import plan_of
@@ -17,19 +17,19 @@ _SPREAD = 50
 _PARTS = 4
 
 
-def measure(given: Given) -> Values:
+def measure(job: Job) -> Values:
     """Time a definition of `steps` steps. Each depends on up to two of the previous 50; every tenth is conditional.
 
     `growth` is the full time divided by four times the time for a quarter of the steps, so 1 means linear. A warm-up
     loads the libraries first.
     """
-    form, n = given.word("form"), given.number("steps")
+    form, n = job.string("form"), job.number("steps")
     _time(_text(100, form), form)
     quarter_s, _ = _time(_text(n // _PARTS, form), form)
     text = _text(n, form)
-    used_s = own_s()
+    used_s = own_cpu_s()
     check_s, content = _time(text, form)
-    used_s = own_s() - used_s
+    used_s = own_cpu_s() - used_s
     begun = time.perf_counter()
     plan_of(content)
     load_s = time.perf_counter() - begun

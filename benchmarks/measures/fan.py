@@ -4,30 +4,30 @@ import asyncio
 import time
 from typing import Final
 
-from benchmarks.figures import MS, Values, percentile
-from benchmarks.loops import run
-from benchmarks.processes import Given
+from benchmarks.harness.figures import MS, Values, percentile
+from benchmarks.harness.loops import run
+from benchmarks.harness.processes import Job
 from wsaios import Scheduler
 
 WARM_UP: Final = 5
 LANE: Final = "lane:default"
 
 
-def measure(given: Given) -> Values:
+def measure(job: Job) -> Values:
     """Time `rounds` graphs of 1 → `width` → 1 tasks on `loop`, after a warm-up."""
-    return run(_measured(given), given.word("loop"))
+    return run(_measured(job), job.string("loop"))
 
 
-async def _measured(given: Given) -> Values:
+async def _measured(job: Job) -> Values:
     begun: dict[int, float] = {}
 
     async def step(number: int) -> int:
         begun.setdefault(number, time.perf_counter())
         return number
 
-    async with Scheduler(given.ledger()) as scheduler:
+    async with Scheduler(job.ledger()) as scheduler:
         scheduler.add_handler("step", step)
-        count, width = WARM_UP + given.number("rounds"), given.number("width")
+        count, width = WARM_UP + job.number("rounds"), job.number("width")
         times_ms = [await _round(scheduler, number, width, begun) for number in range(count)]
     del times_ms[:WARM_UP]
     return {"p50_ms": [percentile(times_ms, 50)], "p99_ms": [percentile(times_ms, 99)]}

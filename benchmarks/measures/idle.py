@@ -3,25 +3,25 @@
 import time
 from typing import Final
 
-from benchmarks.figures import MS, Values, percentile
-from benchmarks.loops import run
+from benchmarks.harness.figures import MS, Values, percentile
+from benchmarks.harness.loops import run
+from benchmarks.harness.processes import Job
 from benchmarks.measures.throughput import noop
-from benchmarks.processes import Given
 from wsaios import Scheduler
 
 WARM_UP: Final = 200
 
 
-def measure(given: Given) -> Values:
+def measure(job: Job) -> Values:
     """Time `rounds` round trips on `loop`, after a warm-up."""
-    return run(_measured(given), given.word("loop"))
+    return run(_measured(job), job.string("loop"))
 
 
-async def _measured(given: Given) -> Values:
+async def _measured(job: Job) -> Values:
     times_ms, submits_ms = [], []
-    async with Scheduler(given.ledger()) as scheduler:
+    async with Scheduler(job.ledger()) as scheduler:
         scheduler.add_handler("noop", noop)
-        for number in range(WARM_UP + given.number("rounds")):
+        for number in range(WARM_UP + job.number("rounds")):
             begun = time.perf_counter()
             task = await scheduler.submit("noop", {"i": number})
             submitted = time.perf_counter()

@@ -4,8 +4,8 @@ import random
 import time
 from typing import Final
 
-from benchmarks.figures import Values
-from benchmarks.processes import Given
+from benchmarks.harness.figures import Values
+from benchmarks.harness.processes import Job
 from wsaios.components.executor.executor import Executor
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.states import State
@@ -17,32 +17,32 @@ _START_US: Final = 1_800_000_000_000_000
 _SPREAD: Final = 10
 
 
-def measure(given: Given) -> Values:
+def measure(job: Job) -> Values:
     """Enqueue and dequeue 16 tasks `rounds` times, at `depth`, over `shards` shards. `priorities` 1 mixes priorities.
 
     Dequeued records are reused as new tasks, so the loop allocates none and each is newer than those in the queue.
     """
-    n_shards, depth, rounds = given.number("shards"), given.number("depth"), given.number("rounds")
+    n_shards, depth, rounds = job.number("shards"), job.number("depth"), job.number("rounds")
     executor = Executor(Ordering())
     executor.lane(LaneSpec(LANE, BATCH))
     executor.handler(HandlerSpec("noop", LANE))
     shards = [Shard(number, "", f"tenant-{number}", "noop", 0, "") for number in range(1, n_shards + 1)]
     rng = random.Random(16)
-    spread = _SPREAD if given.number("priorities") else 0
-    standing = -(-depth // BATCH)
-    for place in range(standing):
-        _push(executor, shards[place % n_shards], _made(spread, rng), place * BATCH)
+    spread = _SPREAD if job.number("priorities") else 0
+    queued = -(-depth // BATCH)
+    for index in range(queued):
+        _push(executor, shards[index % n_shards], _made(spread, rng), index * BATCH)
     executor.touched()
     tasks = _made(spread, rng)
     used_s, begun = time.process_time(), time.perf_counter()
-    for place in range(standing, standing + rounds):
-        _push(executor, shards[place % n_shards], tasks, place * BATCH)
-        tasks = _take(executor, _START_US + place * BATCH)
+    for index in range(queued, queued + rounds):
+        _push(executor, shards[index % n_shards], tasks, index * BATCH)
+        tasks = _take(executor, _START_US + index * BATCH)
         executor.touched()
     wall_s, used_s = time.perf_counter() - begun, time.process_time() - used_s
     left = sum(window.ready(depth + BATCH) for window in executor.windows.values())
-    if left != standing * BATCH:
-        raise AssertionError(f"the queue depth changed from {standing * BATCH} to {left}")
+    if left != queued * BATCH:
+        raise AssertionError(f"the queue depth changed from {queued * BATCH} to {left}")
     operations = rounds * BATCH * 2
     return {"per_s": [operations / wall_s], "cpu_us": [used_s * 1e6 / operations]}
 
@@ -55,11 +55,11 @@ def _made(spread: int, rng: random.Random) -> list[Task]:
 
 def _push(executor: Executor, shard: Shard, tasks: list[Task], first: int) -> None:
     """Enqueue tasks as admission does: assign an id, a time and a sort key, then offer each to the executor."""
-    place, offer = executor.place, executor.offer
+    sort_key, offer = executor.place, executor.offer
     for number, task in enumerate(tasks, first):
         body = task.body
         body.accepted_us = _START_US + number
-        task.id, task.key = number + 1, place(shard, body, body.accepted_us)
+        task.id, task.key = number + 1, sort_key(shard, body, body.accepted_us)
         offer(task, shard)
 
 

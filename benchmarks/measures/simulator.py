@@ -7,13 +7,13 @@ import time
 from pathlib import Path
 from random import Random
 
-from benchmarks.figures import Values
-from benchmarks.processes import Given
+from benchmarks.harness.figures import Values
+from benchmarks.harness.processes import Job
 
 
-def measure(given: Given) -> Values:
+def measure(job: Job) -> Values:
     """Simulate `n` requests of two priorities on 16 slots, with exponential gaps (1 ms) and service times (15 ms)."""
-    trace, n, rng, at_s = Path(given.folder) / "trace.csv", given.number("n"), Random(1), 0.0
+    trace, n, rng, at_s = Path(job.folder) / "trace.csv", job.number("n"), Random(1), 0.0
     with trace.open("w", encoding="utf-8") as file:
         file.write("arrival,service,priority\n")
         for _ in range(n):

@@ -4,9 +4,9 @@ import asyncio
 import time
 from typing import Final
 
-from benchmarks.figures import MS, Values, percentile
-from benchmarks.loops import run
-from benchmarks.processes import Given
+from benchmarks.harness.figures import MS, Values, percentile
+from benchmarks.harness.loops import run
+from benchmarks.harness.processes import Job
 from wsaios import Scheduler
 
 WARM_UP_S: Final = 1.0
@@ -25,7 +25,7 @@ class Load:
         self.begun_s: dict[int, float] = {}
         self.begun_at_us: dict[int, int] = {}
         self.asleep = 0
-        self._over = asyncio.Event()
+        self._finished = asyncio.Event()
         self._left = 0
 
     async def sleeper(self, i: int) -> None:
@@ -37,7 +37,7 @@ class Load:
         self.asleep -= 1
         self._left -= 1
         if not self._left:
-            self._over.set()
+            self._finished.set()
 
     async def run(self, seconds: float) -> list[int]:
         """Submit for `seconds` and wait for the last task. Return the count of sleeping handlers at 0.1 s intervals."""
@@ -57,7 +57,7 @@ class Load:
                     asleep.append(self.asleep)
             await asyncio.sleep(max(0.0, begun + number / self._rate - time.perf_counter()))
         await asyncio.gather(*submits)
-        await self._over.wait()
+        await self._finished.wait()
         return asleep
 
     async def _submit(self, number: int) -> None:
@@ -65,17 +65,17 @@ class Load:
         self.ids[number] = task.id
 
 
-def measure(given: Given) -> Values:
+def measure(job: Job) -> Values:
     """Submit `rate` tasks per second for `seconds` on `loop`, with a sleep time that keeps `asleep` of them running."""
-    return run(_measured(given), given.word("loop"))
+    return run(_measured(job), job.string("loop"))
 
 
-async def _measured(given: Given) -> Values:
-    rate, asleep = given.number("rate"), given.number("asleep")
-    async with Scheduler(given.ledger(), lanes={"default": 4 * asleep}) as scheduler:
+async def _measured(job: Job) -> Values:
+    rate, asleep = job.number("rate"), job.number("asleep")
+    async with Scheduler(job.ledger(), lanes={"default": 4 * asleep}) as scheduler:
         load = Load(scheduler, rate, asleep / rate)
         scheduler.add_handler("sleeper", load.sleeper)
-        slept = await load.run(WARM_UP_S + given.number("seconds"))
+        slept = await load.run(WARM_UP_S + job.number("seconds"))
         numbers = sorted(load.ids)[int(WARM_UP_S * rate) :]
         due_ms = [(load.begun_s[number] - load.due_s[number]) * MS for number in numbers]
         ready_ms = [

@@ -5,10 +5,10 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from benchmarks.figures import Values
-from benchmarks.loops import run
-from benchmarks.machine import own_s
-from benchmarks.processes import Given
+from benchmarks.harness.figures import Values
+from benchmarks.harness.loops import run
+from benchmarks.harness.machine import own_cpu_s
+from benchmarks.harness.processes import Job
 from wsaios import Context, LaneSpec, Processes, Scheduler, Task
 
 WARM_UP: Final = 2_000
@@ -32,33 +32,33 @@ HANDLERS: Final[dict[str, Callable[[int], object]]] = {
 LANES: Final = {"coroutine": "default", "thread": "thread", "process": "process"}
 
 
-def measure(given: Given) -> Values:
+def measure(job: Job) -> Values:
     """Time `n` tasks of the kind `handler` on `loop`, submitted and awaited as `how` specifies.
 
     `slots` 0 keeps the lane's default. `busy` is the number of CPU-bound Python handlers that run in threads meanwhile.
     """
-    return run(_measured(given), given.word("loop"))
+    return run(_measured(job), job.string("loop"))
 
 
-async def _measured(given: Given) -> Values:
-    slots, handler, n = given.number("slots"), given.word("handler"), given.number("n")
+async def _measured(job: Job) -> Values:
+    slots, handler, n = job.number("slots"), job.string("handler"), job.number("n")
     lane = LANES[handler]
     lanes: dict[str, int | LaneSpec] = {lane: slots} if slots else {}
     if slots and handler == "process":
-        lanes[lane] = LaneSpec(lane, slots, "process", Processes(count=given.number("workers")))
-    async with Scheduler(given.ledger(), lanes=lanes) as scheduler:
+        lanes[lane] = LaneSpec(lane, slots, "process", Processes(count=job.number("workers")))
+    async with Scheduler(job.ledger(), lanes=lanes) as scheduler:
         scheduler.add_handler("noop", HANDLERS[handler], lane=lane)
-        submit_all = HOW[given.word("how")]
-        await submit_all(scheduler, WARM_UP, given)
-        busy = await _busy(scheduler, given)
-        used_s, begun = own_s(), time.perf_counter()
-        ended, submitted = await submit_all(scheduler, n, given)
+        submit_all = HOW[job.string("how")]
+        await submit_all(scheduler, WARM_UP, job)
+        busy = await _busy(scheduler, job)
+        used_s, begun = own_cpu_s(), time.perf_counter()
+        ended, submitted = await submit_all(scheduler, n, job)
         wall_s = time.perf_counter() - begun
         for task in busy:
             await task.cancel()
         if ended != n:
             raise AssertionError(f"{ended} of {n} tasks succeeded")
-        used_us = (own_s() - used_s) * 1e6 / n
+        used_us = (own_cpu_s() - used_s) * 1e6 / n
     values = {"per_s": [n / wall_s], "cpu_us": [used_us]}
     if submitted:
         values["submit_per_s"] = [n / (submitted - begun)]
@@ -74,16 +74,16 @@ def compute(context: Context) -> int:
     return rounds
 
 
-async def _busy(scheduler: Scheduler, given: Given) -> list[Task]:
+async def _busy(scheduler: Scheduler, job: Job) -> list[Task]:
     scheduler.add_handler("compute", compute, lane="thread")
-    tasks = [await scheduler.submit("compute") for _ in range(int(given.size.get("busy", 0)))]
+    tasks = [await scheduler.submit("compute") for _ in range(int(job.size.get("busy", 0)))]
     for task in tasks:
         while (await task.status()).state != "running":  # noqa: ASYNC110  # no event signals this state
             await asyncio.sleep(0.01)
     return tasks
 
 
-async def _as_completed(scheduler: Scheduler, n: int, _: Given) -> tuple[int, float]:
+async def _as_completed(scheduler: Scheduler, n: int, _: Job) -> tuple[int, float]:
     batch = await scheduler.submit_many("noop", ({"i": i} for i in range(n)))
     submitted = time.perf_counter()
     seen = 0
@@ -93,30 +93,30 @@ async def _as_completed(scheduler: Scheduler, n: int, _: Given) -> tuple[int, fl
     return min(seen, view.ended.get("succeeded", 0)), submitted
 
 
-async def _wait(scheduler: Scheduler, n: int, _: Given) -> tuple[int, float]:
+async def _wait(scheduler: Scheduler, n: int, _: Job) -> tuple[int, float]:
     batch = await scheduler.submit_many("noop", ({"i": i} for i in range(n)))
     submitted = time.perf_counter()
     view = await batch.wait()
     return view.ended.get("succeeded", 0), submitted
 
 
-async def _single(scheduler: Scheduler, n: int, given: Given) -> tuple[int, float]:
+async def _single(scheduler: Scheduler, n: int, job: Job) -> tuple[int, float]:
     """Run `callers` concurrent callers. Each awaits one task's result before it submits the next."""
     numbers = iter(range(n))
-    right = 0
+    correct = 0
 
     async def caller() -> None:
-        nonlocal right
+        nonlocal correct
         for number in numbers:
             task = await scheduler.submit("noop", {"i": number})
             result = await task.result()
-            right += result == number
+            correct += result == number
 
-    await asyncio.gather(*(caller() for _ in range(given.number("callers"))))
-    return right, 0.0
+    await asyncio.gather(*(caller() for _ in range(job.number("callers"))))
+    return correct, 0.0
 
 
-HOW: Final[dict[str, Callable[[Scheduler, int, Given], Awaitable[tuple[int, float]]]]] = {
+HOW: Final[dict[str, Callable[[Scheduler, int, Job], Awaitable[tuple[int, float]]]]] = {
     "as_completed": _as_completed,
     "wait": _wait,
     "single": _single,

@@ -6,11 +6,11 @@ import time
 from pathlib import Path
 from typing import Final
 
-from benchmarks.figures import MIB, Sample, Values
-from benchmarks.loops import run
-from benchmarks.machine import memory_bytes
+from benchmarks.harness.figures import MIB, Sample, Values
+from benchmarks.harness.loops import run
+from benchmarks.harness.machine import memory_bytes
+from benchmarks.harness.processes import Job, write_result
 from benchmarks.measures.throughput import noop
-from benchmarks.processes import Given, deliver
 from wsaios import Scheduler
 
 LANE: Final = "lane:default"
@@ -18,16 +18,16 @@ RUN: Final = 4_000
 GRACE_S: Final = 2.0
 
 
-def measure(given: Given) -> Values:
+def measure(job: Job) -> Values:
     """Run `stage` on the ledger called `name`."""
     stages = {"make": _make, "admit": _admit, "restart": _restart}
-    return run(stages[given.word("stage")](given), "asyncio")
+    return run(stages[job.string("stage")](job), "asyncio")
 
 
-async def _make(given: Given) -> Values:
+async def _make(job: Job) -> Values:
     """Submit one batch of `rows` tasks to a paused lane."""
-    rows = given.number("rows")
-    async with Scheduler(given.ledger(given.word("name"))) as scheduler:
+    rows = job.number("rows")
+    async with Scheduler(job.ledger(job.string("name"))) as scheduler:
         scheduler.add_handler("noop", noop)
         await scheduler.pause(LANE)
         begun = time.perf_counter()
@@ -38,18 +38,18 @@ async def _make(given: Given) -> Values:
     return {"wall_s": [wall_s], "peak_mib": [memory_bytes("VmHWM") / MIB]}
 
 
-async def _admit(given: Given) -> Values:
+async def _admit(job: Job) -> Values:
     """Resume the lane without registering the handler, so that the tasks keep waiting."""
-    async with Scheduler(given.ledger(given.word("name"))) as scheduler:
+    async with Scheduler(job.ledger(job.string("name"))) as scheduler:
         await scheduler.resume(LANE)
     return {}
 
 
-async def _restart(given: Given) -> Values:
+async def _restart(job: Job) -> Values:
     """Time `start` to the first handler call. Then run 4,000 tasks and read peak memory, or exit if ``killed``."""
-    name, kind = given.word("name"), given.word("kind")
+    name, kind = job.string("name"), job.string("kind")
     if kind == "cold":
-        _drop_from_page_cache(Path(given.folder), name)
+        _drop_from_page_cache(Path(job.folder), name)
     first: asyncio.Future[float] = asyncio.get_running_loop().create_future()
     enough = asyncio.Event()
     count = 0
@@ -63,16 +63,16 @@ async def _restart(given: Given) -> Values:
             enough.set()
         return i
 
-    scheduler = Scheduler(given.ledger(name), grace_s=GRACE_S)
+    scheduler = Scheduler(job.ledger(name), grace_s=GRACE_S)
     scheduler.add_handler("noop", counted)
     begun = time.perf_counter()
     await scheduler.start()
     start_s = await first - begun
     # All processes share the monotonic clock, so the parent's spawn time is comparable.
-    process_s = begun + start_s - time.perf_counter() + time.monotonic() - given.spawned_s
+    process_s = begun + start_s - time.perf_counter() + time.monotonic() - job.spawned_s
     values = {"start_s": [start_s], "process_s": [process_s]}
     if kind == "killed":
-        deliver(given, Sample(values))
+        write_result(job, Sample(values))
         os._exit(0)
     await enough.wait()
     values["peak_mib"] = [memory_bytes("VmHWM") / MIB]

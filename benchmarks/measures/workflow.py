@@ -3,23 +3,23 @@
 import time
 from typing import Final
 
-from benchmarks.figures import Values
-from benchmarks.loops import run
-from benchmarks.machine import own_s
-from benchmarks.processes import Given
+from benchmarks.harness.figures import Values
+from benchmarks.harness.loops import run
+from benchmarks.harness.machine import own_cpu_s
+from benchmarks.harness.processes import Job
 from wsaios import Scheduler, Workflow
 
 _WARM_UP: Final = 500
 
 
-def measure(given: Given) -> Values:
+def measure(job: Job) -> Values:
     """Time a run of `steps` steps in layers of `width`. Each step depends on two steps of the previous layer."""
-    return run(_measured(given), given.word("loop"))
+    return run(_measured(job), job.string("loop"))
 
 
-async def _measured(given: Given) -> Values:
-    n, width = given.number("steps"), given.number("width")
-    async with Scheduler(given.ledger()) as scheduler:
+async def _measured(job: Job) -> Values:
+    n, width = job.number("steps"), job.number("width")
+    async with Scheduler(job.ledger()) as scheduler:
 
         async def nothing() -> None:
             """Do nothing."""
@@ -39,10 +39,10 @@ async def _one(scheduler: Scheduler, n: int, width: int) -> tuple[float, float, 
         flow.step(f"s{number}", handler="nothing", depends_on=[f"s{each}" for each in sorted(before)])
     plan = flow.check()
     checked = time.perf_counter()
-    used_s = own_s()
+    used_s = own_cpu_s()
     started = await scheduler.run_workflow(plan)
     view = await started.wait()
     ended = time.perf_counter()
     if view.state != "succeeded":
         raise AssertionError(f"the run {view.state}: {view.failure}")
-    return checked - begun, ended - checked, own_s() - used_s
+    return checked - begun, ended - checked, own_cpu_s() - used_s

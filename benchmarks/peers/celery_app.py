@@ -6,11 +6,11 @@ from typing import Any
 from celery import Celery
 from celery.result import ResultSet
 
-from benchmarks.peers.line import TOLD, drive, facts
-from benchmarks.peers.redis_facts import durability
+from benchmarks.peers.protocol import CONFIG, describe, drive
+from benchmarks.peers.redis_durability import durability
 
-app = Celery("bench", broker=TOLD["url"], backend=TOLD["url"])
-app.conf.worker_prefetch_multiplier = TOLD.get("prefetch", 4)
+app = Celery("bench", broker=CONFIG["url"], backend=CONFIG["url"])
+app.conf.worker_prefetch_multiplier = CONFIG.get("prefetch", 4)
 app.conf.broker_connection_retry_on_startup = True
 
 
@@ -33,5 +33,5 @@ def collect(results: list[Any]) -> int:
 
 def main() -> None:
     """Run the benchmark and report the timings."""
-    said, survives = durability(TOLD["url"])
-    drive(submit, collect, facts("celery", version("celery"), said, survives=survives))
+    settings, survives = durability(CONFIG["url"])
+    drive(submit, collect, describe("celery", version("celery"), settings, survives=survives))

@@ -5,8 +5,8 @@ from importlib.metadata import version
 
 from dbos import DBOS
 
-from benchmarks.peers.line import TOLD, drive, facts
-from benchmarks.peers.postgres_facts import durability
+from benchmarks.peers.postgres_durability import durability
+from benchmarks.peers.protocol import CONFIG, describe, drive
 
 
 def _noop(i: int) -> int:
@@ -18,7 +18,7 @@ noop = DBOS.workflow()(_noop)
 
 def run(n: int) -> list[int]:
     """Call `n` workflows from the configured number of threads and return their results."""
-    with ThreadPoolExecutor(TOLD["callers"]) as threads:
+    with ThreadPoolExecutor(CONFIG["callers"]) as threads:
         return list(threads.map(noop, range(n)))
 
 
@@ -29,11 +29,11 @@ def collect(results: list[int]) -> int:
 
 def main() -> None:
     """Run the benchmark and report the timings."""
-    said, survives = durability(TOLD["url"])
-    url = TOLD["url"].replace("postgresql://", "postgresql+psycopg://")
+    settings, survives = durability(CONFIG["url"])
+    url = CONFIG["url"].replace("postgresql://", "postgresql+psycopg://")
     # By default SQLAlchemy pings the connection before each transaction.
     engine = {"pool_pre_ping": False}
     DBOS(config={"name": "bench", "system_database_url": url, "log_level": "ERROR", "db_engine_kwargs": engine})
     DBOS.launch()
-    drive(run, collect, facts("dbos", version("dbos"), said, survives=survives))
+    drive(run, collect, describe("dbos", version("dbos"), settings, survives=survives))
     DBOS.destroy()

@@ -8,12 +8,12 @@ from dramatiq.brokers.redis import RedisBroker
 from dramatiq.results import Results
 from dramatiq.results.backends import RedisBackend
 
-from benchmarks.peers.line import TOLD, drive, facts
-from benchmarks.peers.redis_facts import durability
+from benchmarks.peers.protocol import CONFIG, describe, drive
+from benchmarks.peers.redis_durability import durability
 
 TIMEOUT_MS = 120_000
-broker = RedisBroker(url=TOLD["url"])
-broker.add_middleware(Results(backend=RedisBackend(url=TOLD["url"])))
+broker = RedisBroker(url=CONFIG["url"])
+broker.add_middleware(Results(backend=RedisBackend(url=CONFIG["url"])))
 dramatiq.set_broker(broker)
 
 
@@ -36,5 +36,5 @@ def collect(messages: list[Any]) -> int:
 
 def main() -> None:
     """Run the benchmark and report the timings."""
-    said, survives = durability(TOLD["url"])
-    drive(submit, collect, facts("dramatiq", version("dramatiq"), said, survives=survives))
+    settings, survives = durability(CONFIG["url"])
+    drive(submit, collect, describe("dramatiq", version("dramatiq"), settings, survives=survives))

@@ -5,13 +5,13 @@ from typing import Any
 
 from huey import RedisHuey, SqliteHuey
 
-from benchmarks.peers import redis_facts
-from benchmarks.peers.line import TOLD, drive, facts
+from benchmarks.peers import redis_durability
+from benchmarks.peers.protocol import CONFIG, describe, drive
 
 # The maximum polling interval for a result. Huey's default starts at 50 ms and backs off to one second.
-LOOK_S = 0.01
-ON_REDIS = TOLD["url"].startswith("redis://")
-huey = RedisHuey("bench", url=TOLD["url"]) if ON_REDIS else SqliteHuey("bench", filename=TOLD["url"])
+POLL_S = 0.01
+ON_REDIS = CONFIG["url"].startswith("redis://")
+huey = RedisHuey("bench", url=CONFIG["url"]) if ON_REDIS else SqliteHuey("bench", filename=CONFIG["url"])
 
 
 def _noop(i: int) -> int:
@@ -28,13 +28,13 @@ def submit(n: int) -> list[Any]:
 
 def collect(handles: list[Any]) -> int:
     """Wait for the results in order and count the correct ones. Without `preserve`, Huey deletes a result on read."""
-    return sum(handle.get(blocking=True, preserve=True, max_delay=LOOK_S) == i for i, handle in enumerate(handles))
+    return sum(handle.get(blocking=True, preserve=True, max_delay=POLL_S) == i for i, handle in enumerate(handles))
 
 
 def durability() -> tuple[str, bool]:
     """Return the store's settings and whether acknowledged work survives a power cut."""
     if ON_REDIS:
-        return redis_facts.durability(TOLD["url"])
+        return redis_durability.durability(CONFIG["url"])
     connection = huey.storage.conn
     journal = connection.execute("pragma journal_mode").fetchone()[0]
     synchronous = connection.execute("pragma synchronous").fetchone()[0]
@@ -46,5 +46,5 @@ def durability() -> tuple[str, bool]:
 
 def main() -> None:
     """Run the benchmark and report the timings."""
-    said, survives = durability()
-    drive(submit, collect, facts("huey", version("huey"), said, survives=survives))
+    settings, survives = durability()
+    drive(submit, collect, describe("huey", version("huey"), settings, survives=survives))

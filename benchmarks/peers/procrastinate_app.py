@@ -8,8 +8,8 @@ import procrastinate
 from psycopg import AsyncConnection
 from psycopg_pool import AsyncConnectionPool
 
-from benchmarks.peers.line import TOLD, drive_async, facts
-from benchmarks.peers.postgres_facts import durability
+from benchmarks.peers.postgres_durability import durability
+from benchmarks.peers.protocol import CONFIG, describe, drive_async
 
 CHUNK = 1_000
 POLL_S = 0.05
@@ -19,9 +19,9 @@ SUCCEEDED = """\
 SELECT count(*) AS jobs FROM procrastinate_jobs WHERE id >= %(first)s AND status = 'succeeded'"""
 
 
-def pool(**told: Any) -> AsyncConnectionPool:
+def pool(**options: Any) -> AsyncConnectionPool:
     """Create a pool without Procrastinate's `check`, which pings the connection before each statement."""
-    return AsyncConnectionPool(**told | {"check": None})
+    return AsyncConnectionPool(**options | {"check": None})
 
 
 async def autocommit(connection: AsyncConnection[Any]) -> None:
@@ -31,7 +31,11 @@ async def autocommit(connection: AsyncConnection[Any]) -> None:
 
 app = procrastinate.App(
     connector=procrastinate.PsycopgConnector(
-        conninfo=TOLD["url"], min_size=TOLD["pool"], max_size=TOLD["pool"], pool_factory=pool, configure=autocommit
+        conninfo=CONFIG["url"],
+        min_size=CONFIG["pool"],
+        max_size=CONFIG["pool"],
+        pool_factory=pool,
+        configure=autocommit,
     )
 )
 
@@ -51,7 +55,7 @@ async def defer(n: int) -> list[int]:
     async def caller() -> None:
         jobs.extend([await noop.defer_async(i=i) for i in numbers])
 
-    await asyncio.gather(*(caller() for _ in range(TOLD["pool"])))
+    await asyncio.gather(*(caller() for _ in range(CONFIG["pool"])))
     return jobs
 
 
@@ -73,10 +77,10 @@ async def collect(jobs: list[int]) -> int:
 
 
 async def _main() -> None:
-    said, survives = durability(TOLD["url"])
-    told = facts("procrastinate", version("procrastinate"), said, survives=survives)
+    settings, survives = durability(CONFIG["url"])
+    description = describe("procrastinate", version("procrastinate"), settings, survives=survives)
     async with app.open_async():
-        await drive_async(defer_many if TOLD.get("many") else defer, collect, told)
+        await drive_async(defer_many if CONFIG.get("many") else defer, collect, description)
 
 
 def main() -> None:

@@ -8,10 +8,10 @@ from typing import Any
 
 import uvloop
 
-from benchmarks.peers.line import TOLD, drive, drive_async, facts
+from benchmarks.peers.protocol import CONFIG, describe, drive, drive_async
 from wsaios import AsyncClient, Client, Scheduler
 
-URL: str = TOLD["url"]
+URL: str = CONFIG["url"]
 WAIT_S = 120.0
 
 
@@ -28,7 +28,7 @@ def work() -> None:
         runner.run(scheduler.run())
 
 
-def _one(client: Client, told: dict[str, object]) -> None:
+def _one(client: Client, description: dict[str, object]) -> None:
     """Submit from one caller, which waits for each acknowledgement before the next submit."""
 
     def submit(n: int) -> list[Any]:
@@ -37,10 +37,10 @@ def _one(client: Client, told: dict[str, object]) -> None:
     def collect(tasks: Sequence[Any]) -> int:
         return sum(task.result(timeout_s=WAIT_S) == i for i, task in enumerate(tasks))
 
-    drive(submit, collect, told)
+    drive(submit, collect, description)
 
 
-def _many(client: Client, told: dict[str, object]) -> None:
+def _many(client: Client, description: dict[str, object]) -> None:
     """Submit all tasks in one call."""
 
     def submit(n: int) -> list[Any]:
@@ -50,10 +50,10 @@ def _many(client: Client, told: dict[str, object]) -> None:
         view = client.wait(batches[0].id, timeout_s=WAIT_S)
         return int(view.ended.get("succeeded", 0))
 
-    drive(submit, collect, told)
+    drive(submit, collect, description)
 
 
-async def _callers(told: dict[str, object]) -> None:
+async def _callers(description: dict[str, object]) -> None:
     """Submit from the configured number of concurrent callers, one task per call."""
     async with AsyncClient(URL) as client:
 
@@ -65,35 +65,35 @@ async def _callers(told: dict[str, object]) -> None:
                 for i in numbers:
                     tasks[i] = await client.submit("noop", {"i": i})
 
-            await asyncio.gather(*(caller() for _ in range(TOLD["callers"])))
+            await asyncio.gather(*(caller() for _ in range(CONFIG["callers"])))
             return tasks
 
         async def collect(tasks: list[Any]) -> int:
             numbers = iter(range(len(tasks)))
-            right = 0
+            correct = 0
 
             async def caller() -> None:
-                nonlocal right
+                nonlocal correct
                 for i in numbers:
                     value = await tasks[i].result(timeout_s=WAIT_S)
-                    right += value == i
+                    correct += value == i
 
-            await asyncio.gather(*(caller() for _ in range(TOLD["callers"])))
-            return right
+            await asyncio.gather(*(caller() for _ in range(CONFIG["callers"])))
+            return correct
 
-        await drive_async(submit, collect, told)
+        await drive_async(submit, collect, description)
 
 
 def main() -> None:
     """Run the benchmark and report the timings."""
     where = "SQLite, WAL, synchronous=FULL" if URL.startswith("sqlite") else "PostgreSQL, synchronous_commit on"
-    told = facts("wsaios", version("wsaios"), where, survives=True)
-    if TOLD["how"] == "callers":
+    description = describe("wsaios", version("wsaios"), where, survives=True)
+    if CONFIG["how"] == "callers":
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-            runner.run(_callers(told))
+            runner.run(_callers(description))
         return
     with Client(URL) as client:
-        (_one if TOLD["how"] == "one" else _many)(client, told)
+        (_one if CONFIG["how"] == "one" else _many)(client, description)
 
 
 if __name__ == "__main__" and sys.argv[1:] == ["work"]:

@@ -30,6 +30,6 @@ def test_growth_from_end_to_end(tmp_path: Path, capsys: pytest.CaptureFixture[st
     assert [(point.axis, point.n) for point in report.points] == [("", 0), ("lanes", 4)]
     assert all(value > 0 for point in report.points for values in point.runs.values() for value in values)
     picture = ET.fromstring((tmp_path / "growth-sqlite.svg").read_text(encoding="utf-8"))  # noqa: S314  # our own
-    assert len(picture.findall("{*}polyline")) == len(report.curves) == len(growth.ASPECTS)
+    assert len(picture.findall("{*}polyline")) == len(report.curves) == len(growth.METRICS)
     assert "lanes in use" in capsys.readouterr().out
     assert [path.name for path in tmp_path.iterdir() if path.is_dir()] == []

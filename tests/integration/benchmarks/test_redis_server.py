@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.servers import Servers
+from benchmarks.harness.servers import Servers
 from tests.architecture.modules import ROOT
 from tests.servers.redis import MISSING
 
@@ -23,15 +23,15 @@ def ask(port: int, words: str) -> list[str]:
 
 @needs_redis
 def test_it_appends_to_a_file_that_is_synced_every_second_and_goes_with_its_folder() -> None:
-    with Servers() as servers, servers.redis() as place:
-        port = int(place.url.partition("127.0.0.1:")[2].partition("/")[0])
+    with Servers() as servers, servers.redis() as store:
+        port = int(store.url.partition("127.0.0.1:")[2].partition("/")[0])
         assert "yes" in ask(port, "CONFIG GET appendonly")
         assert "everysec" in ask(port, "CONFIG GET appendfsync")
         assert ask(port, "SET a b") == ["+OK", ""]
-        assert list(place.folder.glob("appendonlydir/*"))
+        assert list(store.folder.glob("appendonlydir/*"))
     with pytest.raises(ConnectionRefusedError):
         ask(port, "PING")
-    assert not place.folder.exists()
+    assert not store.folder.exists()
 
 
 @pytest.mark.parametrize("may", [True, False])

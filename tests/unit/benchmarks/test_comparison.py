@@ -6,26 +6,26 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from benchmarks.chart import picture
-from benchmarks.comparison import Row, below_mark, compare, sections
-from benchmarks.contest import Outcome
-from benchmarks.figures import Disk, Sample
-from benchmarks.machine import Machine
-from benchmarks.markdown import page
-from benchmarks.systems import ACROSS, IN_PROCESS, System, chosen, systems
+from benchmarks.comparison.bar_chart import render_svg
+from benchmarks.comparison.report import page
+from benchmarks.comparison.results import Row, below_mark, compare, sections
+from benchmarks.comparison.runner import Outcome
+from benchmarks.comparison.systems import ACROSS, IN_PROCESS, System, chosen, systems
+from benchmarks.harness.figures import Disk, Sample
+from benchmarks.harness.machine import Machine
 
 OURS = System("wsaios-a.client", ACROSS, "many callers", 100)
-DURABLE = System("durable", ACROSS, "one caller", 100, beside=OURS.name, mark=100)
-LOSING = System("losing", ACROSS, "one <caller>", 100, beside=OURS.name, mark=400)
-BROKEN = System("broken", IN_PROCESS, "one caller", 100, beside=OURS.name)
+DURABLE = System("durable", ACROSS, "one caller", 100, compared_to=OURS.name, mark=100)
+LOSING = System("losing", ACROSS, "one <caller>", 100, compared_to=OURS.name, mark=400)
+BROKEN = System("broken", IN_PROCESS, "one caller", 100, compared_to=OURS.name)
 MACHINE = Machine("Linux", "a processor", 2, 4.0, "CPython 3", "3.54", "/work", "ext4", 0.5, "c0ffee", changed=True)
 
 
-def outcome(rate: float, *, survives: bool = True, submit: float | None = None, others: float = 0.0) -> Outcome:
+def outcome(rate: float, *, survives: bool = True, submit: float | None = None, background: float = 0.0) -> Outcome:
     values = {"per_s": [rate], "cpu_us": [rate / 10]}
     if submit is not None:
         values["submit_per_s"] = [submit]
-    sample = Sample(values, Disk(rate / 100, rate / 10), others)
+    sample = Sample(values, Disk(rate / 100, rate / 10), background)
     return Outcome(sample, "system 1.0", "a store", survives)
 
 
@@ -33,7 +33,7 @@ def outcome(rate: float, *, survives: bool = True, submit: float | None = None, 
 def rows() -> list[Row]:
     outcomes = {
         OURS.name: [outcome(1_000), outcome(3_000, submit=9_000), outcome(1_200)],
-        DURABLE.name: [outcome(100, others=0.1), outcome(60, others=0.9), outcome(50, others=0.4)],
+        DURABLE.name: [outcome(100, background=0.1), outcome(60, background=0.9), outcome(50, background=0.4)],
         LOSING.name: [outcome(400, survives=False), outcome(300, survives=False)],
     }
     return compare([OURS, DURABLE, LOSING, BROKEN], outcomes, {BROKEN.name: "it ended with 1:\nno such table"})
@@ -48,7 +48,7 @@ def test_a_row_is_the_median_of_its_runs_with_their_range(rows: list[Row]) -> No
     assert (durable.median, durable.low, durable.high) == (60, 50, 100)
     assert durable.runs == [100, 60, 50]
     assert durable.cpu_us == 6
-    assert durable.others_cores == 0.4
+    assert durable.background_cores == 0.4
     assert durable.disk == Disk(0.6, 6.0)
     assert durable.submit_per_s is None
     assert row(rows, OURS.name).submit_per_s == 9_000
@@ -89,7 +89,7 @@ def test_the_page_names_machine_figures_and_failures(rows: list[Row]) -> None:
 
 
 def test_the_picture_has_a_bar_for_every_measured_row(rows: list[Row]) -> None:
-    drawn = ET.fromstring(picture(rows, "a & b"))  # noqa: S314  # what we drew ourselves
+    drawn = ET.fromstring(render_svg(rows, "a & b"))  # noqa: S314  # what we drew ourselves
     space = "{http://www.w3.org/2000/svg}"
     bars = {each.get("y"): float(each.get("width", "")) for each in drawn.iter(f"{space}rect") if each.get("x")}
     widths = [bars[key] for key in sorted(bars, key=lambda key: float(key or 0))]
@@ -102,7 +102,7 @@ def test_the_picture_has_a_bar_for_every_measured_row(rows: list[Row]) -> None:
 
 
 def test_a_picture_of_nothing_is_still_one() -> None:
-    drawn = ET.fromstring(picture([], "nothing"))  # noqa: S314  # what we drew ourselves
+    drawn = ET.fromstring(render_svg([], "nothing"))  # noqa: S314  # what we drew ourselves
     assert drawn.tag.endswith("svg")
 
 
@@ -120,4 +120,4 @@ def test_words_choose_rows_by_whole_names_or_beginnings() -> None:
 def test_every_peer_is_held_beside_a_row_of_ours_in_its_own_group() -> None:
     ours = {system.name: system for system in systems() if system.ours}
     for peer in (system for system in systems() if not system.ours):
-        assert ours[peer.beside].group == peer.group, peer.name
+        assert ours[peer.compared_to].group == peer.group, peer.name

@@ -28,8 +28,8 @@ def test_every_size_is_measured_once_and_all_curves_begin_at_the_same_point() ->
 
 
 def test_what_stays_the_same_is_flat() -> None:
-    curves = list(growth.judge(points()))
-    assert len(curves) == len(growth.AXES) * len(growth.ASPECTS)
+    curves = list(growth.evaluate(points()))
+    assert len(curves) == len(growth.AXES) * len(growth.METRICS)
     assert all(curve.flat and curve.worst == 1.0 for curve in curves)
     assert list(curves[0].medians) == [10, 100, 1_000]
 
@@ -51,7 +51,7 @@ def test_what_stays_the_same_is_flat() -> None:
     ],
 )
 def test_a_curve_that_rises_is_found_and_only_that_one(key: str, times: float, *, flat: bool) -> None:
-    curves = list(growth.judge(points(**{key: times})))
+    curves = list(growth.evaluate(points(**{key: times})))
     assert {(curve.axis, curve.key) for curve in curves if not curve.flat} == (set() if flat else {("waiting", key)})
 
 
@@ -60,6 +60,6 @@ def test_what_takes_turns_may_cost_a_little_more(axis: str, *, flat: bool) -> No
     found = points()
     last = max((point for point in found if point.axis == axis), key=lambda point: point.n)
     last.runs["cpu_us"] = [value * 1.4 for value in last.runs["cpu_us"]]
-    assert all(curve.flat for curve in growth.judge(found)) is flat
+    assert all(curve.flat for curve in growth.evaluate(found)) is flat
     last.runs["cpu_us"] = [value * 2 for value in last.runs["cpu_us"]]
-    assert [(curve.axis, curve.key) for curve in growth.judge(found) if not curve.flat] == [(axis, "cpu_us")]
+    assert [(curve.axis, curve.key) for curve in growth.evaluate(found) if not curve.flat] == [(axis, "cpu_us")]

@@ -2,10 +2,10 @@ import random
 
 import pytest
 
-from benchmarks.steady import Quantity, trend
+from benchmarks.trend import Quantity, trend
 
-MEMORY = Quantity("rss", "memory", "MiB", share=0.03, least=4.0)
-RATE = Quantity("rate", "tasks", "/s", share=0.2, falls=True)
+MEMORY = Quantity("rss", "memory", "MiB", share=0.03, min_change=4.0)
+RATE = Quantity("rate", "tasks", "/s", share=0.2, higher_is_better=True)
 SECONDS = [2.0 * number for number in range(900)]
 
 
@@ -45,7 +45,7 @@ def test_more_than_what_is_allowed_is_not_called_flat_for_its_noise() -> None:
 
 def test_a_saw_tooth_is_flat_and_one_that_climbs_is_not() -> None:
     teeth = [float(number * 37 % 500) for number in range(len(SECONDS))]
-    tuples = Quantity("dead", "dead tuples", "", share=0.1, least=50.0)
+    tuples = Quantity("dead", "dead tuples", "", share=0.1, min_change=50.0)
     assert trend(tuples, SECONDS, teeth).verdict == "flat"
     climbing = [tooth + 0.5 * number for number, tooth in enumerate(teeth)]
     assert trend(tuples, SECONDS, climbing).verdict == "grows"
@@ -71,7 +71,7 @@ def test_a_rate_is_worse_when_it_falls() -> None:
 
 
 def test_descriptors_are_counted_one_by_one() -> None:
-    descriptors = Quantity("fds", "descriptors", "", least=2.0)
+    descriptors = Quantity("fds", "descriptors", "", min_change=2.0)
     assert trend(descriptors, SECONDS, [20.0 + number // 60 for number in range(len(SECONDS))]).verdict == "grows"
     assert trend(descriptors, SECONDS, [20.0 + number % 3 for number in range(len(SECONDS))]).verdict == "flat"
 
@@ -82,5 +82,5 @@ def test_few_samples_are_compared_as_far_as_they_go(count: int) -> None:
 
 
 def test_what_is_not_judged_is_only_told() -> None:
-    others = Quantity("others", "others", "", judged=False)
-    assert trend(others, SECONDS, SECONDS).verdict == "info"
+    background = Quantity("others", "others", "", checked=False)
+    assert trend(background, SECONDS, SECONDS).verdict == "info"

@@ -5,9 +5,9 @@ from typing import Final
 
 import msgspec
 
-from benchmarks.contest import Outcome
-from benchmarks.figures import Disk, share
-from benchmarks.systems import ACROSS, IN_PROCESS, System
+from benchmarks.comparison.runner import Outcome
+from benchmarks.comparison.systems import ACROSS, IN_PROCESS, System
+from benchmarks.harness.figures import Disk, share
 
 SURVIVES: Final = "acknowledged work survives a power cut"
 LOSES: Final = "acknowledged work may be lost in a power cut"
@@ -35,13 +35,13 @@ class Row(msgspec.Struct):
     high: float = 0.0
     submit_per_s: float | None = None
     cpu_us: float | None = None
-    beside: str = ""
+    compared_to: str = ""
     ratio: float | None = None
     times_best: float | None = None
     mark: float | None = None
     of_mark: float | None = None
     disk: Disk | None = None
-    others_cores: float | None = None
+    background_cores: float | None = None
     failed: str = ""
 
 
@@ -49,8 +49,8 @@ def compare(systems: list[System], outcomes: dict[str, list[Outcome]], failed: d
     """Return one row per system, including the systems that failed."""
     rows = [_row(system, outcomes.get(system.name, []), failed.get(system.name, "")) for system in systems]
     for row in rows:
-        if row.beside and row.runs:
-            row.ratio = share(_rates(outcomes.get(row.beside, [])), row.runs)
+        if row.compared_to and row.runs:
+            row.ratio = share(_rates(outcomes.get(row.compared_to, [])), row.runs)
         if row.ours and row.runs:
             row.times_best = _times_best(row, rows)
     return rows
@@ -60,10 +60,10 @@ def sections(rows: list[Row]) -> list[tuple[str, list[Row]]]:
     """Group the measured rows by process model and durability, fastest first."""
     found = []
     for group in (IN_PROCESS, ACROSS):
-        for survives, says in ((True, SURVIVES), (False, LOSES)):
+        for survives, label in ((True, SURVIVES), (False, LOSES)):
             those = [row for row in rows if row.group == group and row.survives is survives and row.runs]
             if those:
-                found.append((f"{group[0].upper()}{group[1:]}; {says}", sorted(those, key=lambda row: -row.median)))
+                found.append((f"{group[0].upper()}{group[1:]}; {label}", sorted(those, key=lambda row: -row.median)))
     return found
 
 
@@ -73,7 +73,9 @@ def below_mark(rows: list[Row]) -> list[Row]:
 
 
 def _row(system: System, outcomes: list[Outcome], failed: str) -> Row:
-    row = Row(system.name, system.group, system.how, system.n, system.ours, beside=system.beside, failed=failed)
+    row = Row(
+        system.name, system.group, system.how, system.n, system.ours, compared_to=system.compared_to, failed=failed
+    )
     row.mark = system.mark
     if not outcomes:
         return row
@@ -86,8 +88,10 @@ def _row(system: System, outcomes: list[Outcome], failed: str) -> Row:
     disks = [outcome.sample.disk for outcome in outcomes if outcome.sample.disk is not None]
     if disks:
         row.disk = Disk(median(disk.p50_ms for disk in disks), median(disk.p99_ms for disk in disks))
-    others = [outcome.sample.others_cores for outcome in outcomes if outcome.sample.others_cores is not None]
-    row.others_cores = median(others) if others else None
+    background = [
+        outcome.sample.background_cores for outcome in outcomes if outcome.sample.background_cores is not None
+    ]
+    row.background_cores = median(background) if background else None
     return row
 
 

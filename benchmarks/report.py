@@ -2,8 +2,8 @@
 
 import msgspec
 
-from benchmarks.figures import Verdict
-from benchmarks.machine import Machine
+from benchmarks.harness.figures import Verdict
+from benchmarks.harness.machine import Machine
 
 _MEMORY_FILE_SYSTEMS = frozenset({"tmpfs", "ramfs"})
 BUSY_CORES = 0.25
@@ -13,7 +13,7 @@ class Companion(msgspec.Struct, frozen=True):
     """One measure as a share of another in the same rounds."""
 
     measure: str
-    beside: str
+    compared_to: str
     share: float
 
 
@@ -26,7 +26,7 @@ def print_machine(found: Machine) -> None:
         print("These ledgers are in memory: nothing below is durable. Name a folder on a disk with --folder.\n")
 
 
-def print_table(verdicts: list[Verdict], beside: list[Companion]) -> None:
+def print_table(verdicts: list[Verdict], compared_to: list[Companion]) -> None:
     """Every figure with its range, its floor and the disk's time; then shares of what stands beside."""
     names = (
         "measure",
@@ -41,19 +41,19 @@ def print_table(verdicts: list[Verdict], beside: list[Companion]) -> None:
         "pace",
     )
     rows = [names, *(_row(verdict) for verdict in verdicts)]
-    widths = [max(len(row[place]) for row in rows) for place in range(len(names))]
+    widths = [max(len(row[index]) for row in rows) for index in range(len(names))]
     print()
     before = ""
     for row in rows:
         shown = ("" if row[0] == before else row[0], *row[1:])
         before = row[0]
         print("  ".join(cell.ljust(width) for cell, width in zip(shown, widths, strict=True)).rstrip())
-    for each in beside:
-        print(f"\n{each.measure} reaches {each.share:.0%} of {each.beside} (round by round)", end="")
-    judged = [verdict for verdict in verdicts if verdict.reached is not None]
-    print(f"\n\n{sum(bool(verdict.reached) for verdict in judged)} of {len(judged)} floors reached.")
+    for each in compared_to:
+        print(f"\n{each.measure} reaches {each.share:.0%} of {each.compared_to} (round by round)", end="")
+    checked = [verdict for verdict in verdicts if verdict.reached is not None]
+    print(f"\n\n{sum(bool(verdict.reached) for verdict in checked)} of {len(checked)} floors reached.")
     print("others: cores that everyone else kept busy meanwhile; pace: one step of a fixed Python loop beside it.")
-    busy = sum((verdict.others_cores or 0.0) > BUSY_CORES for verdict in verdicts)
+    busy = sum((verdict.background_cores or 0.0) > BUSY_CORES for verdict in verdicts)
     if busy:
         print(f"Noisy: others kept more than {BUSY_CORES:g} of a core busy beside {busy} of {len(verdicts)} figures.")
 
@@ -63,15 +63,15 @@ def _row(verdict: Verdict) -> tuple[str, ...]:
     disk = verdict.disk
     return (
         verdict.measure,
-        verdict.says,
+        verdict.label,
         f"{_number(verdict.median)} {verdict.unit}",
         f"{_number(verdict.low)} … {_number(verdict.high)}",
         "" if verdict.floor is None else f"{sign} {_number(verdict.floor)}",
         "" if verdict.ratio is None else f"{verdict.ratio:.2f}",
         "" if verdict.reached is None else ("yes" if verdict.reached else "NO"),
         "" if disk is None else f"{disk.p50_ms:.2f} / {disk.p99_ms:.2f} ms",
-        "" if verdict.others_cores is None else f"{verdict.others_cores:.2f}",
-        f"{verdict.pace_ns:.0f} ns",
+        "" if verdict.background_cores is None else f"{verdict.background_cores:.2f}",
+        f"{verdict.calibration_ns:.0f} ns",
     )
 
 

@@ -4,7 +4,7 @@ import os
 import time
 from pathlib import Path
 
-from benchmarks.figures import MS, Disk, percentile
+from benchmarks.harness.figures import MS, Disk, percentile
 
 _PAGE = 4096
 _PAGES = 256
@@ -19,9 +19,9 @@ def sync_times_ms(folder: Path, rounds: int = ROUNDS) -> list[float]:
         os.pwrite(descriptor, bytes(_PAGE * _PAGES), 0)
         os.fsync(descriptor)
         times = []
-        for place in range(rounds):
+        for index in range(rounds):
             begun = time.perf_counter()
-            os.pwrite(descriptor, os.urandom(_PAGE), place % _PAGES * _PAGE)
+            os.pwrite(descriptor, os.urandom(_PAGE), index % _PAGES * _PAGE)
             os.fdatasync(descriptor)
             times.append((time.perf_counter() - begun) * MS)
         return times

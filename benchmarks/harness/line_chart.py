@@ -34,16 +34,16 @@ class Chart(msgspec.Struct, frozen=True):
     unit: str
     points: Sequence[tuple[float, float]]
     kind: str = "info"
-    says: str = ""
-    x_says: str = ""
+    label: str = ""
+    x_label: str = ""
     logarithmic: bool = False
 
 
-def picture(title: str, footnote: str, rows: Sequence[Sequence[Chart]]) -> str:
+def render_svg(title: str, footnote: str, rows: Sequence[Sequence[Chart]]) -> str:
     """Render the rows of charts as one SVG document."""
     width = _WIDTH * max((len(row) for row in rows), default=1)
     height = _HEAD + _HEIGHT * len(rows)
-    drawn = [
+    elements = [
         line
         for down, row in enumerate(rows)
         for across, chart in enumerate(row)
@@ -58,7 +58,7 @@ def picture(title: str, footnote: str, rows: Sequence[Sequence[Chart]]) -> str:
             f'<rect class="page" width="{width}" height="{height}"/>',
             f'<text class="title" x="12" y="24">{escape(title)}</text>',
             f'<text x="12" y="44">{escape(footnote)}</text>',
-            *drawn,
+            *elements,
             "</svg>",
             "",
         ]
@@ -76,31 +76,31 @@ def _chart(chart: Chart, left: int, top: int) -> list[str]:
         for x, (_, y) in zip(xs, chart.points, strict=True)
     ]
     line = " ".join(f"{x:.1f},{y:.1f}" for x, y in at)
-    drawn = [
+    elements = [
         f'<text class="name" x="{left + 12}" y="{top + 16}">{escape(chart.name)}</text>',
-        f'<text class="{chart.kind}" x="{left + 12}" y="{top + 31}">{escape(chart.says)}</text>',
+        f'<text class="{chart.kind}" x="{left + 12}" y="{top + 31}">{escape(chart.label)}</text>',
     ]
     for share in (0.0, 0.5, 1.0):
         y = y0 - share * (y0 - y1)
-        drawn.append(f'<line class="grid" x1="{x0}" x2="{x1}" y1="{y:.1f}" y2="{y:.1f}"/>')
-        drawn.append(f'<text x="{x0 - 5}" y="{y + 4:.1f}" text-anchor="end">{short(most * share)}</text>')
-    drawn.append(f'<polyline class="{chart.kind}" points="{line}"/>')
+        elements.append(f'<line class="grid" x1="{x0}" x2="{x1}" y1="{y:.1f}" y2="{y:.1f}"/>')
+        elements.append(f'<text x="{x0 - 5}" y="{y + 4:.1f}" text-anchor="end">{short_number(most * share)}</text>')
+    elements.append(f'<polyline class="{chart.kind}" points="{line}"/>')
     shown = list(range(len(at))) if chart.logarithmic else [0, len(at) - 1]
-    for place in dict.fromkeys(shown):
-        x, y = at[place]
-        anchor = "end" if place == len(at) - 1 and place else "start" if not place else "middle"
-        words = short(chart.points[place][0] if chart.logarithmic else round(chart.points[place][0], 1))
-        drawn.append(f'<text x="{x:.1f}" y="{y0 + 14}" text-anchor="{anchor}">{words}</text>')
+    for index in dict.fromkeys(shown):
+        x, y = at[index]
+        anchor = "end" if index == len(at) - 1 and index else "start" if not index else "middle"
+        label = short_number(chart.points[index][0] if chart.logarithmic else round(chart.points[index][0], 1))
+        elements.append(f'<text x="{x:.1f}" y="{y0 + 14}" text-anchor="{anchor}">{label}</text>')
         if chart.logarithmic:
-            told = f"{chart.points[place][0]:,.0f}: {chart.points[place][1]:,.4g} {chart.unit}"
-            drawn.append(
-                f'<circle class="{chart.kind}" cx="{x:.1f}" cy="{y:.1f}" r="3"><title>{escape(told)}</title></circle>'
+            tip = f"{chart.points[index][0]:,.0f}: {chart.points[index][1]:,.4g} {chart.unit}"
+            elements.append(
+                f'<circle class="{chart.kind}" cx="{x:.1f}" cy="{y:.1f}" r="3"><title>{escape(tip)}</title></circle>'
             )
-    drawn.append(f'<text x="{(x0 + x1) / 2}" y="{y0 + 26}" text-anchor="middle">{escape(chart.x_says)}</text>')
-    return drawn
+    elements.append(f'<text x="{(x0 + x1) / 2}" y="{y0 + 26}" text-anchor="middle">{escape(chart.x_label)}</text>')
+    return elements
 
 
-def short(value: float) -> str:
+def short_number(value: float) -> str:
     """Format an axis label: 250, 1.5k, 10M."""
     for size, letter in ((1e9, "G"), (1e6, "M"), (1e3, "k")):
         if abs(value) >= size:

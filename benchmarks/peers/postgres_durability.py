@@ -4,14 +4,14 @@ from typing import Any
 
 import psycopg
 
-ASKED = """\
+QUERY = """\
 SELECT current_setting('server_version'), current_setting('fsync'), current_setting('synchronous_commit')"""
 
 
 def durability(url: str) -> tuple[str, bool]:
     """Return the server's settings and whether acknowledged work survives a power cut."""
     with psycopg.connect(url) as connection:
-        row: Any = connection.execute(ASKED).fetchone()
+        row: Any = connection.execute(QUERY).fetchone()
     version, fsync, commit = row
-    said = f"PostgreSQL {version.split()[0]}, fsync {fsync}, synchronous_commit {commit}"
-    return said, fsync == "on" and commit != "off"
+    description = f"PostgreSQL {version.split()[0]}, fsync {fsync}, synchronous_commit {commit}"
+    return description, fsync == "on" and commit != "off"

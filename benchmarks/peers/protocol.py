@@ -11,49 +11,51 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
-TOLD: dict[str, Any] = json.loads(os.environ.get("BENCH_TOLD", "{}"))
+CONFIG: dict[str, Any] = json.loads(os.environ.get("BENCH_CONFIG", "{}"))
 """Settings from the harness: ``url``, ``n`` and the row's own `config`."""
 
 WARM_UP = 200
 
 
-def say(event: str, **facts: object) -> None:
+def emit(event: str, **fields: object) -> None:
     """Print one event and flush."""
-    print(json.dumps({"event": event, **facts}), flush=True)
+    print(json.dumps({"event": event, **fields}), flush=True)
 
 
-def facts(name: str, version: str, durability: str, *, survives: bool) -> dict[str, object]:
+def describe(name: str, version: str, durability: str, *, survives: bool) -> dict[str, object]:
     """Build the fields of the ``ready`` event. `survives` is true if acknowledged work survives a power cut."""
     return {"system": f"{name} {version}", "durability": durability, "survives": survives}
 
 
-def drive(submit: Callable[[int], Sequence[Any]], collect: Callable[[Any], int], told: dict[str, object]) -> None:
+def drive(
+    submit: Callable[[int], Sequence[Any]], collect: Callable[[Any], int], description: dict[str, object]
+) -> None:
     """Warm up, then submit `n` tasks and wait for all results. `collect` returns the number of correct results."""
     warm = collect(submit(WARM_UP))
     if warm != WARM_UP:
         sys.exit(f"{warm} of {WARM_UP} warm-up results were correct")
-    say("ready", **told)
+    emit("ready", **description)
     begun = time.perf_counter()
-    handles = submit(TOLD["n"])
+    handles = submit(CONFIG["n"])
     submitted = time.perf_counter()
-    right = collect(handles)
-    _done(right, begun, submitted)
+    correct = collect(handles)
+    _done(correct, begun, submitted)
 
 
 async def drive_async(
-    submit: Callable[[int], Awaitable[Any]], collect: Callable[[Any], Awaitable[int]], told: dict[str, object]
+    submit: Callable[[int], Awaitable[Any]], collect: Callable[[Any], Awaitable[int]], description: dict[str, object]
 ) -> None:
     """Do the same as `drive`, with coroutines."""
     warm = await collect(await submit(WARM_UP))
     if warm != WARM_UP:
         sys.exit(f"{warm} of {WARM_UP} warm-up results were correct")
-    say("ready", **told)
+    emit("ready", **description)
     begun = time.perf_counter()
-    handles = await submit(TOLD["n"])
+    handles = await submit(CONFIG["n"])
     submitted = time.perf_counter()
-    right = await collect(handles)
-    _done(right, begun, submitted)
+    correct = await collect(handles)
+    _done(correct, begun, submitted)
 
 
-def _done(right: int, begun: float, submitted: float) -> None:
-    say("done", right=right, submit_s=submitted - begun, total_s=time.perf_counter() - begun)
+def _done(correct: int, begun: float, submitted: float) -> None:
+    emit("done", correct=correct, submit_s=submitted - begun, total_s=time.perf_counter() - begun)

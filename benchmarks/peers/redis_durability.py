@@ -9,5 +9,5 @@ def durability(url: str) -> tuple[str, bool]:
         found = client.config_get("append*")
         version = client.info("server")["redis_version"]
     append, sync = found.get("appendonly", "no"), found.get("appendfsync", "no")
-    said = f"Redis {version}, appendonly {append}, appendfsync {sync}"
-    return said, append == "yes" and sync == "always"
+    description = f"Redis {version}, appendonly {append}, appendfsync {sync}"
+    return description, append == "yes" and sync == "always"

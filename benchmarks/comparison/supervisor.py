@@ -16,21 +16,21 @@ from pathlib import Path
 from types import TracebackType
 from typing import IO, Final, Self
 
-from benchmarks.usage import tree
+from benchmarks.comparison.cpu_time import tree
 
 GRACE_S: Final = float(os.environ.get("BENCH_GRACE_S", "10"))
 _CHILD_SUBREAPER: Final = 36
 _STEP_S: Final = 0.02
 
 
-class Kept:
+class SupervisedProcess:
     """A command run under a supervisor. Leaving the ``with`` block stops it and all its descendants."""
 
     def __init__(
         self, command: list[str], *, env: dict[str, str], folder: Path, out: int | IO[str], err: IO[str]
     ) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, "-m", "benchmarks.keeper", *command],
+            [sys.executable, "-m", "benchmarks.comparison.supervisor", *command],
             env=env,
             cwd=folder,
             stdin=subprocess.PIPE,
@@ -60,7 +60,7 @@ class Kept:
         assert self._process.stdout is not None
         return self._process.stdout
 
-    def ended(self) -> int | None:
+    def poll(self) -> int | None:
         """Return the command's exit status, or None while it runs."""
         return self._process.poll()
 
@@ -85,17 +85,17 @@ def main(command: list[str]) -> int:
     if sys.platform == "linux":
         # Adopt orphaned descendants, so that all of them can be found and stopped.
         ctypes.CDLL(None).prctl(_CHILD_SUBREAPER, 1, 0, 0, 0)
-    for which in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+    for signum in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         # Ignore signals sent to the harness's process group. The command does not inherit these handlers.
-        signal.signal(which, lambda *_: None)
+        signal.signal(signum, lambda *_: None)
     process = subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True)
-    threading.Thread(target=_end_with_parent, args=(process.pid,), daemon=True).start()
+    threading.Thread(target=_stop_with_parent, args=(process.pid,), daemon=True).start()
     status = process.wait()
-    _end_rest(process.pid)
+    _stop_remaining(process.pid)
     return status if status >= 0 else 128 - status
 
 
-def _end_with_parent(group: int) -> None:
+def _stop_with_parent(group: int) -> None:
     """Stop the process group when the parent closes its end of standard input."""
     while os.read(0, 1):
         pass
@@ -104,11 +104,11 @@ def _end_with_parent(group: int) -> None:
     _signal(group, signal.SIGKILL)
 
 
-def _end_rest(group: int) -> None:
+def _stop_remaining(group: int) -> None:
     """Terminate the processes that the command left behind, and kill those that remain after `GRACE_S`."""
     until = time.monotonic() + GRACE_S
     _signal(group, signal.SIGTERM)
-    while _some_left():
+    while _reap():
         if time.monotonic() > until:
             _signal(group, signal.SIGKILL)
             for child in _children():
@@ -117,7 +117,7 @@ def _end_rest(group: int) -> None:
         time.sleep(_STEP_S)
 
 
-def _some_left() -> bool:
+def _reap() -> bool:
     """Reap exited children and return whether any are still running."""
     with contextlib.suppress(ChildProcessError):
         while True:
@@ -136,9 +136,9 @@ def _children() -> list[int]:
         return []
 
 
-def _signal(group: int, which: signal.Signals) -> None:
+def _signal(group: int, signum: signal.Signals) -> None:
     with contextlib.suppress(ProcessLookupError, PermissionError):
-        os.killpg(group, which)
+        os.killpg(group, signum)
 
 
 if __name__ == "__main__":

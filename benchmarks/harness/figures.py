@@ -13,7 +13,7 @@ class Figure(msgspec.Struct, frozen=True):
     """One number of a measure. `floor` is what it must reach (`at_most`: must not exceed); None: told, not judged."""
 
     key: str
-    says: str
+    label: str
     unit: str
     floor: float | None = None
     at_most: bool = False
@@ -32,8 +32,8 @@ class Measure(msgspec.Struct, frozen=True):
     size: dict[str, int | str]
     durable: bool = True
     postgres: bool = False
-    own_runs: bool = False
-    beside: str = ""
+    repeats_itself: bool = False
+    compared_to: str = ""
 
 
 class Disk(msgspec.Struct, frozen=True):
@@ -52,8 +52,8 @@ class Sample(msgspec.Struct):
 
     values: Values
     disk: Disk | None = None
-    others_cores: float | None = None
-    pace_ns: float = 0.0
+    background_cores: float | None = None
+    calibration_ns: float = 0.0
     wall_s: float = 0.0
 
 
@@ -62,7 +62,7 @@ class Verdict(msgspec.Struct):
 
     measure: str
     key: str
-    says: str
+    label: str
     unit: str
     runs: list[float]
     median: float
@@ -73,11 +73,11 @@ class Verdict(msgspec.Struct):
     ratio: float | None
     reached: bool | None
     disk: Disk | None
-    others_cores: float | None
-    pace_ns: float
+    background_cores: float | None
+    calibration_ns: float
 
 
-def judge(measure: Measure, figure: Figure, samples: list[Sample]) -> Verdict | None:
+def evaluate(measure: Measure, figure: Figure, samples: list[Sample]) -> Verdict | None:
     """The verdict over all runs; None when this figure was not measured."""
     runs = [value for sample in samples for value in sample.values.get(figure.key, ())]
     if not runs:
@@ -88,11 +88,11 @@ def judge(measure: Measure, figure: Figure, samples: list[Sample]) -> Verdict | 
         reached = middle <= figure.floor if figure.at_most else middle >= figure.floor
         above, below = (figure.floor, middle) if figure.at_most else (middle, figure.floor)
         ratio = above / below if below > 0 else None
-    others = [sample.others_cores for sample in samples if sample.others_cores is not None]
+    background = [sample.background_cores for sample in samples if sample.background_cores is not None]
     return Verdict(
         measure.name,
         figure.key,
-        figure.says,
+        figure.label,
         figure.unit,
         runs,
         middle,
@@ -103,14 +103,14 @@ def judge(measure: Measure, figure: Figure, samples: list[Sample]) -> Verdict | 
         ratio,
         reached,
         _disk(samples) if measure.durable else None,
-        median(others) if others else None,
-        median(sample.pace_ns for sample in samples),
+        median(background) if background else None,
+        median(sample.calibration_ns for sample in samples),
     )
 
 
-def share(runs: list[float], beside: list[float]) -> float | None:
+def share(runs: list[float], compared_to: list[float]) -> float | None:
     """The median over the runs of one figure divided by that of its companion in the same round."""
-    pairs = [run / other for run, other in zip(runs, beside, strict=False) if other]
+    pairs = [run / other for run, other in zip(runs, compared_to, strict=False) if other]
     return median(pairs) if pairs else None
 
 

@@ -11,16 +11,16 @@ from pathlib import Path
 
 import msgspec
 
-from benchmarks.disk import disk, sync_times_ms
-from benchmarks.figures import Sample, Values
-from benchmarks.machine import ROOT, Watching, pace_ns
+from benchmarks.harness.disk import disk, sync_times_ms
+from benchmarks.harness.figures import Sample, Values
+from benchmarks.harness.machine import ROOT, CpuMonitor, calibration_ns
 
 
-class Failed(Exception):
+class BenchmarkFailed(Exception):
     """A benchmark process failed. The message includes the end of its output."""
 
 
-class Given(msgspec.Struct):
+class Job(msgspec.Struct):
     """The input of a measure: its directory, its parameters (`size`) and, if it repeats itself, the number of runs.
 
     The directory is empty, except that the stages of one measure share it. `url` names a PostgreSQL ledger; if it is
@@ -31,18 +31,18 @@ class Given(msgspec.Struct):
     module: str
     folder: str
     size: dict[str, int | str]
-    answer: str
+    result_path: str
     runs: int = 1
-    probed: bool = True
+    probe_disk: bool = True
     url: str = ""
-    synced: str = ""
+    sync_folder: str = ""
     spawned_s: float = 0.0
 
     def number(self, name: str) -> int:
         """Return an integer parameter."""
         return int(self.size[name])
 
-    def word(self, name: str) -> str:
+    def string(self, name: str) -> str:
         """Return a string parameter."""
         return str(self.size[name])
 
@@ -51,50 +51,50 @@ class Given(msgspec.Struct):
         return self.url or f"sqlite:///{self.folder}/{name}.db"
 
 
-def fresh(given: Given, *, timeout_s: float) -> Sample:
+def run_in_subprocess(job: Job, *, timeout_s: float) -> Sample:
     """Run a module's `measure` function in a new process and return its sample.
 
     Raises:
         BenchmarkFailed: the process failed or timed out.
     """
-    given.spawned_s = time.monotonic()
-    command = [sys.executable, "-m", "benchmarks.processes", msgspec.json.encode(given).decode()]
+    job.spawned_s = time.monotonic()
+    command = [sys.executable, "-m", "benchmarks.harness.processes", msgspec.json.encode(job).decode()]
     # Measure this checkout, not an installed version.
     paths = [str(ROOT / "src"), str(ROOT), os.environ.get("PYTHONPATH", "")]
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, paths))}
-    lifeline, held = os.pipe()
+    read_end, write_end = os.pipe()
     try:
         done = subprocess.run(
             command,
-            cwd=given.folder,
+            cwd=job.folder,
             env=environment,
-            stdin=lifeline,
+            stdin=read_end,
             capture_output=True,
             text=True,
             timeout=timeout_s,
             check=False,
         )
     except subprocess.TimeoutExpired as error:
-        raise Failed(f"{given.module} {given.size} took more than {timeout_s:g} s") from error
+        raise BenchmarkFailed(f"{job.module} {job.size} took more than {timeout_s:g} s") from error
     finally:
-        os.close(lifeline)
-        os.close(held)
-    answer = Path(given.answer)
-    if done.returncode or not answer.exists():
-        raise Failed(
-            f"{given.module} {given.size} exited with status {done.returncode}:\n{(done.stdout + done.stderr)[-2000:]}"
+        os.close(read_end)
+        os.close(write_end)
+    result_path = Path(job.result_path)
+    if done.returncode or not result_path.exists():
+        raise BenchmarkFailed(
+            f"{job.module} {job.size} exited with status {done.returncode}:\n{(done.stdout + done.stderr)[-2000:]}"
         )
-    sample = msgspec.json.decode(answer.read_bytes(), type=Sample)
-    answer.unlink()
+    sample = msgspec.json.decode(result_path.read_bytes(), type=Sample)
+    result_path.unlink()
     return sample
 
 
-def deliver(given: Given, sample: Sample) -> None:
+def write_result(job: Job, sample: Sample) -> None:
     """Write the sample to the file that the parent reads."""
-    Path(given.answer).write_bytes(msgspec.json.encode(sample))
+    Path(job.result_path).write_bytes(msgspec.json.encode(sample))
 
 
-def end_with_parent() -> None:
+def exit_with_parent() -> None:
     """Exit when standard input closes, which happens when the parent exits or is killed."""
     os.read(0, 1)
     os._exit(3)
@@ -102,20 +102,20 @@ def end_with_parent() -> None:
 
 def main() -> None:
     """Run the job given as JSON in the only argument."""
-    threading.Thread(target=end_with_parent, daemon=True).start()
-    given = msgspec.json.decode(sys.argv[1], type=Given)
-    measure: Callable[[Given], Values] = importlib.import_module(f"benchmarks.measures.{given.module}").measure
-    folder = Path(given.synced or given.folder)
-    times = sync_times_ms(folder) if given.probed else []
-    pace = pace_ns()
-    watching = Watching()
-    values = measure(given)
-    sample = Sample(values, None, watching.others_cores(), wall_s=watching.wall_s())
-    sample.pace_ns = (pace + pace_ns()) / 2
-    if given.probed:
+    threading.Thread(target=exit_with_parent, daemon=True).start()
+    job = msgspec.json.decode(sys.argv[1], type=Job)
+    measure: Callable[[Job], Values] = importlib.import_module(f"benchmarks.measures.{job.module}").measure
+    folder = Path(job.sync_folder or job.folder)
+    times = sync_times_ms(folder) if job.probe_disk else []
+    calibration = calibration_ns()
+    monitor = CpuMonitor()
+    values = measure(job)
+    sample = Sample(values, None, monitor.background_cores(), wall_s=monitor.wall_s())
+    sample.calibration_ns = (calibration + calibration_ns()) / 2
+    if job.probe_disk:
         times += sync_times_ms(folder)
         sample.disk = disk(times)
-    deliver(given, sample)
+    write_result(job, sample)
 
 
 if __name__ == "__main__":

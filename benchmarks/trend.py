@@ -9,14 +9,14 @@ from typing import Final, Literal
 import msgspec
 
 BLOCKS: Final = 5
-CERTAIN: Final = 3.0
+MIN_STANDARD_ERRORS: Final = 3.0
 """The standard errors that a change must exceed to be significant. With 3, about 1 % of results are false positives.
 
 This is a one-sided t-test with 8 degrees of freedom: five blocks in each of two thirds.
 """
 HOUR_S: Final = 3_600.0
 
-Word = Literal["flat", "unclear", "grows", "info"]
+Verdict = Literal["flat", "unclear", "grows", "info"]
 
 
 class Quantity(msgspec.Struct, frozen=True):
@@ -28,12 +28,12 @@ class Quantity(msgspec.Struct, frozen=True):
     """
 
     key: str
-    says: str
+    label: str
     unit: str
     share: float = 0.0
-    least: float = 0.0
-    falls: bool = False
-    judged: bool = True
+    min_change: float = 0.0
+    higher_is_better: bool = False
+    checked: bool = True
 
 
 class Trend(msgspec.Struct, frozen=True):
@@ -43,7 +43,7 @@ class Trend(msgspec.Struct, frozen=True):
     """
 
     key: str
-    says: str
+    label: str
     unit: str
     middle: float
     last: float
@@ -51,7 +51,7 @@ class Trend(msgspec.Struct, frozen=True):
     allowed: float
     noise: float
     per_hour: float
-    verdict: Word
+    verdict: Verdict
 
 
 def trend(quantity: Quantity, times_s: Sequence[float], values: Sequence[float]) -> Trend:
@@ -65,14 +65,14 @@ def trend(quantity: Quantity, times_s: Sequence[float], values: Sequence[float])
     before, after = median(middle), median(last)
     change = fmean(_blocks(last)) - fmean(_blocks(middle))
     apart_s = (times_s[-1] - times_s[0]) / 3
-    worse = -change if quantity.falls else change
-    allowed = max(quantity.share * abs(before), quantity.least)
+    worse = -change if quantity.higher_is_better else change
+    allowed = max(quantity.share * abs(before), quantity.min_change)
     noise = math.sqrt(_error(_blocks(middle)) + _error(_blocks(last)))
-    word: Word = "info"
-    if quantity.judged:
-        word = "flat" if worse <= allowed else "grows" if worse > CERTAIN * noise else "unclear"
+    verdict: Verdict = "info"
+    if quantity.checked:
+        verdict = "flat" if worse <= allowed else "grows" if worse > MIN_STANDARD_ERRORS * noise else "unclear"
     per_hour = change * HOUR_S / apart_s if apart_s else 0.0
-    return Trend(quantity.key, quantity.says, quantity.unit, before, after, worse, allowed, noise, per_hour, word)
+    return Trend(quantity.key, quantity.label, quantity.unit, before, after, worse, allowed, noise, per_hour, verdict)
 
 
 def _third(times_s: Sequence[float], values: Sequence[float], number: int) -> list[float]:

@@ -13,11 +13,11 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from benchmarks import beside, contest, keeper
-from benchmarks.processes import Failed
-from benchmarks.servers import Servers
-from benchmarks.systems import ACROSS, System
-from benchmarks.usage import tree_s
+from benchmarks.comparison import rounds, runner, supervisor
+from benchmarks.comparison.cpu_time import tree_cpu_s
+from benchmarks.comparison.systems import ACROSS, System
+from benchmarks.harness.processes import BenchmarkFailed
+from benchmarks.harness.servers import Servers
 from tests.architecture.modules import ROOT
 
 WORKER = """
@@ -33,7 +33,7 @@ time.sleep(60)
 """
 CLIENT = """
 import json, os, time
-told = json.loads(os.environ["BENCH_TOLD"])
+told = json.loads(os.environ["BENCH_CONFIG"])
 open("client.pid", "w").write(str(os.getpid()))
 while not (os.path.exists("worker.pid") and os.path.exists("grandchild.pid")):
     time.sleep(0.01)
@@ -42,9 +42,9 @@ def say(**facts): print(json.dumps(facts), flush=True)
 say(event="ready", system="fake 1", durability="none", survives=False)
 if told["end"] == "well":
     time.sleep(0.05)
-    say(event="done", right=told["n"], submit_s=0.5, total_s=2.0)
+    say(event="done", correct=told["n"], submit_s=0.5, total_s=2.0)
 elif told["end"] == "wrong":
-    say(event="done", right=told["n"] - 1, submit_s=0.5, total_s=2.0)
+    say(event="done", correct=told["n"] - 1, submit_s=0.5, total_s=2.0)
 elif told["end"] == "badly":
     raise SystemExit("no such table")
 time.sleep(60)
@@ -86,7 +86,7 @@ def pids(folder: Path) -> list[int]:
 
 
 def fake(name: str, end: str) -> System:
-    return System(name, ACROSS, "a fake", 100, module="fake", worker=("python", "-c", WORKER), told={"end": end})
+    return System(name, ACROSS, "a fake", 100, module="fake", worker=("python", "-c", WORKER), config={"end": end})
 
 
 @pytest.fixture
@@ -102,9 +102,9 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         f'#!/bin/sh\n[ "$1" = -m ] && exec {sys.executable} {client}\nexec {sys.executable} "$@"\n', encoding="utf-8"
     )
     program.chmod(0o755)
-    monkeypatch.setattr(contest, "PEERS", programs.parent)
+    monkeypatch.setattr(runner, "PEERS", programs.parent)
     monkeypatch.setenv("BENCH_GRACE_S", "0.2")
-    monkeypatch.setattr(keeper, "GRACE_S", 0.2)
+    monkeypatch.setattr(supervisor, "GRACE_S", 0.2)
     work = tmp_path / "work"
     work.mkdir()
     return work
@@ -112,7 +112,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_a_run_that_ends_well_is_timed_by_its_client_and_nothing_is_left(folder: Path) -> None:
     with Servers() as servers:
-        outcome = contest.run(fake("fake", "well"), folder, servers, timeout_s=20)
+        outcome = runner.run(fake("fake", "well"), folder, servers, timeout_s=20)
     assert outcome.sample.values["per_s"] == [50.0]
     assert outcome.sample.values["submit_per_s"] == [200.0]
     assert (outcome.system, outcome.durability, outcome.survives) == ("fake 1", "none", False)
@@ -122,37 +122,37 @@ def test_a_run_that_ends_well_is_timed_by_its_client_and_nothing_is_left(folder:
 
 @pytest.mark.parametrize("end,says", [("wrong", "99 of 100 results of fake were correct"), ("badly", "no such table")])
 def test_a_run_that_ends_otherwise_says_how_and_nothing_is_left(folder: Path, end: str, says: str) -> None:
-    with Servers() as servers, pytest.raises(Failed, match=says):
-        contest.run(fake("fake", end), folder, servers, timeout_s=20)
+    with Servers() as servers, pytest.raises(BenchmarkFailed, match=says):
+        runner.run(fake("fake", end), folder, servers, timeout_s=20)
     assert not any(alive(pid) for pid in pids(folder))
 
 
 def test_a_run_that_never_ends_is_ended(folder: Path) -> None:
-    with Servers() as servers, pytest.raises(Failed, match=r"fake took more than 2\.5 s"):
-        contest.run(fake("fake", "never"), folder, servers, timeout_s=2.5)
+    with Servers() as servers, pytest.raises(BenchmarkFailed, match=r"fake took more than 2\.5 s"):
+        runner.run(fake("fake", "never"), folder, servers, timeout_s=2.5)
     assert not any(alive(pid) for pid in pids(folder))
 
 
 def test_a_worker_that_dies_ends_its_run_at_once(folder: Path) -> None:
     system = System("fake", ACROSS, "a fake", 100, module="fake", worker=("python", "-c", DYING))
-    with Servers() as servers, pytest.raises(Failed, match="the worker of fake exited with status 7"):
-        contest.run(msgspec.structs.replace(system, told={"end": "never"}), folder, servers, timeout_s=60)
+    with Servers() as servers, pytest.raises(BenchmarkFailed, match="the worker of fake exited with status 7"):
+        runner.run(msgspec.structs.replace(system, config={"end": "never"}), folder, servers, timeout_s=60)
     assert not alive(int((folder / "client.pid").read_text()))
 
 
 def test_what_cannot_even_be_prepared_says_so(folder: Path) -> None:
     system = msgspec.structs.replace(fake("fake", "well"), before=("absent", "schema"))
-    with Servers() as servers, pytest.raises(Failed, match=r"absent schema could not be run: .*No such file"):
-        contest.run(system, folder, servers, timeout_s=20)
+    with Servers() as servers, pytest.raises(BenchmarkFailed, match=r"absent schema could not be run: .*No such file"):
+        runner.run(system, folder, servers, timeout_s=20)
 
 
 def test_one_that_fails_is_told_and_the_others_go_on(
     folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(beside, "_prepare", lambda _: {"absent": "it could not be installed"})
+    monkeypatch.setattr(rounds, "_prepare", lambda _: {"absent": "it could not be installed"})
     rows = [fake("broken", "badly"), fake("absent", "well"), fake("whole", "well")]
-    assert beside.measure(rows, 2, folder, tmp_path) == 1
-    report = msgspec.json.decode(next(tmp_path.glob("*-peers.json")).read_bytes(), type=beside.Report)
+    assert rounds.measure(rows, 2, folder, tmp_path) == 1
+    report = msgspec.json.decode(next(tmp_path.glob("*-peers.json")).read_bytes(), type=rounds.Report)
     assert {row.name: len(row.runs) for row in report.rows} == {"broken": 0, "absent": 0, "whole": 2}
     assert "no such table" in report.failed["broken"]
     text = next(tmp_path.glob("*-peers.md")).read_text(encoding="utf-8")
@@ -166,12 +166,12 @@ def test_nothing_outlives_a_harness_that_is_killed_alone_or_with_its_group(folde
     program = textwrap.dedent(f"""
         import sys
         from pathlib import Path
-        from benchmarks import contest
-        from benchmarks.servers import Servers
-        from tests.integration.benchmarks.test_contest import fake
-        contest.PEERS = Path({str(contest.PEERS)!r})
+        from benchmarks.comparison import runner
+        from benchmarks.harness.servers import Servers
+        from tests.integration.benchmarks.test_runner import fake
+        runner.PEERS = Path({str(runner.PEERS)!r})
         with Servers() as servers:
-            contest.run(fake("fake", "never"), Path({str(folder)!r}), servers, timeout_s=60)
+            runner.run(fake("fake", "never"), Path({str(folder)!r}), servers, timeout_s=60)
     """)
     environment = os.environ | {"PYTHONPATH": f"{ROOT}{os.pathsep}{ROOT / 'src'}"}
     harness = subprocess.Popen([sys.executable, "-c", program], env=environment, cwd=ROOT, start_new_session=True)
@@ -194,15 +194,17 @@ def test_nothing_outlives_a_harness_that_is_killed_alone_or_with_its_group(folde
 def test_what_somebody_stopped_is_ended_all_the_same(folder: Path) -> None:
     environment = os.environ | {"PYTHONPATH": str(ROOT)}
     with (folder / "log").open("w") as log:
-        kept = keeper.Kept([sys.executable, "-c", WORKER], env=environment, folder=folder, out=log, err=log)
+        supervised = supervisor.SupervisedProcess(
+            [sys.executable, "-c", WORKER], env=environment, folder=folder, out=log, err=log
+        )
     until = time.monotonic() + 30
     while not written(folder, "worker", "grandchild"):
         assert time.monotonic() < until, "it did not start"
         time.sleep(0.02)
-    those = [kept.pid, *(int((folder / f"{name}.pid").read_text()) for name in ("worker", "grandchild"))]
+    those = [supervised.pid, *(int((folder / f"{name}.pid").read_text()) for name in ("worker", "grandchild"))]
     for pid in those:
         os.kill(pid, signal.SIGSTOP)
-    kept.stop()
+    supervised.stop()
     while any(alive(pid) for pid in those):
         assert time.monotonic() < until
         time.sleep(0.02)
@@ -212,6 +214,6 @@ def test_processor_time_counts_everything_below_a_process() -> None:
     with subprocess.Popen([sys.executable, "-c", BUSY], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         process.stdout.readline()
-        assert tree_s(process.pid) > 0.02
-        assert tree_s(os.getpid()) >= tree_s(process.pid)
+        assert tree_cpu_s(process.pid) > 0.02
+        assert tree_cpu_s(os.getpid()) >= tree_cpu_s(process.pid)
         process.kill()

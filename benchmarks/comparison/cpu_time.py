@@ -12,7 +12,7 @@ _PARENT: Final = 1
 _TIMES: Final = slice(11, 15)
 
 
-def tree_s(*roots: int) -> float:
+def tree_cpu_s(*roots: int) -> float:
     """Return the total CPU time of the given processes and their descendants, including exited ones."""
     used = _all()
     return sum(used[pid][1] for pid in _tree(used, roots))

@@ -12,7 +12,7 @@ from pathlib import Path
 import apsw
 import msgspec
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 _IDLE = (3, 4)
 _GUEST = 8
 _HEAP = 4_096
@@ -51,27 +51,27 @@ def machine(folder: Path) -> Machine:
     )
 
 
-class Watching:
+class CpuMonitor:
     """Tracks CPU time since its creation, separating this process and its children from all other processes."""
 
     def __init__(self) -> None:
         self._wall = time.monotonic()
         self._busy = busy_s()
-        self._own = own_s()
+        self._own = own_cpu_s()
 
     def wall_s(self) -> float:
         """Return the elapsed time."""
         return time.monotonic() - self._wall
 
-    def others_cores(self) -> float | None:
+    def background_cores(self) -> float | None:
         """Return the mean number of cores that other processes used, including steal time, or None if unavailable."""
         now = busy_s()
         if now is None or self._busy is None:
             return None
-        return round(max(0.0, now - self._busy - own_s() + self._own) / self.wall_s(), 2)
+        return round(max(0.0, now - self._busy - own_cpu_s() + self._own) / self.wall_s(), 2)
 
 
-def pace_ns(steps: int = 100_000) -> float:
+def calibration_ns(steps: int = 100_000) -> float:
     """Return the CPU time per iteration of a fixed Python loop (create a tuple, store it, update a heap)."""
     table: dict[int, tuple[int, int]] = {}
     heap = [(number, number) for number in range(_HEAP)]
@@ -82,7 +82,7 @@ def pace_ns(steps: int = 100_000) -> float:
     return (time.process_time_ns() - begun) / steps
 
 
-def own_s() -> float:
+def own_cpu_s() -> float:
     """Return the CPU time of this process and its exited children."""
     kinds = (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN)
     used = [resource.getrusage(kind) for kind in kinds]
@@ -101,7 +101,7 @@ def busy_s() -> float | None:
         fields = Path("/proc/stat").read_text(encoding="ascii").split("\n", 1)[0].split()[1:]
     except OSError:
         return None
-    ticks = sum(int(field) for place, field in enumerate(fields[:_GUEST]) if place not in _IDLE)
+    ticks = sum(int(field) for index, field in enumerate(fields[:_GUEST]) if index not in _IDLE)
     return ticks / os.sysconf("SC_CLK_TCK")
 
 

@@ -2,9 +2,9 @@
 
 from typing import Final
 
-from benchmarks.comparison import MARK_SHARE, Row, below_mark, sections
-from benchmarks.machine import Machine
-from benchmarks.table import BUSY_CORES
+from benchmarks.comparison.results import MARK_SHARE, Row, below_mark, sections
+from benchmarks.harness.machine import Machine
+from benchmarks.report import BUSY_CORES
 
 _HEAD: Final = (
     "row",
@@ -39,7 +39,7 @@ def page(rows: list[Row], found: Machine, began: str, runs: int) -> str:
     stores = sorted({(row.system, row.durability) for row in rows if row.runs})
     parts += [_NOTE, *(f"- {system}: {durability}" for system, durability in stores), ""]
     parts += [_below(row, found.cores) for row in below_mark(rows)]
-    noisy = [row.name for row in rows if (row.others_cores or 0.0) > BUSY_CORES]
+    noisy = [row.name for row in rows if (row.background_cores or 0.0) > BUSY_CORES]
     if noisy:
         parts.append(f"- Noisy: others kept more than {BUSY_CORES:g} of a core busy beside {', '.join(noisy)}.")
     parts += [f"- {row.name} could not be measured: {_first_line(row.failed)}" for row in rows if row.failed]
@@ -49,14 +49,16 @@ def page(rows: list[Row], found: Machine, began: str, runs: int) -> str:
 def _below(row: Row, cores: int) -> str:
     """What a row below its mark would need, so that a reader sees whether the machine or the setup is short of it."""
     assert row.mark is not None
-    said = f"- {row.name} is below its mark: {row.median:,.0f}/s of {row.mark:,.0f}/s on two quiet cores elsewhere"
-    said += f" ({row.of_mark:.0%}; {MARK_SHARE:.0%} is enough)."
+    description = (
+        f"- {row.name} is below its mark: {row.median:,.0f}/s of {row.mark:,.0f}/s on two quiet cores elsewhere"
+    )
+    description += f" ({row.of_mark:.0%}; {MARK_SHARE:.0%} is enough)."
     if row.cpu_us:
         most = cores * 1e6 / row.cpu_us
-        said += f" At {row.cpu_us:,.0f} µs a task, {cores} cores of their own allow at most {most:,.0f}/s."
-    if row.others_cores is not None:
-        said += f" Others kept {row.others_cores:.2f} cores busy."
-    return f"{said} Its setup, and where its time goes: docs/adr/0030-peers.md."
+        description += f" At {row.cpu_us:,.0f} µs a task, {cores} cores of their own allow at most {most:,.0f}/s."
+    if row.background_cores is not None:
+        description += f" Others kept {row.background_cores:.2f} cores busy."
+    return f"{description} Its setup, and where its time goes: docs/adr/0030-peers.md."
 
 
 def _cells(row: Row) -> tuple[str, ...]:
@@ -70,12 +72,12 @@ def _cells(row: Row) -> tuple[str, ...]:
         _times(row.ratio),
         _times(row.times_best),
         "" if row.disk is None else f"{row.disk.p50_ms:.2f}",
-        "" if row.others_cores is None else f"{row.others_cores:.2f}",
+        "" if row.background_cores is None else f"{row.background_cores:.2f}",
     )
 
 
 def _table(rows: list[tuple[str, ...]]) -> str:
-    widths = [max(len(row[place]) for row in rows) for place in range(len(rows[0]))]
+    widths = [max(len(row[index]) for row in rows) for index in range(len(rows[0]))]
     lines = [
         "| " + " | ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)) + " |" for row in rows
     ]

@@ -5,7 +5,7 @@ from typing import Final, Literal
 import msgspec
 
 Setting = int | str
-Store = Literal["", "postgres", "redis"]
+ServerKind = Literal["", "postgres", "redis"]
 
 IN_PROCESS: Final = "in one process"
 ACROSS: Final = "submitted from another process, run by a worker process"
@@ -24,15 +24,15 @@ class System(msgspec.Struct, frozen=True):
     group: str
     how: str
     n: int
-    server: Store = ""
+    server: ServerKind = ""
     module: str = ""
     before: tuple[str, ...] = ()
     worker: tuple[str, ...] = ()
     workers: int = 1
-    told: dict[str, Setting] = msgspec.field(default_factory=dict)
+    config: dict[str, Setting] = msgspec.field(default_factory=dict)
     measure: dict[str, Setting] = msgspec.field(default_factory=dict)
     durability: str = ""
-    beside: str = ""
+    compared_to: str = ""
     mark: float | None = None
 
     @property
@@ -64,14 +64,14 @@ def chosen(rows: list[System], only: list[str]) -> list[System]:
 
 def _small(row: System) -> System:
     few = 400
-    told = {**row.told, **({"callers": 50} if "callers" in row.told else {})}
+    config = {**row.config, **({"callers": 50} if "callers" in row.config else {})}
     measure = {**row.measure, **({"callers": 50} if row.measure.get("callers") else {})}
-    return msgspec.structs.replace(row, n=few, told=told, measure=measure)
+    return msgspec.structs.replace(row, n=few, config=config, measure=measure)
 
 
 def _ours() -> list[System]:
-    sqlite: Store = ""
-    postgres: Store = "postgres"
+    sqlite: ServerKind = ""
+    postgres: ServerKind = "postgres"
     return [
         *_embedded("wsaios-sqlite", sqlite, "SQLite, WAL, synchronous=FULL", (60_000, 200_000)),
         *_embedded("wsaios-postgres", postgres, "PostgreSQL, synchronous_commit on", (20_000, 60_000)),
@@ -80,7 +80,7 @@ def _ours() -> list[System]:
     ]
 
 
-def _embedded(name: str, server: Store, durability: str, sizes: tuple[int, int]) -> list[System]:
+def _embedded(name: str, server: ServerKind, durability: str, sizes: tuple[int, int]) -> list[System]:
     size: dict[str, Setting] = {"handler": "coroutine", "loop": "uvloop", "slots": 0}
     single, many = sizes
     return [
@@ -105,19 +105,19 @@ def _embedded(name: str, server: Store, durability: str, sizes: tuple[int, int])
     ]
 
 
-def _with_client(name: str, server: Store) -> list[System]:
+def _with_client(name: str, server: ServerKind) -> list[System]:
     return [
         System(
-            f"{name}.client-{told}",
+            f"{name}.client-{how}",
             ACROSS,
-            says,
+            label,
             n,
             server,
             "wsaios_app",
             worker=("python", "-m", "benchmarks.peers.wsaios_app", "work"),
-            told={"how": told, "callers": CALLERS},
+            config={"how": how, "callers": CALLERS},
         )
-        for told, says, n in (("one", _ONE, 4_000), ("callers", _CALLERS, 20_000), ("many", _MANY, 60_000))
+        for how, label, n in (("one", _ONE, 4_000), ("callers", _CALLERS, 20_000), ("many", _MANY, 60_000))
     ]
 
 
@@ -132,8 +132,8 @@ def _peers() -> list[System]:
     schema = (*procrastinate, "schema", "--apply")
     callers = "wsaios-sqlite.client-callers"
     return [
-        System("huey-sqlite", ACROSS, _ONE, 4_000, module="huey_app", worker=polling, beside=callers, mark=1_400),
-        System("huey-redis", ACROSS, _ONE, 10_000, "redis", "huey_app", worker=huey, beside=callers, mark=3_400),
+        System("huey-sqlite", ACROSS, _ONE, 4_000, module="huey_app", worker=polling, compared_to=callers, mark=1_400),
+        System("huey-redis", ACROSS, _ONE, 10_000, "redis", "huey_app", worker=huey, compared_to=callers, mark=3_400),
         System(
             "dramatiq",
             ACROSS,
@@ -142,7 +142,7 @@ def _peers() -> list[System]:
             "redis",
             "dramatiq_app",
             worker=("dramatiq", "benchmarks.peers.dramatiq_app", "-p", "2", "-t", "8"),
-            beside=callers,
+            compared_to=callers,
             mark=3_000,
         ),
         System(
@@ -153,8 +153,8 @@ def _peers() -> list[System]:
             "redis",
             "celery_app",
             worker=celery,
-            told={"prefetch": 64},
-            beside=callers,
+            config={"prefetch": 64},
+            compared_to=callers,
             mark=750,
         ),
         System(
@@ -168,7 +168,7 @@ def _peers() -> list[System]:
             work,
             2,
             {"pool": 11},
-            beside="wsaios-postgres.client-callers",
+            compared_to="wsaios-postgres.client-callers",
             mark=820,
         ),
         System(
@@ -182,7 +182,7 @@ def _peers() -> list[System]:
             work,
             2,
             {"pool": 11, "many": 1},
-            beside="wsaios-postgres.client-many",
+            compared_to="wsaios-postgres.client-many",
         ),
         System(
             "dbos",
@@ -191,8 +191,8 @@ def _peers() -> list[System]:
             4_000,
             "postgres",
             "dbos_app",
-            told={"callers": 16},
-            beside="wsaios-postgres.in-process-callers",
+            config={"callers": 16},
+            compared_to="wsaios-postgres.in-process-callers",
             mark=1_040,
         ),
     ]

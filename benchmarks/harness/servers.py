@@ -12,13 +12,13 @@ from typing import NamedTuple, Self
 import asyncpg
 from asyncpg.exceptions._base import PostgresError
 
-from benchmarks.processes import Failed
+from benchmarks.harness.processes import BenchmarkFailed
 from tests.servers.postgres import MISSING, PostgresServer, programs
 from tests.servers.redis import MISSING as NO_REDIS
 from tests.servers.redis import RedisServer
 
 
-class Place(NamedTuple):
+class Store(NamedTuple):
     """A new store: its URL, a directory on the disk it commits to, and the server's process id (0 without a server)."""
 
     url: str
@@ -41,17 +41,17 @@ class Servers:
     ) -> None:
         self._open.close()
 
-    def postgres(self) -> Place:
+    def postgres(self) -> Store:
         """Create a new PostgreSQL ledger.
 
         Raises:
             BenchmarkFailed: PostgreSQL is not installed.
         """
         server, folder = self._running()
-        return Place(server.fresh(), folder, server.pid)
+        return Store(server.fresh(), folder, server.pid)
 
     @contextmanager
-    def database(self, name: str) -> Iterator[Place]:
+    def database(self, name: str) -> Iterator[Store]:
         """Create a database and drop it on exit.
 
         Raises:
@@ -59,18 +59,18 @@ class Servers:
         """
         server, folder = self._running()
         try:
-            asyncio.run(_told(server.url(), f"CREATE DATABASE {name}"))
+            asyncio.run(_execute(server.url(), f"CREATE DATABASE {name}"))
         except (OSError, PostgresError) as error:
-            raise Failed(f"PostgreSQL could not create database {name}: {error}") from error
+            raise BenchmarkFailed(f"PostgreSQL could not create database {name}: {error}") from error
         try:
-            yield Place(server.url(name), folder, server.pid)
+            yield Store(server.url(name), folder, server.pid)
         finally:
             # A signal to the process group may have stopped the server already; its directory is removed anyway.
             with suppress(OSError, PostgresError):
-                asyncio.run(_told(server.url(), f"DROP DATABASE {name} WITH (FORCE)"))
+                asyncio.run(_execute(server.url(), f"DROP DATABASE {name} WITH (FORCE)"))
 
     @contextmanager
-    def redis(self) -> Iterator[Place]:
+    def redis(self) -> Iterator[Store]:
         """Start a Redis server that syncs its append-only file once a second, and remove it on exit.
 
         Raises:
@@ -81,18 +81,18 @@ class Servers:
                 server = RedisServer(Path(folder))
                 server.start()
             except FileNotFoundError as error:
-                raise Failed(NO_REDIS) from error
+                raise BenchmarkFailed(NO_REDIS) from error
             except RuntimeError as error:
-                raise Failed(str(error)) from error
+                raise BenchmarkFailed(str(error)) from error
             try:
-                yield Place(server.url, Path(folder), server.pid)
+                yield Store(server.url, Path(folder), server.pid)
             finally:
                 server.stop()
 
     def _running(self) -> tuple[PostgresServer, Path]:
         if self._postgres is None:
             if programs() is None:
-                raise Failed(MISSING)
+                raise BenchmarkFailed(MISSING)
             # Use the system's temporary directory: the server may run as another user, who needs access.
             folder = Path(tempfile.mkdtemp(prefix="wsaios-postgres-"))
             self._open.callback(shutil.rmtree, folder, ignore_errors=True)
@@ -104,7 +104,7 @@ class Servers:
         return self._postgres
 
 
-async def _told(url: str, statement: str) -> None:
+async def _execute(url: str, statement: str) -> None:
     connection = await asyncpg.connect(url)
     try:
         await connection.execute(statement)

@@ -13,11 +13,11 @@ from typing import Final
 import apsw
 import msgspec
 
-from benchmarks.figures import MS, Values, percentile
-from benchmarks.loops import run
-from benchmarks.machine import own_s
+from benchmarks.harness.figures import MS, Values, percentile
+from benchmarks.harness.loops import run
+from benchmarks.harness.machine import own_cpu_s
+from benchmarks.harness.processes import Job
 from benchmarks.measures.throughput import noop
-from benchmarks.processes import Given
 
 CHUNK: Final = 2_000
 _MAKE: Final = """
@@ -38,7 +38,7 @@ class Row(msgspec.Struct, gc=False):
     payload: bytes
 
 
-class Skeleton:
+class BareLoop:
     """Accepts tasks, runs `slots` of them at a time, and commits new and finished tasks between steps."""
 
     def __init__(self, path: str, slots: int) -> None:
@@ -125,21 +125,21 @@ class Skeleton:
             waker.set_result(None)
 
 
-def measure(given: Given) -> Values:
+def measure(job: Job) -> Values:
     """Time `n` tasks in chunks of 2,000, `slots` at a time, then `rounds` sequential round trips, on `loop`."""
-    return run(_measured(given), given.word("loop"))
+    return run(_measured(job), job.string("loop"))
 
 
-async def _measured(given: Given) -> Values:
-    skeleton = Skeleton(f"{given.folder}/skeleton.db", given.number("slots"))
+async def _measured(job: Job) -> Values:
+    bare_loop = BareLoop(f"{job.folder}/bare_loop.db", job.number("slots"))
     async with asyncio.TaskGroup() as group:
-        group.create_task(skeleton.drive())
-        await _all(skeleton, CHUNK)
-        n, used_s, begun = given.number("n"), own_s(), time.perf_counter()
-        await _all(skeleton, n)
-        wall_s, used_s = time.perf_counter() - begun, own_s() - used_s
-        times_ms = [await _one(skeleton, number) for number in range(given.number("rounds"))]
-        skeleton.stop()
+        group.create_task(bare_loop.drive())
+        await _all(bare_loop, CHUNK)
+        n, used_s, begun = job.number("n"), own_cpu_s(), time.perf_counter()
+        await _all(bare_loop, n)
+        wall_s, used_s = time.perf_counter() - begun, own_cpu_s() - used_s
+        times_ms = [await _one(bare_loop, number) for number in range(job.number("rounds"))]
+        bare_loop.stop()
     return {
         "per_s": [n / wall_s],
         "cpu_us": [used_s * 1e6 / n],
@@ -148,16 +148,16 @@ async def _measured(given: Given) -> Values:
     }
 
 
-async def _one(skeleton: Skeleton, number: int) -> float:
+async def _one(bare_loop: BareLoop, number: int) -> float:
     begun = time.perf_counter()
-    (future,) = await skeleton.submit([msgspec.json.encode({"i": number})])
+    (future,) = await bare_loop.submit([msgspec.json.encode({"i": number})])
     await future
     return (time.perf_counter() - begun) * MS
 
 
-async def _all(skeleton: Skeleton, n: int) -> None:
+async def _all(bare_loop: BareLoop, n: int) -> None:
     last: list[asyncio.Future[bytes]] = []
     for first in range(0, n, CHUNK):
         payloads = [msgspec.json.encode({"i": i}) for i in range(first, min(n, first + CHUNK))]
-        last += await skeleton.submit(payloads)
+        last += await bare_loop.submit(payloads)
     await asyncio.gather(*last)

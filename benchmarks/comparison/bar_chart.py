@@ -4,7 +4,7 @@ import math
 from typing import Final
 from xml.sax.saxutils import escape
 
-from benchmarks.comparison import Row, sections
+from benchmarks.comparison.results import Row, sections
 
 _WIDTH: Final = 960
 _LEFT: Final = 300
@@ -20,7 +20,7 @@ _STYLE: Final = (
 )
 
 
-def picture(rows: list[Row], footnote: str) -> str:
+def render_svg(rows: list[Row], footnote: str) -> str:
     """Draw each measured row's median rate and range. Colours distinguish WSAIOS, durable and non-durable peers."""
     parts = sections(rows)
     least = min((row.low for _, those in parts for row in those), default=1.0)
