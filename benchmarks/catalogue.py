@@ -1,89 +1,148 @@
-"""Everything there is to measure, with its floor."""
+"""All measures, with their sizes, figures and baselines."""
 
+from collections.abc import Sequence
 from typing import Final
 
-from benchmarks.harness.figures import Figure, Measure
+from benchmarks.comparison.systems import System
+from benchmarks.harness.figures import FDATASYNC, Baseline, Figure, Measure
 
 LOOPS: Final = ("uvloop", "asyncio")
-HANDLERS: Final = {"coroutine": 40_000.0, "thread": 15_000.0}
-PROCESSES: Final = 10_000.0
-POSTGRES: Final = 15_000.0
+HANDLERS: Final = {"coroutine": "coroutines", "thread": "functions in threads"}
 SLOTS: Final = 256
 ROWS: Final = 10_000_000
-_CPU: Final = Figure("cpu_us", "processor time a task, of this process alone", "µs")
-_SUBMIT: Final = Figure("submit_per_s", "rows accepted a second meanwhile", "/s")
-_HOW: Final = {
-    "as_completed": "submit_many, then all through as_completed, durable",
-    "wait": "submit_many, then batch.wait, durable",
-    "single": "{callers:,} callers, each submit and await the result, durable",
-}
+HEADLINE: Final = (
+    "bare_loop.uvloop",
+    "coroutine.as_completed.uvloop",
+    "thread.as_completed.uvloop",
+    "busy.as_completed.uvloop",
+    "process.as_completed.uvloop",
+    "postgres.as_completed",
+    "postgres.idle",
+    "idle.uvloop",
+    "shards.1",
+    "sleeping.uvloop",
+    "fan.uvloop",
+    "definitions.json",
+    "workflow.uvloop",
+    "blocked",
+    "waiting",
+)
+"""The measures shown in docs/explanation/performance.md."""
+_HOW: Final = {"as_completed": "as_completed", "wait": "batch.wait", "single": "{callers:,} callers"}
+_CPU: Final = Figure("cpu_us", "CPU time per task, this process only", "µs", detail=True)
+_SUBMIT: Final = Figure("submit_per_s", "rows accepted", "/s", detail=True)
+_SUBMIT_LATENCY: Final = Figure("submit_p50_ms", "until submit returns, p50", "ms", FDATASYNC, detail=True)
 
 
 def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
-    """Every measure; `rows` wait in `waiting` (ten million unless set), a tenth of them is blocked in `blocked`.
+    """List every measure in running order. `quick` selects small sizes for a smoke test.
 
-    `quick`: sizes that show that everything works, and nothing else.
+    `rows` is the number of tasks in `waiting` (default: ten million); `blocked` uses a tenth of it.
     """
     many = rows or (100_000 if quick else ROWS)
-    measures = [_throughput(handler, how, loop, quick=quick) for handler in HANDLERS for loop in LOOPS for how in _HOW]
+    measures = [_bare_loop(loop, slots, quick=quick) for slots in (SLOTS, 2_048) for loop in LOOPS]
+    measures += [_throughput(kind, how, loop, quick=quick) for kind in HANDLERS for loop in LOOPS for how in _HOW]
     measures.append(_throughput("coroutine", "as_completed", "uvloop", quick=quick, slots=2_048))
     measures += [_busy(loop, quick=quick) for loop in LOOPS]
     measures += [_processes(how, loop, slots, quick=quick) for loop in LOOPS for how in _HOW for slots in (SLOTS, 0)]
     measures += [_postgres(how, quick=quick) for how in _HOW]
-    measures.append(_postgres_idle(100 if quick else 2_000))
-    measures += [_bare_loop(loop, slots, quick=quick) for slots in (SLOTS, 2_048) for loop in LOOPS]
+    measures += [_workflow(loop, 400 if quick else 10_000) for loop in LOOPS]
+    measures += [_batch_run(handler, 4_000 if quick else 100_000) for handler in HANDLERS]
     measures += [_idle(loop, 100 if quick else 2_000) for loop in LOOPS]
-    shapes = ((1, False), (100, False), (16, True))
-    measures += [_shards(n_shards, mixed=mixed, rounds=2_000 if quick else 50_000) for n_shards, mixed in shapes]
+    measures.append(_postgres_idle(100 if quick else 2_000))
     measures += [_sleeping(loop, 1 if quick else 10) for loop in LOOPS]
     measures += [_fan(loop, 5 if quick else 50) for loop in LOOPS]
-    measures += [_batch_run(handler, 4_000 if quick else 100_000) for handler in HANDLERS]
+    shapes = ((1, False), (100, False), (16, True))
+    measures += [_shards(n_shards, mixed=mixed, rounds=2_000 if quick else 50_000) for n_shards, mixed in shapes]
     measures += [_definitions(form, n // 100 if quick else n) for form, n in (("json", 100_000), ("yaml", 10_000))]
-    measures += [_workflow(loop, 400 if quick else 10_000) for loop in LOOPS]
     measures.append(_simulator(2_000 if quick else 1_000_000))
     return [*measures, _blocked(max(1_000, many // 10), 50 if quick else 300), _waiting(many)]
+
+
+def select(measures: Sequence[Measure], only: Sequence[str], compared: Sequence[System] = ()) -> list[Measure]:
+    """Select measures by name, name prefix or group. An empty `only` selects all.
+
+    A measure that repeats one of the `compared` systems is left out, so that a report has one figure per case.
+    """
+    return [
+        measure
+        for measure in measures
+        if _is_selected(measure.name, only) and not any(_same_case(measure, system) for system in compared)
+    ]
+
+
+def _is_selected(name: str, only: Sequence[str]) -> bool:
+    if not only or "wsaios" in only or "measures" in only or ("headline" in only and name in HEADLINE):
+        return True
+    return any(name == word or name.startswith(f"{word}.") for word in only)
+
+
+def _same_case(measure: Measure, system: System) -> bool:
+    same_parameters = measure.size == {**system.measure, "n": system.n}
+    return same_parameters and measure.postgres == (system.server == "postgres")
+
+
+def _label(text: str, loop: str, slots: int = 0) -> str:
+    """Append the event loop and the slot count to a label, where they are not the defaults."""
+    return text + (f", {slots:,} slots" if slots else "") + ("" if loop == "uvloop" else f", {loop}")
+
+
+def _over_bare_loop(loop: str, key: str = "per_s", slots: int = 0) -> Baseline:
+    return Baseline("bare loop", f"bare_loop.{loop}" + (f".{slots}-slots" if slots else ""), key)
+
+
+def _bare_loop(loop: str, slots: int, *, quick: bool) -> Measure:
+    figures = (
+        Figure("per_s", _label("bare loop", loop, 0 if slots == SLOTS else slots), "/s"),
+        _CPU,
+        Figure("idle_p50_ms", "idle round trip, p50", "ms", FDATASYNC, detail=True),
+        Figure("idle_p99_ms", "idle round trip, p99", "ms", FDATASYNC, detail=True),
+    )
+    size: dict[str, int | str] = {"n": 4_000, "rounds": 100} if quick else {"n": 200_000, "rounds": 1_000}
+    name = f"bare_loop.{loop}" + (f".{slots}-slots" if slots != SLOTS else "")
+    return Measure(name, "bare_loop", figures, {"loop": loop, "slots": slots, **size})
 
 
 def _throughput(handler: str, how: str, loop: str, *, quick: bool, slots: int = 0) -> Measure:
     return _end_to_end(
         f"{handler}.{how}.{loop}" + (f".{slots}-slots" if slots else ""),
-        Figure("per_s", _said(how, quick=quick), "/s", HANDLERS[handler]),
+        HANDLERS[handler],
+        _over_bare_loop(loop, slots=slots),
         {"handler": handler, "how": how, "loop": loop, "slots": slots, "n": 60_000 if how == "single" else 200_000},
         quick=quick,
-        compared_to=f"bare_loop.{loop}" if handler == "coroutine" and not slots else "",
     )
 
 
 def _busy(loop: str, *, quick: bool) -> Measure:
-    """Beside two handlers that compute in threads: at least half of the rate without them, which stands beside."""
-    how = "as_completed"
+    """Define the throughput of coroutines while two CPU-bound handlers run in threads."""
     return _end_to_end(
-        f"busy.{how}.{loop}",
-        Figure("per_s", f"{_said(how, quick=quick)}, two threads compute beside", "/s"),
-        {"handler": "coroutine", "how": how, "loop": loop, "slots": 0, "n": 100_000, "busy": 2},
+        f"busy.as_completed.{loop}",
+        "coroutines with 2 CPU-bound threads",
+        Baseline("coroutines alone", f"coroutine.as_completed.{loop}"),
+        {"handler": "coroutine", "how": "as_completed", "loop": loop, "slots": 0, "n": 100_000, "busy": 2},
         quick=quick,
-        compared_to=f"coroutine.{how}.{loop}",
     )
 
 
 def _processes(how: str, loop: str, slots: int, *, quick: bool) -> Measure:
-    """In two worker processes with these slots; 0: as the lane comes, one for each processor."""
-    what = f"{_said(how, quick=quick)}, {f'{slots} slots' if slots else 'a slot for each processor'}"
+    """Define the throughput of two worker processes with `slots` slots, or of the default lane if `slots` is 0."""
     n = 100_000 if how != "single" else 20_000
     return _end_to_end(
         f"process.{how}.{loop}" + (f".{slots}-slots" if slots else ""),
-        Figure("per_s", what, "/s", PROCESSES),
+        "functions in processes",
+        _over_bare_loop(loop),
         {"handler": "process", "how": how, "loop": loop, "slots": slots, "n": n, "workers": 2},
         quick=quick,
     )
 
 
 def _postgres(how: str, *, quick: bool) -> Measure:
-    """Coroutines with the ledger on PostgreSQL, whose server shares the processors."""
+    """Define the throughput of coroutines on PostgreSQL, whose server shares the CPUs."""
     n = 20_000 if how == "single" else 60_000
     return _end_to_end(
         f"postgres.{how}",
-        Figure("per_s", f"{_said(how, quick=quick)}, on PostgreSQL", "/s", POSTGRES),
+        "coroutines on PostgreSQL",
+        _over_bare_loop("uvloop"),
         {"handler": "coroutine", "how": how, "loop": "uvloop", "slots": 0, "n": n},
         quick=quick,
         postgres=True,
@@ -91,139 +150,124 @@ def _postgres(how: str, *, quick: bool) -> Measure:
 
 
 def _end_to_end(
-    name: str, rate: Figure, size: dict[str, int | str], *, quick: bool, postgres: bool = False, compared_to: str = ""
+    name: str, what: str, baseline: Baseline, size: dict[str, int | str], *, quick: bool, postgres: bool = False
 ) -> Measure:
-    """Tasks from `submit` to their end; `size["how"]` says whether one by one or all in a batch."""
-    callers = _callers(str(size["how"]), quick=quick)
+    """Define a throughput measure. `size["how"]` selects concurrent callers, or one batch and how it is awaited."""
+    how = str(size["how"])
+    callers = (200 if quick else 1_000) if how == "single" else 0
+    label = _label(f"{what}, {_HOW[how].format(callers=callers)}", str(size["loop"]), int(size["slots"]))
+    rate = Figure("per_s", label, "/s", baseline)
     figures = (rate, _CPU) if callers else (rate, _CPU, _SUBMIT)
     small = {"n": 4_000} if quick else {}
-    return Measure(
-        name, "throughput", figures, {**size, "callers": callers, **small}, postgres=postgres, compared_to=compared_to
-    )
+    return Measure(name, "throughput", figures, {**size, "callers": callers, **small}, postgres=postgres)
 
 
-def _callers(how: str, *, quick: bool) -> int:
-    return (200 if quick else 1_000) if how == "single" else 0
-
-
-def _said(how: str, *, quick: bool) -> str:
-    return _HOW[how].format(callers=_callers(how, quick=quick))
-
-
-def _postgres_idle(rounds: int) -> Measure:
+def _workflow(loop: str, steps: int) -> Measure:
     figures = (
-        Figure("p50_ms", "idle round trip on PostgreSQL, p50", "ms"),
-        Figure("p99_ms", "idle round trip on PostgreSQL, p99", "ms"),
-        Figure("submit_p50_ms", "of it until submit returned, p50", "ms"),
+        Figure("per_s", _label(f"workflow steps, {steps:,} in layers", loop), "/s", _over_bare_loop(loop)),
+        Figure("cpu_us", "CPU time per step, this process only", "µs", detail=True),
+        Figure("check_s", "build and validate the definition", "s", detail=True),
     )
-    return Measure("postgres.idle", "idle", figures, {"loop": "uvloop", "rounds": rounds}, postgres=True)
+    size: dict[str, int | str] = {"loop": loop, "steps": steps, "width": min(steps // 4, 1_000)}
+    return Measure(f"workflow.{loop}", "workflow", figures, size)
 
 
-def _bare_loop(loop: str, slots: int, *, quick: bool) -> Measure:
-    figures = (
-        Figure("per_s", f"a bare loop, {slots:,} at a time, two group commits a task, no history", "/s"),
-        _CPU,
-        Figure("idle_p50_ms", "its idle round trip, p50", "ms"),
-        Figure("idle_p99_ms", "its idle round trip, p99", "ms"),
-    )
-    size: dict[str, int | str] = {"n": 4_000, "rounds": 100} if quick else {"n": 200_000, "rounds": 1_000}
-    name = f"bare_loop.{loop}" + (f".{slots}-slots" if slots != SLOTS else "")
-    return Measure(name, "bare_loop", figures, {"loop": loop, "slots": slots, **size})
+def _batch_run(handler: str, n: int) -> Measure:
+    label = f"wsaios batch run, {n:,} CSV rows, {HANDLERS[handler]}, with start-up"
+    figures = (Figure("per_s", label, "/s", _over_bare_loop("uvloop")),)
+    return Measure(f"batch_run.{handler}", "batch_run", figures, {"handler": handler, "n": n})
 
 
 def _idle(loop: str, rounds: int) -> Measure:
+    label = _label("idle round trip", loop)
     figures = (
-        Figure("p50_ms", "idle round trip, submit → result, durable, p50", "ms", 1.0, at_most=True),
-        Figure("p99_ms", "idle round trip, submit → result, durable, p99", "ms", 5.0, at_most=True),
-        Figure("submit_p50_ms", "of it until submit returned, p50", "ms"),
+        Figure("p50_ms", f"{label}, p50", "ms", _over_bare_loop(loop, "idle_p50_ms")),
+        Figure("p99_ms", f"{label}, p99", "ms", _over_bare_loop(loop, "idle_p99_ms")),
+        _SUBMIT_LATENCY,
     )
     return Measure(f"idle.{loop}", "idle", figures, {"loop": loop, "rounds": rounds})
 
 
-def _shards(n_shards: int, *, mixed: bool, rounds: int) -> Measure:
-    what = f"{n_shards} shard{'s' if n_shards > 1 else ''}, {'mixed priorities' if mixed else 'one priority'}"
+def _postgres_idle(rounds: int) -> Measure:
     figures = (
-        Figure("per_s", f"tasks in and out, depth 10,000, by 16, {what}", "/s", 1_420_000.0),
-        Figure("cpu_us", "processor time an operation", "µs"),
+        Figure("p50_ms", "idle round trip on PostgreSQL, p50", "ms", Baseline("SQLite", "idle.uvloop", "p50_ms")),
+        Figure("p99_ms", "idle round trip on PostgreSQL, p99", "ms", Baseline("SQLite", "idle.uvloop", "p99_ms")),
+        _SUBMIT_LATENCY,
     )
-    size: dict[str, int | str] = {"shards": n_shards, "priorities": int(mixed), "depth": 10_000, "rounds": rounds}
-    return Measure(f"shards.{n_shards}" + (".mixed" if mixed else ""), "shards", figures, size, durable=False)
+    return Measure("postgres.idle", "idle", figures, {"loop": "uvloop", "rounds": rounds}, postgres=True)
 
 
 def _sleeping(loop: str, seconds: int) -> Measure:
+    label = _label("ready → started, 1,000 sleeping, 4,000 arrivals/s", loop)
     figures = (
-        Figure("p50_ms", "1,000 asleep, 4,000 new a second: ready → started, p50", "ms"),
-        Figure("p99_ms", "1,000 asleep, 4,000 new a second: ready → started, p99", "ms", 5.0, at_most=True),
-        Figure("due_p50_ms", "the same from when each was due to be submitted, p50", "ms"),
-        Figure("due_p99_ms", "the same from when each was due to be submitted, p99", "ms"),
-        Figure("asleep", "handlers asleep at once, median", ""),
+        Figure("p50_ms", f"{label}, p50", "ms", FDATASYNC, detail=True),
+        Figure("p99_ms", f"{label}, p99", "ms", FDATASYNC),
+        Figure("due_p50_ms", "scheduled arrival → started, p50", "ms", FDATASYNC, detail=True),
+        Figure("due_p99_ms", "scheduled arrival → started, p99", "ms", FDATASYNC, detail=True),
+        Figure("asleep", "sleeping handlers, median", "", detail=True),
     )
     size: dict[str, int | str] = {"loop": loop, "rate": 4_000, "asleep": 1_000, "seconds": seconds}
     return Measure(f"sleeping.{loop}", "sleeping", figures, size)
 
 
 def _fan(loop: str, rounds: int) -> Measure:
+    label = _label("1 → 100 → 1 dependent tasks", loop)
     figures = (
-        Figure("p50_ms", "1 → 100 → 1: first started → result of the last, p50", "ms", 10.0, at_most=True),
-        Figure("p99_ms", "1 → 100 → 1: first started → result of the last, p99", "ms"),
+        Figure("p50_ms", f"{label}, p50", "ms", FDATASYNC),
+        Figure("p99_ms", f"{label}, p99", "ms", FDATASYNC, detail=True),
     )
     return Measure(f"fan.{loop}", "fan", figures, {"loop": loop, "width": 100, "rounds": rounds})
 
 
-def _batch_run(handler: str, n: int) -> Measure:
-    figures = (Figure("per_s", f"wsaios batch run, {n:,} rows of CSV, a {handler}, whole process", "/s"),)
-    return Measure(f"batch_run.{handler}", "batch_run", figures, {"handler": handler, "n": n})
+def _shards(n_shards: int, *, mixed: bool, rounds: int) -> Measure:
+    shape = f"{n_shards} shard{'s' if n_shards > 1 else ''}{', mixed priorities' if mixed else ''}"
+    baseline = Baseline("1 shard", "shards.1") if n_shards > 1 else None
+    figures = (
+        Figure("per_s", f"in-memory queue operations, depth 10,000, {shape}", "/s", baseline),
+        Figure("cpu_us", "CPU time per operation", "µs", detail=True),
+    )
+    size: dict[str, int | str] = {"shards": n_shards, "priorities": int(mixed), "depth": 10_000, "rounds": rounds}
+    return Measure(f"shards.{n_shards}" + (".mixed" if mixed else ""), "shards", figures, size, durable=False)
 
 
 def _definitions(form: str, steps: int) -> Measure:
     figures = (
-        Figure("s", f"a definition of {steps:,} steps in {form.upper()}: parse, check, order", "s", 2.0, at_most=True),
-        Figure("cpu_s", "processor time of it", "s"),
-        Figure("growth", "its time by that of a quarter of it, by 4; 1 is linear", ""),
-        Figure("load_s", "the same from the ledger's text, checked before", "s"),
+        Figure("s", f"parse and validate {steps:,} steps of {form.upper()}", "s"),
+        Figure("cpu_s", "CPU time", "s", detail=True),
+        Figure("growth", "time per step relative to a quarter of the steps; 1 is linear", "", detail=True),
+        Figure("load_s", "load the validated definition from its stored text", "s", detail=True),
     )
     return Measure(f"definitions.{form}", "definitions", figures, {"form": form, "steps": steps}, durable=False)
 
 
-def _workflow(loop: str, steps: int) -> Measure:
-    figures = (
-        Figure("per_s", f"a run of {steps:,} steps that do nothing, in layers, durable", "/s", 15_000.0),
-        Figure("cpu_us", "processor time a step, of this process alone", "µs"),
-        Figure("check_s", "its definition built and checked", "s"),
-    )
-    return Measure(
-        f"workflow.{loop}", "workflow", figures, {"loop": loop, "steps": steps, "width": min(steps // 4, 1_000)}
-    )
-
-
 def _simulator(n: int) -> Measure:
-    figures = (Figure("s", f"wsaios simulate, {n:,} requests, whole process", "s", 60.0, at_most=True),)
+    figures = (Figure("s", f"wsaios simulate, {n:,} requests, with start-up", "s"),)
     return Measure("simulator", "simulator", figures, {"n": n}, durable=False)
 
 
 def _blocked(rows: int, rounds: int) -> Measure:
     figures = (
-        Figure("p99_ms", f"submit → started behind {rows:,} blocked of another tenant, p99", "ms", 10.0, at_most=True),
-        Figure("p50_ms", "the same, p50", "ms"),
-        Figure("max_ms", "the same, the slowest of all", "ms"),
+        Figure("p99_ms", f"submit → started behind {rows:,} blocked tasks, p99", "ms", FDATASYNC),
+        Figure("p50_ms", "submit → started, p50", "ms", FDATASYNC, detail=True),
+        Figure("max_ms", "submit → started, maximum", "ms", FDATASYNC, detail=True),
     )
     return Measure("blocked", "blocked", figures, {"rows": rows, "rounds": rounds}, repeats_itself=True)
 
 
 def _waiting(rows: int) -> Measure:
-    over = f"{rows:,} waiting, peak memory over 10,000 waiting"
+    waiting = f"{rows:,} waiting"
     figures = (
-        Figure("over_mib", f"{over}: start and 4,000 run", "MiB", 64.0, at_most=True),
-        Figure("make_over_mib", f"{over}: submitted", "MiB", 64.0, at_most=True),
-        Figure("many_mib", "peak memory with all of them waiting", "MiB"),
-        Figure("few_mib", "peak memory with 10,000 waiting", "MiB"),
-        Figure("restart_clean_s", "start() → first dispatch, after a clean stop", "s", 0.5, at_most=True),
-        Figure("restart_killed_s", "start() → first dispatch, after kill -9", "s", 0.5, at_most=True),
-        Figure("restart_cold_s", "start() → first dispatch, the file not in the page cache", "s"),
-        Figure("process_clean_s", "the same from the start of the process, after a clean stop", "s"),
-        Figure("process_killed_s", "the same from the start of the process, after kill -9", "s"),
-        Figure("make_s", "time to submit them all (one batch, lane paused)", "s"),
-        Figure("make_per_s", "rows submitted a second", "/s"),
-        Figure("size_gib", "the ledger on disk", "GiB"),
+        Figure("over_mib", f"{waiting}: peak memory above 10,000 waiting", "MiB"),
+        Figure("restart_killed_s", f"{waiting}: start → first dispatch after a kill", "s"),
+        Figure("make_over_mib", "peak memory above 10,000 waiting, during submission", "MiB", detail=True),
+        Figure("many_mib", f"peak memory, {waiting}", "MiB", Baseline("10,000 waiting", key="few_mib"), detail=True),
+        Figure("few_mib", "peak memory, 10,000 waiting", "MiB", detail=True),
+        Figure("restart_clean_s", "start → first dispatch after a normal stop", "s", detail=True),
+        Figure("restart_cold_s", "start → first dispatch with a cold page cache", "s", detail=True),
+        Figure("process_clean_s", "process launch → first dispatch after a normal stop", "s", detail=True),
+        Figure("process_killed_s", "process launch → first dispatch after a kill", "s", detail=True),
+        Figure("make_s", "submit all rows as one batch to a paused lane", "s", detail=True),
+        Figure("make_per_s", "rows submitted", "/s", detail=True),
+        Figure("size_gib", "ledger size on disk", "GiB", detail=True),
     )
     return Measure("waiting", "waiting", figures, {"rows": rows}, repeats_itself=True)

@@ -1,79 +1,111 @@
-"""What a person sees on the terminal."""
+"""Format benchmark results as Markdown that is also readable in a terminal."""
 
-import msgspec
+from collections.abc import Iterable, Sequence
+from typing import Final
 
-from benchmarks.harness.figures import Verdict
+from benchmarks.harness.figures import Disk, Summary
 from benchmarks.harness.machine import Machine
 
-_MEMORY_FILE_SYSTEMS = frozenset({"tmpfs", "ramfs"})
-BUSY_CORES = 0.25
+NOISY_CORES: Final = 0.25
+"""The background load, in cores, above which a result is flagged as noisy."""
+_MEMORY_FILE_SYSTEMS: Final = frozenset({"tmpfs", "ramfs"})
+_SUMMARY_HEAD: Final = ("Case", "Median", "Ratio to baseline")
+_DETAIL_HEAD: Final = (
+    "Measure",
+    "Figure",
+    "Median",
+    "Range",
+    "Ratio to baseline",
+    "fdatasync p50 / p99",
+    "Background",
+    "Calibration",
+)
+_LEGEND: Final = """\
+Ratio: the figure divided by its baseline from the same round, then the median; blank if no baseline was measured.
+Background: cores that other processes used. Calibration: CPU time per iteration of a fixed Python loop.
+"""
 
 
-class Companion(msgspec.Struct, frozen=True):
-    """One measure as a share of another in the same rounds."""
-
-    measure: str
-    compared_to: str
-    share: float
-
-
-def print_machine(found: Machine) -> None:
-    """On what this runs, and what spoils it."""
-    print(f"{found.processor}, {found.cores} cores, {found.memory_gib} GiB, {found.system}")
-    print(f"{found.python}, SQLite {found.sqlite}, ledgers on {found.filesystem} ({found.folder})")
-    print(f"commit {found.commit}{' with changes' if found.changed else ''}, load average {found.load:.2f}\n")
-    if found.filesystem in _MEMORY_FILE_SYSTEMS:
-        print("These ledgers are in memory: nothing below is durable. Name a folder on a disk with --folder.\n")
+def print_machine(host: Machine) -> None:
+    """Print the hardware and software of this run, with a warning if the ledgers are not on a disk."""
+    print(f"{host.processor}, {host.cores} cores, {host.memory_gib} GiB, {host.system}")
+    print(f"{host.python}, SQLite {host.sqlite}, ledgers on {host.filesystem} ({host.folder})")
+    print(f"commit {host.commit}{' with changes' if host.changed else ''}, load average {host.load:.2f}\n")
+    if host.filesystem in _MEMORY_FILE_SYSTEMS:
+        print("The ledgers are on an in-memory file system and are not durable. Choose a disk with --folder.\n")
 
 
-def print_table(verdicts: list[Verdict], compared_to: list[Companion]) -> None:
-    """Every figure with its range, its floor and the disk's time; then shares of what stands beside."""
-    names = (
-        "measure",
-        "figure",
-        "median",
-        "range",
-        "floor",
-        "ratio",
-        "reached",
-        "fdatasync p50 / p99",
-        "others",
-        "pace",
-    )
-    rows = [names, *(_row(verdict) for verdict in verdicts)]
-    widths = [max(len(row[index]) for row in rows) for index in range(len(names))]
-    print()
-    before = ""
-    for row in rows:
-        shown = ("" if row[0] == before else row[0], *row[1:])
-        before = row[0]
-        print("  ".join(cell.ljust(width) for cell, width in zip(shown, widths, strict=True)).rstrip())
-    for each in compared_to:
-        print(f"\n{each.measure} reaches {each.share:.0%} of {each.compared_to} (round by round)", end="")
-    checked = [verdict for verdict in verdicts if verdict.reached is not None]
-    print(f"\n\n{sum(bool(verdict.reached) for verdict in checked)} of {len(checked)} floors reached.")
-    print("others: cores that everyone else kept busy meanwhile; pace: one step of a fixed Python loop beside it.")
-    busy = sum((verdict.background_cores or 0.0) > BUSY_CORES for verdict in verdicts)
-    if busy:
-        print(f"Noisy: others kept more than {BUSY_CORES:g} of a core busy beside {busy} of {len(verdicts)} figures.")
+def page(summaries: Sequence[Summary], host: Machine, runs: int) -> str:
+    """Format the measures: a summary table for the performance page, then every figure in detail."""
+    main = [(each.figure.label, _value(each), _ratio(each)) for each in summaries if not each.figure.detail]
+    parts = [
+        "# WSAIOS measures\n",
+        f"{conditions(host, runs, (each.disk for each in summaries))}\n",
+        f"{markdown_table(_SUMMARY_HEAD, main)}\n",
+        "## Details\n",
+        f"{markdown_table(_DETAIL_HEAD, [_details(each) for each in summaries])}\n",
+        _LEGEND,
+        *noise_warning((each.measure, each.background_cores) for each in summaries),
+    ]
+    return "\n".join(parts).rstrip() + "\n"
 
 
-def _row(verdict: Verdict) -> tuple[str, ...]:
-    sign = "≤" if verdict.at_most else "≥"
-    disk = verdict.disk
+def conditions(host: Machine, runs: int, disks: Iterable[Disk | None]) -> str:
+    """Describe the hardware, disk latency and commit of a run in one line."""
+    syncs_ms = [disk.p50_ms for disk in disks if disk is not None]
+    sync = f", fdatasync p50 {min(syncs_ms):.2f}–{max(syncs_ms):.2f} ms" if syncs_ms else ""
+    commit = f"{host.commit[:7]}{' with changes' if host.changed else ''}"
+    rounds = f"medians of {runs} rounds" if runs > 1 else "one round"
+    return f"{host.processor}, {host.cores} cores, {host.python}{sync}; commit {commit}; {rounds}."
+
+
+def noise_warning(loads: Iterable[tuple[str, float | None]]) -> list[str]:
+    """Return a line that names the results with high background load, or no line if there are none."""
+    noisy = dict.fromkeys(name for name, cores in loads if (cores or 0.0) > NOISY_CORES)
+    return [f"- Noisy: background load exceeded {NOISY_CORES:g} cores during {', '.join(noisy)}."] if noisy else []
+
+
+def markdown_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """Format a Markdown table with aligned columns."""
+    table = [head, *rows]
+    widths = [max(len(row[column]) for row in table) for column in range(len(head))]
+    lines = [
+        "| " + " | ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)) + " |" for row in table
+    ]
+    lines.insert(1, "|" + "|".join("-" * (width + 2) for width in widths) + "|")
+    return "\n".join(lines)
+
+
+def format_ratio(ratio: float | None) -> str:
+    """Format a ratio to about two significant digits (0.38×, 8.4×, 19×), or return "" for None."""
+    if ratio is None:
+        return ""
+    return f"{ratio:,.{0 if ratio >= 10 else 1 if ratio >= 1 else 2}f}×"
+
+
+def _details(summary: Summary) -> tuple[str, ...]:
+    disk = summary.disk
     return (
-        verdict.measure,
-        verdict.label,
-        f"{_number(verdict.median)} {verdict.unit}",
-        f"{_number(verdict.low)} … {_number(verdict.high)}",
-        "" if verdict.floor is None else f"{sign} {_number(verdict.floor)}",
-        "" if verdict.ratio is None else f"{verdict.ratio:.2f}",
-        "" if verdict.reached is None else ("yes" if verdict.reached else "NO"),
+        summary.measure,
+        summary.figure.label,
+        _value(summary),
+        f"{_number(min(summary.runs))} … {_number(max(summary.runs))}",
+        _ratio(summary),
         "" if disk is None else f"{disk.p50_ms:.2f} / {disk.p99_ms:.2f} ms",
-        "" if verdict.background_cores is None else f"{verdict.background_cores:.2f}",
-        f"{verdict.calibration_ns:.0f} ns",
+        "" if summary.background_cores is None else f"{summary.background_cores:.2f}",
+        f"{summary.calibration_ns:.0f} ns",
     )
+
+
+def _value(summary: Summary) -> str:
+    unit = summary.figure.unit
+    return f"{_number(summary.median)}{'' if unit.startswith('/') else ' '}{unit}".rstrip()
+
+
+def _ratio(summary: Summary) -> str:
+    baseline = summary.figure.baseline
+    return "" if baseline is None or summary.ratio is None else f"{format_ratio(summary.ratio)} {baseline.label}"
 
 
 def _number(value: float) -> str:
-    return f"{value:,.0f}" if abs(value) >= 1_000 else f"{value:.3g}"
+    return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"

@@ -14,14 +14,14 @@ from typing import Final
 
 import msgspec
 
-from benchmarks.catalogue import catalogue
+from benchmarks.catalogue import catalogue, select
 from benchmarks.comparison.rounds import measure as measure_peers
 from benchmarks.comparison.systems import System, chosen, systems
-from benchmarks.harness.figures import Measure, Sample, Verdict, evaluate, share
+from benchmarks.harness.figures import Measure, Sample, Summary, summarize
 from benchmarks.harness.machine import ROOT, Machine, machine
 from benchmarks.harness.processes import BenchmarkFailed, Job, run_in_subprocess
 from benchmarks.harness.servers import Servers
-from benchmarks.report import Companion, print_machine, print_table
+from benchmarks.report import page, print_machine
 
 RESULTS: Final = ROOT / "benchmarks" / "results"
 TIMEOUT_S: Final = 600.0
@@ -35,8 +35,7 @@ class Report(msgspec.Struct):
     machine: Machine
     began: str
     quick: bool
-    verdicts: list[Verdict]
-    compared_to: list[Companion]
+    summaries: list[Summary]
     samples: dict[str, list[Sample]]
     failed: dict[str, str]
 
@@ -47,14 +46,14 @@ def main() -> int:
     # Exit normally on SIGTERM, so that the large temporary ledgers are removed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     only = [word for words in options.only for word in words.split(",") if word]
-    measures = [measure for measure in catalogue(options.rows, quick=options.quick) if _chosen(measure.name, only)]
     rows = chosen(systems(quick=options.quick), only)
+    measures = select(catalogue(options.rows, quick=options.quick), only, rows)
     if options.list or not (measures or rows):
         print("\n".join([*(measure.name for measure in catalogue()), *(system.name for system in systems())]))
         return 0 if options.list else 2
     RESULTS.mkdir(parents=True, exist_ok=True)
     failed = _compare_peers(rows, options) if rows else 0
-    return max(failed, _floors(measures, options)) if measures else failed
+    return max(failed, _run_measures(measures, options)) if measures else failed
 
 
 def _compare_peers(rows: list[System], options: argparse.Namespace) -> int:
@@ -62,24 +61,20 @@ def _compare_peers(rows: list[System], options: argparse.Namespace) -> int:
         return measure_peers(rows, options.runs, Path(folder), RESULTS)
 
 
-def _floors(measures: list[Measure], options: argparse.Namespace) -> int:
+def _run_measures(measures: list[Measure], options: argparse.Namespace) -> int:
     with tempfile.TemporaryDirectory(prefix="work-", dir=options.folder or RESULTS) as folder, Servers() as servers:
         began, host = datetime.now(UTC), machine(Path(folder))
         print_machine(host)
         samples, failed = _rounds(measures, options, Path(folder), servers)
-    verdicts = [
-        verdict
-        for measure in measures
-        for figure in measure.figures
-        if (verdict := evaluate(measure, figure, samples.get(measure.name, [])))
-    ]
-    report = Report(host, began.isoformat(), options.quick, verdicts, _beside(measures, samples), samples, failed)
-    print_table(verdicts, report.compared_to)
+    report = Report(host, began.isoformat(), options.quick, summarize(measures, samples), samples, failed)
+    text = page(report.summaries, host, options.runs)
+    print(f"\n{text}")
     for name, reason in failed.items():
-        print(f"\n{name} could not be measured: {reason}", file=sys.stderr)
-    path = RESULTS / f"{began:%Y%m%dT%H%M%SZ}.json"
-    path.write_bytes(msgspec.json.format(msgspec.json.encode(report), indent=1))
-    print(f"\n{path}" + ("  (small sizes: these figures prove nothing)" if options.quick else ""))
+        print(f"{name} could not be measured: {reason}\n", file=sys.stderr)
+    stem = RESULTS / f"{began:%Y%m%dT%H%M%SZ}-measures"
+    stem.with_suffix(".json").write_bytes(msgspec.json.format(msgspec.json.encode(report), indent=1))
+    stem.with_suffix(".md").write_text(text, encoding="utf-8")
+    print(f"{stem}.json, .md" + ("  (--quick: do not quote these figures)" if options.quick else ""))
     return 1 if failed else 0
 
 
@@ -102,7 +97,7 @@ def _rounds(
                 continue
             samples.setdefault(measure.name, []).append(sample)
             head = measure.figures[0]
-            shown = ", ".join(f"{value:,.4g}" for value in sample.values.get(head.key, ()))
+            shown = ", ".join(f"{value:,.6g}" for value in sample.values.get(head.key, ()))
             run = "all" if measure.repeats_itself else f"{number + 1}/{options.runs}"
             took = time.monotonic() - begun
             print(f"  {run} {measure.name}: {shown} {head.unit} ({took:.0f} s)", file=sys.stderr, flush=True)
@@ -136,27 +131,6 @@ def _run_folder(folder: Path) -> Iterator[Path]:
         shutil.rmtree(run_folder, ignore_errors=True)
 
 
-def _beside(measures: list[Measure], samples: dict[str, list[Sample]]) -> list[Companion]:
-    host = []
-    for measure in measures:
-        run_folder, other = (
-            [value for sample in samples.get(name, []) for value in sample.values.get("per_s", ())]
-            for name in (measure.name, measure.compared_to)
-        )
-        ratio = share(run_folder, other)
-        if measure.compared_to and ratio is not None:
-            host.append(Companion(measure.name, measure.compared_to, ratio))
-    return host
-
-
-def _chosen(name: str, only: list[str]) -> bool:
-    return (
-        not only
-        or bool({"wsaios", "floors"} & set(only))
-        or any(name == word or name.startswith(f"{word}.") for word in only)
-    )
-
-
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="benchmarks/run.py", description="Measure WSAIOS against peers and baselines from the same run."
@@ -166,8 +140,8 @@ def _arguments() -> argparse.Namespace:
         action="append",
         default=[],
         metavar="NAME",
-        help="a measure or a system, or the beginning of some, with commas or again for more; wsaios: "
-        "everything but the peers; peers: all systems; floors: all measures",
+        help="names or name prefixes of measures and systems; comma-separated, repeatable. Groups: peers (the "
+        "comparison), measures (everything else), headline (the measures on the performance page), wsaios (no peers)",
     )
     parser.add_argument("--quick", action="store_true", help="smoke test with small sizes; do not quote its figures")
     parser.add_argument("--runs", type=int, default=3, help="runs of every measure (3)")

@@ -7,11 +7,10 @@ import msgspec
 
 from benchmarks.comparison.runner import Outcome
 from benchmarks.comparison.systems import ACROSS, IN_PROCESS, System
-from benchmarks.harness.figures import Disk, share
+from benchmarks.harness.figures import Disk, median_disk, paired_ratio
 
 SURVIVES: Final = "acknowledged work survives a power cut"
 LOSES: Final = "acknowledged work may be lost in a power cut"
-MARK_SHARE: Final = 0.8
 
 
 class Row(msgspec.Struct):
@@ -38,8 +37,6 @@ class Row(msgspec.Struct):
     compared_to: str = ""
     ratio: float | None = None
     times_best: float | None = None
-    mark: float | None = None
-    of_mark: float | None = None
     disk: Disk | None = None
     background_cores: float | None = None
     failed: str = ""
@@ -50,7 +47,7 @@ def compare(systems: list[System], outcomes: dict[str, list[Outcome]], failed: d
     rows = [_row(system, outcomes.get(system.name, []), failed.get(system.name, "")) for system in systems]
     for row in rows:
         if row.compared_to and row.runs:
-            row.ratio = share(_rates(outcomes.get(row.compared_to, [])), row.runs)
+            row.ratio = paired_ratio(_rates(outcomes.get(row.compared_to, [])), row.runs)
         if row.ours and row.runs:
             row.times_best = _times_best(row, rows)
     return rows
@@ -67,16 +64,10 @@ def sections(rows: list[Row]) -> list[tuple[str, list[Row]]]:
     return found
 
 
-def below_mark(rows: list[Row]) -> list[Row]:
-    """Those that reached less of what they reached elsewhere than a right setup explains."""
-    return [row for row in rows if row.of_mark is not None and row.of_mark < MARK_SHARE]
-
-
 def _row(system: System, outcomes: list[Outcome], failed: str) -> Row:
     row = Row(
         system.name, system.group, system.how, system.n, system.ours, compared_to=system.compared_to, failed=failed
     )
-    row.mark = system.mark
     if not outcomes:
         return row
     last = outcomes[-1]
@@ -84,10 +75,7 @@ def _row(system: System, outcomes: list[Outcome], failed: str) -> Row:
     row.runs = _rates(outcomes)
     row.median, row.low, row.high = median(row.runs), min(row.runs), max(row.runs)
     row.submit_per_s, row.cpu_us = _middle(outcomes, "submit_per_s"), _middle(outcomes, "cpu_us")
-    row.of_mark = row.median / system.mark if system.mark else None
-    disks = [outcome.sample.disk for outcome in outcomes if outcome.sample.disk is not None]
-    if disks:
-        row.disk = Disk(median(disk.p50_ms for disk in disks), median(disk.p99_ms for disk in disks))
+    row.disk = median_disk(outcome.sample for outcome in outcomes)
     background = [
         outcome.sample.background_cores for outcome in outcomes if outcome.sample.background_cores is not None
     ]

@@ -33,7 +33,6 @@ class System(msgspec.Struct, frozen=True):
     measure: dict[str, Setting] = msgspec.field(default_factory=dict)
     durability: str = ""
     compared_to: str = ""
-    mark: float | None = None
 
     @property
     def ours(self) -> bool:
@@ -132,8 +131,8 @@ def _peers() -> list[System]:
     schema = (*procrastinate, "schema", "--apply")
     callers = "wsaios-sqlite.client-callers"
     return [
-        System("huey-sqlite", ACROSS, _ONE, 4_000, module="huey_app", worker=polling, compared_to=callers, mark=1_400),
-        System("huey-redis", ACROSS, _ONE, 10_000, "redis", "huey_app", worker=huey, compared_to=callers, mark=3_400),
+        System("huey-sqlite", ACROSS, _ONE, 4_000, module="huey_app", worker=polling, compared_to=callers),
+        System("huey-redis", ACROSS, _ONE, 10_000, "redis", "huey_app", worker=huey, compared_to=callers),
         System(
             "dramatiq",
             ACROSS,
@@ -143,7 +142,6 @@ def _peers() -> list[System]:
             "dramatiq_app",
             worker=("dramatiq", "benchmarks.peers.dramatiq_app", "-p", "2", "-t", "8"),
             compared_to=callers,
-            mark=3_000,
         ),
         System(
             "celery",
@@ -155,7 +153,6 @@ def _peers() -> list[System]:
             worker=celery,
             config={"prefetch": 64},
             compared_to=callers,
-            mark=750,
         ),
         System(
             "procrastinate",
@@ -169,7 +166,6 @@ def _peers() -> list[System]:
             2,
             {"pool": 11},
             compared_to="wsaios-postgres.client-callers",
-            mark=820,
         ),
         System(
             "procrastinate.many",
@@ -193,6 +189,5 @@ def _peers() -> list[System]:
             "dbos_app",
             config={"callers": 16},
             compared_to="wsaios-postgres.in-process-callers",
-            mark=1_040,
         ),
     ]

@@ -1,29 +1,45 @@
-"""What is measured, what it is held against, and how runs become one figure."""
+"""The definitions of measures and their figures, and the aggregation of runs into medians and ratios."""
 
+from collections.abc import Iterable, Mapping, Sequence
 from statistics import median
 from typing import Final
 
 import msgspec
 
+MS: Final = 1000.0
+MIB: Final = 1 << 20
+
 Values = dict[str, list[float]]
-"""Measured values by key: one of each run."""
+"""Measured values by key, one per run."""
+
+
+class Baseline(msgspec.Struct, frozen=True):
+    """The value that a figure is divided by: `key` of the measure named `measure`, or of its own if that is empty."""
+
+    label: str
+    measure: str = ""
+    key: str = "per_s"
+
+
+FDATASYNC: Final = Baseline("fdatasync", key="fdatasync_ms")
+"""The median fdatasync latency measured before and after the same run."""
 
 
 class Figure(msgspec.Struct, frozen=True):
-    """One number of a measure. `floor` is what it must reach (`at_most`: must not exceed); None: told, not judged."""
+    """One number that a measure reports. A `detail` is left out of the report's summary table."""
 
     key: str
     label: str
     unit: str
-    floor: float | None = None
-    at_most: bool = False
+    baseline: Baseline | None = None
+    detail: bool = False
 
 
 class Measure(msgspec.Struct, frozen=True):
-    """A module of `benchmarks.measures` with its sizes, run in a fresh process for every run.
+    """A module of `benchmarks.measures` with its parameters (`size`). Each run gets a new process.
 
-    `durable` False: no disk is involved. `postgres`: its ledger is on a server. `own_runs`: it makes its runs itself,
-    in processes of its own. `beside` names the measure that every run of it is divided by.
+    `durable` is false if the measure does not use the disk. `postgres` puts its ledger on PostgreSQL. A measure that
+    `repeats_itself` is started once and performs all its runs, because its set-up is expensive.
     """
 
     name: str
@@ -33,21 +49,20 @@ class Measure(msgspec.Struct, frozen=True):
     durable: bool = True
     postgres: bool = False
     repeats_itself: bool = False
-    compared_to: str = ""
 
 
 class Disk(msgspec.Struct, frozen=True):
-    """What one fdatasync of the ledger's folder took beside a run, in ms."""
+    """The fdatasync latency of the ledger's directory, measured before and after a run."""
 
     p50_ms: float
     p99_ms: float
 
 
 class Sample(msgspec.Struct):
-    """What one process measured.
+    """The measurements of one process.
 
-    `others_cores` is how many cores everyone else on the machine kept busy meanwhile; `pace_ns` what one step of a
-    fixed Python loop took beside it, which tells a slow machine, or one that shares its cores, from a slow program.
+    `background_cores` is the mean number of cores that other processes used. `calibration_ns` is the CPU time per
+    iteration of a fixed Python loop, which distinguishes a slow machine from a slow program.
     """
 
     values: Values
@@ -57,75 +72,70 @@ class Sample(msgspec.Struct):
     wall_s: float = 0.0
 
 
-class Verdict(msgspec.Struct):
-    """One figure over all its runs; `ratio` above 1 is better than the floor."""
+class Summary(msgspec.Struct):
+    """One figure over all runs. `ratio` is None if the figure has no baseline or the baseline was not measured."""
 
     measure: str
-    key: str
-    label: str
-    unit: str
+    figure: Figure
     runs: list[float]
     median: float
-    low: float
-    high: float
-    floor: float | None
-    at_most: bool
     ratio: float | None
-    reached: bool | None
     disk: Disk | None
     background_cores: float | None
     calibration_ns: float
 
 
-def evaluate(measure: Measure, figure: Figure, samples: list[Sample]) -> Verdict | None:
-    """The verdict over all runs; None when this figure was not measured."""
-    runs = [value for sample in samples for value in sample.values.get(figure.key, ())]
-    if not runs:
-        return None
-    middle = median(runs)
-    ratio = reached = None
-    if figure.floor is not None:
-        reached = middle <= figure.floor if figure.at_most else middle >= figure.floor
-        above, below = (figure.floor, middle) if figure.at_most else (middle, figure.floor)
-        ratio = above / below if below > 0 else None
-    background = [sample.background_cores for sample in samples if sample.background_cores is not None]
-    return Verdict(
-        measure.name,
-        figure.key,
-        figure.label,
-        figure.unit,
-        runs,
-        middle,
-        min(runs),
-        max(runs),
-        figure.floor,
-        figure.at_most,
-        ratio,
-        reached,
-        _disk(samples) if measure.durable else None,
-        median(background) if background else None,
-        median(sample.calibration_ns for sample in samples),
-    )
+def summarize(measures: Iterable[Measure], samples: Mapping[str, Sequence[Sample]]) -> list[Summary]:
+    """Summarize every figure that was measured. `samples` holds each measure's samples in round order."""
+    summaries = []
+    for measure in measures:
+        own = samples.get(measure.name, ())
+        background = [sample.background_cores for sample in own if sample.background_cores is not None]
+        for figure in measure.figures:
+            if runs := _runs(own, figure.key):
+                summary = Summary(
+                    measure.name,
+                    figure,
+                    runs,
+                    median(runs),
+                    paired_ratio(runs, _baseline_runs(figure, own, samples)),
+                    median_disk(own),
+                    median(background) if background else None,
+                    median(sample.calibration_ns for sample in own),
+                )
+                summaries.append(summary)
+    return summaries
 
 
-def share(runs: list[float], compared_to: list[float]) -> float | None:
-    """The median over the runs of one figure divided by that of its companion in the same round."""
-    pairs = [run / other for run, other in zip(runs, compared_to, strict=False) if other]
-    return median(pairs) if pairs else None
+def paired_ratio(runs: list[float], baseline: list[float]) -> float | None:
+    """Divide each run by the baseline of the same round and return the median, or None if there is no pair."""
+    ratios = [run / other for run, other in zip(runs, baseline, strict=False) if other]
+    return median(ratios) if ratios else None
 
 
 def percentile(values: list[float], percent: float) -> float:
-    """The smallest value that `percent` of all do not exceed."""
+    """Return the value at the given percentile, without interpolation."""
     ordered = sorted(values)
     return ordered[min(len(ordered) - 1, int(len(ordered) * percent / 100))]
 
 
-def _disk(samples: list[Sample]) -> Disk | None:
+def median_disk(samples: Iterable[Sample]) -> Disk | None:
+    """Return the median fdatasync latencies of the samples, or None if none of them probed the disk."""
     disks = [sample.disk for sample in samples if sample.disk is not None]
     if not disks:
         return None
     return Disk(median(disk.p50_ms for disk in disks), median(disk.p99_ms for disk in disks))
 
 
-MS: Final = 1000.0
-MIB: Final = 1 << 20
+def _runs(samples: Iterable[Sample], key: str) -> list[float]:
+    return [value for sample in samples for value in sample.values.get(key, ())]
+
+
+def _baseline_runs(figure: Figure, own: Sequence[Sample], samples: Mapping[str, Sequence[Sample]]) -> list[float]:
+    baseline = figure.baseline
+    if baseline is None:
+        return []
+    if baseline == FDATASYNC:
+        # A measure that repeats itself has several runs in one sample, and one probe for all of them.
+        return [sample.disk.p50_ms if sample.disk else 0.0 for sample in own for _ in sample.values.get(figure.key, ())]
+    return _runs(samples.get(baseline.measure, ()) if baseline.measure else own, baseline.key)

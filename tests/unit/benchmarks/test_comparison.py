@@ -8,15 +8,15 @@ import pytest
 
 from benchmarks.comparison.bar_chart import render_svg
 from benchmarks.comparison.report import page
-from benchmarks.comparison.results import Row, below_mark, compare, sections
+from benchmarks.comparison.results import Row, compare, sections
 from benchmarks.comparison.runner import Outcome
 from benchmarks.comparison.systems import ACROSS, IN_PROCESS, System, chosen, systems
 from benchmarks.harness.figures import Disk, Sample
 from benchmarks.harness.machine import Machine
 
 OURS = System("wsaios-a.client", ACROSS, "many callers", 100)
-DURABLE = System("durable", ACROSS, "one caller", 100, compared_to=OURS.name, mark=100)
-LOSING = System("losing", ACROSS, "one <caller>", 100, compared_to=OURS.name, mark=400)
+DURABLE = System("durable", ACROSS, "one caller", 100, compared_to=OURS.name)
+LOSING = System("losing", ACROSS, "one <caller>", 100, compared_to=OURS.name)
 BROKEN = System("broken", IN_PROCESS, "one caller", 100, compared_to=OURS.name)
 MACHINE = Machine("Linux", "a processor", 2, 4.0, "CPython 3", "3.54", "/work", "ext4", 0.5, "c0ffee", changed=True)
 
@@ -72,20 +72,16 @@ def test_what_survives_a_power_cut_stands_apart(rows: list[Row]) -> None:
     assert "may be lost" in found[1][0]
 
 
-def test_who_stays_below_the_mark_is_named(rows: list[Row]) -> None:
-    assert [each.name for each in below_mark(rows)] == ["durable"]  # 60 of 100; 350 of 400 is enough
-
-
 def test_the_page_names_machine_figures_and_failures(rows: list[Row]) -> None:
     text = page(rows, MACHINE, "2026-11-27 14:00 UTC", 3)
     assert "commit c0ffee with changes" in text
-    cells = [word.strip() for word in next(line for line in text.splitlines() if "durable " in line).split("|")]
-    assert cells[1:9] == ["durable", "one caller", "60", "50 … 100", "", "6", "24.0×", ""]
+    cells = [[cell.strip() for cell in line.split("|")[1:-1]] for line in text.splitlines()]
+    assert ["durable", "one caller", "60", "24× (a.client)"] in cells
+    assert ["durable", "60", "50 … 100", "", "6", "", "0.60", "0.40"] in cells
+    assert [OURS.name, "1,200", "1,000 … 3,000", "9,000", "120", "20×", "12.00", "0.00"] in cells
     assert "broken could not be measured: it ended with 1: … no such table" in text
-    assert "durable is below its mark: 60/s of 100/s on two quiet cores elsewhere (60%; 80% is enough)." in text
-    assert "At 6 µs a task, 2 cores of their own allow at most 333,333/s. Others kept 0.40 cores busy." in text
     assert "- system 1.0: a store" in text
-    assert "beside durable." in text
+    assert "during durable." in text
 
 
 def test_the_picture_has_a_bar_for_every_measured_row(rows: list[Row]) -> None:
