@@ -8,7 +8,7 @@ Setting = int | str
 ServerKind = Literal["", "postgres", "redis"]
 
 IN_PROCESS: Final = "in one process"
-ACROSS: Final = "submitted from another process, run by a worker process"
+ACROSS: Final = "separate client and worker"
 
 
 class System(msgspec.Struct, frozen=True):
