@@ -54,8 +54,8 @@ class Load:
         self.pruned = 0
 
     def expired(self) -> bool:
-        """Return whether the configured duration has elapsed."""
-        return time.monotonic() - self.begun_s >= self.config.seconds
+        """Return whether the configured duration has elapsed and every kind of work has finished at least once."""
+        return len(self.ended) == len(KINDS) and time.monotonic() - self.begun_s >= self.config.seconds
 
     async def repeat(self, kind: str, period_s: float, act: Callable[["Load", int], Awaitable[int]]) -> None:
         """Repeat one kind of work until the run ends."""
@@ -76,8 +76,8 @@ class Load:
     async def report_progress(self) -> None:
         """Print a progress line at each sampling interval and at the end."""
         while not self.expired():
-            due_s = self.begun_s + self.config.seconds
-            await asyncio.sleep(max(0.0, min(self.config.every_s, due_s - time.monotonic())))
+            left_s = self.begun_s + self.config.seconds - time.monotonic()
+            await asyncio.sleep(min(self.config.every_s, left_s) if left_s > 0 else self.config.every_s)
             trips, self.trips_ms = self.trips_ms, []
             line = Progress(time.monotonic() - self.begun_s, dict(self.ended), pruned=self.pruned)
             if trips:
