@@ -1,1 +1,1 @@
-"""The six components; none knows another."""
+"""The six components: goals, state, relations, rules, optimizer and executor. None imports another."""

@@ -1,4 +1,4 @@
-"""What a component says when something in it changed."""
+"""The message that a component emits when one of its stored facts changes."""
 
 from collections.abc import Callable
 
@@ -6,9 +6,7 @@ import msgspec
 
 
 class Change(msgspec.Struct, frozen=True):
-    """One fact of a component is now `value` (plain JSON, never altered afterwards); None means that the fact is
-    gone.
-    """
+    """The new value of one fact of a component: plain JSON that is never mutated, or None if the fact was deleted."""
 
     component: str
     key: str

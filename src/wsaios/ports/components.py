@@ -1,4 +1,4 @@
-"""The other five components as the hub sees them."""
+"""The scheduler core's interfaces to the five goal components, and the buffer for their changes."""
 
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -9,120 +9,120 @@ from wsaios.ports.change import Change
 
 
 class OpenGoal(Protocol):
-    """A goal to pursue."""
+    """A goal that is not finished."""
 
     @property
     def id(self) -> str:
-        """Its id."""
+        """The goal's id."""
 
     @property
     def desc(self) -> str:
-        """What it is about."""
+        """The goal's description."""
 
     @property
     def priority(self) -> int:
-        """Larger first."""
+        """The goal's priority; larger values go first."""
 
     @property
     def tenant(self) -> str:
-        """Who it belongs to."""
+        """The tenant that owns the goal."""
 
     @property
     def interval_s(self) -> float:
-        """Seconds from one plan to the next, at least."""
+        """The minimum number of seconds between two plans for the goal."""
 
 
 class Goals(Protocol):
-    """What to pursue."""
+    """The queue of goals."""
 
     def open(self) -> Sequence[OpenGoal]:
-        """Every open goal, the first one first."""
+        """Return all open goals in queue order."""
 
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
-        """Take in what is stored."""
+        """Load the stored goals from (key, value) pairs."""
 
 
 class States(Protocol):
-    """All facts, once."""
+    """The store of state values under dotted keys."""
 
     def get(self, key: str, default: Any = None) -> Any:
-        """The value of a dotted key."""
+        """Return the value at a dotted key, or `default`."""
 
     def set(self, key: str, value: Any) -> None:
-        """Set it."""
+        """Set the value at a dotted key."""
 
     def snapshot(self) -> dict[str, Any]:
-        """An independent copy of everything."""
+        """Return a deep copy of the whole state."""
 
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
-        """Take in what is stored."""
+        """Load the stored state from (key, value) pairs."""
 
 
 class Relations(Protocol):
-    """Entities and links."""
+    """The graph of entities and links."""
 
     def query(self, eid: str | None = None, ltype: str | None = None) -> Any:
-        """What is known."""
+        """Return the entities and links, optionally filtered by entity id and link type."""
 
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
-        """Take in what is stored."""
+        """Load the stored entities and links from (key, value) pairs."""
 
 
 class Rules(Protocol):
-    """Conditions and what they propose."""
+    """The rules that propose actions for a goal."""
 
     def run(self, goal: Any, state: Any, relations: Any) -> Any:
-        """Matches, proposed actions, score."""
+        """Evaluate the rules and return their matches, proposed actions and score."""
 
 
 class Optimizer(Protocol):
-    """Strategies."""
+    """The component that chooses a strategy for a goal."""
 
     def optimize(
         self, goal: Any, state: Any, rules_result: Any, *, feasible: Callable[[Any], bool] | None = None
     ) -> Any:
-        """The strategy to follow, or None."""
+        """Return the strategy to try next, or None if none is feasible."""
 
     def tell(self, actions: Sequence[Any], *, ok: bool, duration_s: float) -> None:
-        """What came of one."""
+        """Record the outcome and duration of a strategy's actions."""
 
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
-        """Take in what is stored."""
+        """Load the stored templates and outcomes from (key, value) pairs."""
 
 
 class ComponentSet(Protocol):
-    """The five together."""
+    """The five goal components of one scheduler."""
 
     @property
     def goals(self) -> Goals:
-        """What to pursue."""
+        """The goal queue."""
 
     @property
     def state(self) -> States:
-        """All facts."""
+        """The state store."""
 
     @property
     def relations(self) -> Relations:
-        """Entities and links."""
+        """The relation store."""
 
     @property
     def rules(self) -> Rules:
-        """Conditions."""
+        """The rule engine."""
 
     @property
     def optimizer(self) -> Optimizer:
-        """Strategies."""
+        """The strategy optimizer."""
 
 
 class Changes:
-    """What components changed and the ledger does not have yet.
+    """A buffer of component changes that are not yet durable.
 
-    `take` gives it to the commit that is being made; `handed` is called when that commit is on its way, `kept` when it
-    is durable, `again` when nobody knows.
+    `take` moves the new changes into the commit being built. Call `handed` when that commit is sent, `kept` when it is
+    durable, and `again` when its outcome is unknown. `count` is the total number of changes received.
     """
 
     def __init__(self, wake: Callable[[], None], now_us: Callable[[], int] = lambda: 0) -> None:
-        """`wake` is called at every change, from whatever thread it comes."""
+        """Start empty. `wake` is called after every change, on the thread that made it."""
         self._wake = wake
         self._now_us = now_us
         self._fresh: list[tuple[Change, int]] = []
@@ -131,13 +131,13 @@ class Changes:
         self.count = 0
 
     def __call__(self, change: Change) -> None:
-        """Take in a change, from whatever thread."""
+        """Record a change. May be called from any thread."""
         self._fresh.append((change, self._now_us()))
         self.count += 1
         self._wake()
 
     def take(self) -> list[tuple[str, str, Any]]:
-        """What is new, as facts."""
+        """Return the new changes as (component, key, value), for the commit being built."""
         if not self._fresh:
             return []
         fresh, self._fresh = self._fresh, []
@@ -145,36 +145,39 @@ class Changes:
         return [(change.component, change.key, change.value) for change, _ in fresh]
 
     def handed(self) -> None:
-        """What was taken is on its way; what goes first arrives first."""
+        """Mark the taken changes as sent. Commits become durable in the order in which they are sent."""
         self._sent.append(self._drafted)
         self._drafted = []
 
     def kept(self) -> None:
-        """What was longest on its way is durable."""
+        """Drop the changes of the oldest commit in flight, which is now durable."""
         self._sent.popleft()
 
     def again(self) -> None:
-        """What was taken since the last durable commit may be lost: say it once more."""
+        """Requeue all changes taken since the last durable commit, because they may have been lost."""
         self._fresh[:0] = [change for sent in (*self._sent, self._drafted) for change in sent]
         self._sent.clear()
         self._drafted = []
 
     def squeeze(self) -> None:
-        """Keep only the last change of each fact, where nobody commits them for long."""
+        """Keep only the last change of each fact, to bound memory while nothing is being committed."""
         count = len(self._fresh)
         last = {(said[0].component, said[0].key): said for said in self._fresh[:count]}
-        # What comes in meanwhile, from whatever thread, stands behind them.
+        # Replace only this slice: other threads may have appended changes in the meantime.
         self._fresh[:count] = last.values()
 
     def give_way(self, changed_us: Mapping[tuple[str, str], int]) -> None:
-        """Forget what was said of facts, by component and key, that somebody else has changed since."""
+        """Drop the changes to facts that another process has changed more recently.
+
+        `changed_us` has the times of those changes, by (component, key).
+        """
         for said in list(self._fresh):
             change, said_us = said
             if changed_us.get((change.component, change.key), said_us) > said_us:
                 self._fresh.remove(said)
 
     def put_over(self, facts: Mapping[str, dict[str, object]]) -> None:
-        """Put what no ledger has yet over what one says, by component; the next commit has it."""
+        """Apply the pending changes to facts loaded from the ledger, and requeue them for the next commit."""
         self.again()
         for change, _ in self._fresh:
             if change.value is None:
@@ -183,14 +186,14 @@ class Changes:
                 facts[change.component][change.key] = change.value
 
     def clear(self) -> None:
-        """Forget what was said before the ledger was loaded; the components say it again."""
+        """Drop all changes made before the ledger was loaded; the components emit them again when they load."""
         self._fresh.clear()
         self._drafted.clear()
         self._sent.clear()
 
 
 class CoreComponents(NamedTuple):
-    """The five components and what they changed, and what triggers are read with (None: none fires)."""
+    """The five components, their change buffer, and the parsers for triggers (if None, no trigger fires)."""
 
     component_set: ComponentSet
     changes: Changes
@@ -198,7 +201,7 @@ class CoreComponents(NamedTuple):
 
 
 def by_component(facts: Iterable[tuple[str, str, object]]) -> defaultdict[str, dict[str, object]]:
-    """Facts as the ledger has them, (component, key, value), as `load` takes them."""
+    """Group the ledger's (component, key, value) facts by component, in the form that `load` takes."""
     found: defaultdict[str, dict[str, object]] = defaultdict(dict)
     for component, key, value in facts:
         found[component][key] = value
@@ -206,7 +209,7 @@ def by_component(facts: Iterable[tuple[str, str, object]]) -> defaultdict[str, d
 
 
 def load(component_set: ComponentSet, facts: Mapping[str, Mapping[str, object]]) -> None:
-    """Give every component what the ledger has of it."""
+    """Load each component's stored facts into it."""
     component_set.goals.load(facts.get("goals", {}).items())
     component_set.state.load(facts.get("state", {}).items())
     component_set.relations.load(facts.get("relations", {}).items())

@@ -1,4 +1,4 @@
-"""The Engine port: dumb pipes that run attempts and may lose, duplicate or reorder them."""
+"""The Engine port. An engine runs attempts and makes no decisions; it may lose, duplicate or reorder them."""
 
 from collections.abc import Awaitable, Mapping, Sequence
 from enum import IntEnum
@@ -10,14 +10,17 @@ from wsaios.kernel.task import Failure
 
 
 class AttemptRef(NamedTuple):
-    """One dispatch of a task."""
+    """Identifies one attempt of a task."""
 
     task: int
     fence: int
 
 
 class Attempt(msgspec.Struct, gc=False):
-    """One row of work: arguments as bytes, and what the handler may ask about it. `number` counts from 1."""
+    """One attempt of a task: its encoded arguments and the context that its handler can read.
+
+    `number` counts attempts from 1. `saved` is the task's last checkpoint, if any.
+    """
 
     task: int
     fence: int
@@ -31,13 +34,16 @@ class Attempt(msgspec.Struct, gc=False):
 
 
 class Work(msgspec.Struct, gc=False):
-    """What takes one slot: one attempt, or a micro-batch of attempts of one batched handler.
+    """One handler call, which takes one slot: a single attempt, or a micro-batch for a batched handler.
 
-    `timeout_s` bounds the whole call; None means no limit. After it has run for `quantum_us`, without what it awaited,
-    it yields at its next checkpoint (None: only when it is asked to). At most once means that no row may be run twice,
-    not even to find the one that fails. Workers refuse to start it after `not_after_us`. One that is `metered` is
-    called once, since a rate counts each call: it is the core that halves it. When it waits for a worker, and when
-    that is over, it is reported as `Delayed`.
+    Attributes:
+        timeout_s: The timeout for the whole call; None for no limit.
+        at_most_once: No row may run twice, not even to find out which row fails.
+        not_after_us: Workers refuse to start the call after this time.
+        quantum_us: After running this long, excluding time spent awaiting tasks, the call yields at its next
+            checkpoint. If None, it yields only on request.
+        metered: A rate limit counts each call, so the engine calls the handler once and the core splits a failed
+            micro-batch. The engine reports `Delayed` when the call starts and stops waiting for a worker.
     """
 
     handler: str
@@ -51,14 +57,14 @@ class Work(msgspec.Struct, gc=False):
 
 
 class Resumed(NamedTuple):
-    """A call that yielded goes on, for so long until it yields again (None: until it is asked to)."""
+    """An instruction to resume a suspended call with a new time quantum (None: until it is asked to yield)."""
 
     ref: AttemptRef
     quantum_us: int | None
 
 
 class Receipt(IntEnum):
-    """What an engine says of work given to it: UNKNOWN may or may not run."""
+    """An engine's response to submitted work. UNKNOWN means that the work may or may not run."""
 
     ACCEPTED = 0
     REJECTED = 1
@@ -66,9 +72,10 @@ class Receipt(IntEnum):
 
 
 class Verdict(IntEnum):
-    """How an attempt ended, as its engine saw it. REFUSED: it failed, for a service that it called had too many.
+    """How an attempt ended, according to its engine.
 
-    FAILED_TOGETHER: its metered micro-batch raised, and nobody knows for which row.
+    REFUSED means that a service which the handler called rejected it with a rate-limit error. FAILED_TOGETHER means
+    that a metered micro-batch raised, and it is unknown which row caused that.
     """
 
     SUCCEEDED = 0
@@ -82,18 +89,22 @@ class Verdict(IntEnum):
 
 
 class Started(msgspec.Struct):
-    """A worker began with the attempt."""
+    """A report that a worker started the attempt."""
 
     task: int
     fence: int
 
 
 class Ended(msgspec.Struct, gc=False):
-    """An attempt is over; `freed` False means that its slot stays occupied (a thread that outlived its timeout).
+    """A report that an attempt has finished.
 
-    `result` is JSON for SUCCEEDED, `failure` belongs to the others; `retry_after_s` to RETRY_AFTER, and to REFUSED,
-    where 0 says that no time was named. `ran_us` is how long the call ran, where the engine measured it: one that was
-    handed out ahead has held its slot for longer. `output` is the end of what it printed, where that is known.
+    Attributes:
+        result: The JSON result, for SUCCEEDED.
+        failure: The failure, for the other verdicts.
+        retry_after_s: The requested wait, for RETRY_AFTER and REFUSED. With REFUSED, 0 means that none was given.
+        freed: False if the slot stays occupied, as it does when a thread outlives its timeout.
+        ran_us: The call's run time, if the engine measured it. A prefetched call holds its slot longer than that.
+        output: The tail of what the call printed, if it was captured.
     """
 
     task: int
@@ -108,16 +119,16 @@ class Ended(msgspec.Struct, gc=False):
 
 
 class Freed(msgspec.Struct):
-    """A slot that an `Ended(freed=False)` left occupied is free now, and the call is over."""
+    """A report that a call has returned after `Ended(freed=False)`, and that its slot is free."""
 
     task: int
     fence: int
 
 
 class Replaced(msgspec.Struct):
-    """Another worker serves the slot that an `Ended(freed=False)` left occupied.
+    """A report that a new worker serves the slot that `Ended(freed=False)` left occupied.
 
-    The call goes on all the same: what it holds of limits and its concurrency key is free with `Freed`.
+    The old call is still running. It holds its limits and its concurrency key until `Freed`.
     """
 
     task: int
@@ -125,7 +136,7 @@ class Replaced(msgspec.Struct):
 
 
 class SlotReleased(msgspec.Struct):
-    """The call that holds this attempt awaits other tasks: its slot is free until the same is said with `back`."""
+    """A report that a call released its slot to await other tasks or, with `back`, that it took the slot again."""
 
     task: int
     fence: int
@@ -133,10 +144,11 @@ class SlotReleased(msgspec.Struct):
 
 
 class Yielded(msgspec.Struct):
-    """The call that holds this attempt stopped at a checkpoint: its slot is free, and it goes on when it is resumed.
+    """A report that a call stopped at a checkpoint. Its slot is free until it is resumed.
 
-    `used_up`: it had used up its quantum, and was not only asked to. `back`: it goes on without having been resumed,
-    because it was told to stop waiting.
+    Attributes:
+        used_up: It stopped because its time quantum was used up, not merely on request.
+        back: It continues without having been resumed, because its wait was interrupted.
     """
 
     task: int
@@ -146,9 +158,12 @@ class Yielded(msgspec.Struct):
 
 
 class WorkerLost(msgspec.Struct):
-    """A worker died holding these attempts and nothing else; their slots are free. `output` as in `Ended`.
+    """A report that a worker died. The slots of its attempts are free.
 
-    `begun` is False only where it is certain that their handler was not called.
+    Attributes:
+        held: All attempts that the worker held.
+        output: The tail of what the worker printed, if it was captured.
+        begun: False only if it is certain that the handler was not called.
     """
 
     held: list[AttemptRef]
@@ -158,9 +173,13 @@ class WorkerLost(msgspec.Struct):
 
 
 class ProgressReport(msgspec.Struct):
-    """What a running handler said: progress (0…1, None: unsaid) with a note, or a checkpoint to keep.
+    """A report from a running handler: its progress, a checkpoint or its usage.
 
-    `used` is what its call has used so far of rates, by unit; of several rows the first says it for all.
+    Attributes:
+        fraction: The progress from 0 to 1; None if not reported.
+        note: A description of the progress.
+        saved: A checkpoint to store.
+        used: The call's usage of rates so far, by unit. In a micro-batch the first row reports it for all rows.
     """
 
     task: int
@@ -172,9 +191,9 @@ class ProgressReport(msgspec.Struct):
 
 
 class Prefetch(msgspec.Struct):
-    """Calls of this handler are that short that so many `rows` of it may wait in a lane beyond its slots.
+    """A report that up to `rows` rows of a handler with short calls may queue in a lane beyond its slots.
 
-    They are over in no time, while without them a worker would wait for a commit after each.
+    Without prefetching, a worker would wait for a commit after each short call.
     """
 
     lane: str
@@ -183,14 +202,14 @@ class Prefetch(msgspec.Struct):
 
 
 class Returned(msgspec.Struct):
-    """The engine gives an attempt back that it took and has not begun; its slot is free."""
+    """A report that the engine gives back an attempt that it accepted but did not start. Its slot is free."""
 
     task: int
     fence: int
 
 
 class Delayed(msgspec.Struct):
-    """The metered call that holds this attempt waits for a worker; `over`: it begins now, and rates count it."""
+    """A report that a metered call waits for a worker or, with `over`, that it starts now and counts against rates."""
 
     task: int
     fence: int
@@ -213,17 +232,26 @@ Report = (
 
 
 class OutcomeSink(Protocol):
-    """Where an engine reports."""
+    """The callback that receives an engine's reports."""
 
     def __call__(self, reports: Sequence[Report]) -> Awaitable[None]:
-        """Take the reports at once.
+        """Accept the reports immediately.
 
-        What it returns is done after their fenced commit (then a stream may be acknowledged).
+        The returned awaitable completes after their fenced commit; only then may the engine acknowledge them to a
+        stream.
         """
 
 
 class Capabilities(msgspec.Struct, frozen=True):
-    """What an engine can do."""
+    """The guarantees and features of an engine.
+
+    Attributes:
+        delivery: Whether an attempt may be lost or may be delivered twice.
+        kill: The engine can stop a running call by force.
+        reports_started: It sends `Started`.
+        detects_loss: It notices when a worker dies.
+        remote: Its workers may run on other machines.
+    """
 
     delivery: Literal["at_most_once", "at_least_once"]
     kill: bool
@@ -233,46 +261,50 @@ class Capabilities(msgspec.Struct, frozen=True):
 
 
 class Engine(Protocol):
-    """Runs work. Never decides, never retries, never changes a state."""
+    """Runs handler calls. An engine never makes scheduling decisions, retries, or changes a task's state."""
 
     name: str
     capabilities: Capabilities
 
     async def start(self, sink: OutcomeSink) -> None:
-        """Be ready for `submit`; reports go to `sink` on the loop that called."""
+        """Prepare for `submit`. Reports go to `sink` on the caller's event loop."""
 
     async def submit(self, batch: Sequence[Work]) -> Sequence[Receipt]:
-        """Take work, one receipt per item in order; idempotent by (task, fence). Never raises for a single item."""
+        """Accept work and return one receipt per item, in order.
+
+        Idempotent per (task, fence). A problem with a single item never raises.
+        """
 
     def cancel(self, refs: Sequence[AttemptRef]) -> None:
-        """Ask to end these; best effort, never raises, unknown ones are ignored.
+        """Request cancellation of these attempts. Best effort: never raises, and ignores unknown attempts.
 
-        Their `Ended` still comes when they end.
+        Each attempt is still reported with `Ended` when it finishes.
         """
 
     def preempt(self, refs: Sequence[AttemptRef]) -> None:
-        """Ask these calls to yield at their next checkpoint; those that have none go on."""
+        """Ask these calls to yield at their next checkpoint. Calls without checkpoints keep running."""
 
     def resume(self, resumed: Sequence[Resumed]) -> None:
-        """Let calls that yielded go on; unknown ones are ignored."""
+        """Resume suspended calls, ignoring unknown ones."""
 
     def recall(self, *, whole: bool = False) -> None:
-        """Give back, as `Returned`, what waits beyond the slots of its lanes and has not begun; best effort.
+        """Give back prefetched attempts that have not started, reporting each as `Returned`. Best effort.
 
-        `whole`: all that has not begun, in a slot or not, and the sink has it when this returns.
+        With `whole`, give back every attempt that has not started, even one that has a slot, and deliver the reports
+        before returning.
         """
 
     def capacity(self) -> Mapping[str, int]:
-        """Free slots per lane; information only."""
+        """Return the number of free slots per lane, for information only."""
 
     async def probe(self, refs: Sequence[AttemptRef]) -> Mapping[AttemptRef, Literal["running", "unknown"]]:
-        """Which of these it is running."""
+        """Return for each attempt whether the engine is running it."""
 
     async def drain(self, timeout_s: float) -> bool:
-        """Wait until nothing runs; False when the time was not enough."""
+        """Wait until no call is running; return False on timeout."""
 
     async def stop(self) -> None:
-        """End everything now; nothing is reported afterwards."""
+        """Stop all calls now. No reports follow."""
 
 
 Noted = ProgressReport

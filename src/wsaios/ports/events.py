@@ -1,4 +1,4 @@
-"""What goes into a step of the core and what comes out of it."""
+"""The events that a step of the scheduler core consumes, and the effects that it produces."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal
@@ -14,14 +14,14 @@ from wsaios.ports.engine import AttemptRef, Report, Resumed, Work
 from wsaios.ports.ledger import Commit
 
 Token = Any
-"""Whatever the driver wants back with the reply; None when nobody waits."""
+"""An opaque value that the caller gets back with the reply; None if no caller is waiting."""
 
 
 class Submit(msgspec.Struct):
-    """Accept these tasks, all or none; the reply is the list of their ids.
+    """Accept these tasks, all or none. The reply is the list of their ids.
 
-    With `again`, a `client_token` that was accepted before gets the ids of that time: a retry after a lost reply does
-    not double. A token that is sent for the first time is not looked up.
+    `again` marks a resend after a lost reply: if `client_token` was accepted before, the reply has the original ids and
+    no duplicates are created. Without `again`, the token is not looked up.
     """
 
     token: Token
@@ -31,10 +31,13 @@ class Submit(msgspec.Struct):
 
 
 class AdmitTasks(msgspec.Struct):
-    """Accept what a client left in row `place` of the intake, under the ids that it was promised.
+    """Accept tasks that a client enqueued in the intake, under the ids that it was given. The reply is None.
 
-    Its commit takes the row out. What cannot be accepted fails with the reason in `refused`, by id, and what was
-    cancelled meanwhile is, as `Leaving.called_off` says. The reply is None.
+    Attributes:
+        place: The intake row, which the same commit deletes.
+        refused: The reasons, by task id, why some tasks cannot be accepted. Those tasks fail.
+        called_off: The (scope, reason) of each cancellation since the row was enqueued. Tasks in those scopes are
+            cancelled.
     """
 
     token: Token
@@ -47,7 +50,10 @@ class AdmitTasks(msgspec.Struct):
 
 
 class AdmitBatch(msgspec.Struct):
-    """Accept the head of a batch whose rows come with `AdmitTasks`; otherwise as that."""
+    """Accept a batch header from intake row `place`, which the same commit deletes. The reply is None.
+
+    The batch's rows follow in `AdmitTasks` events.
+    """
 
     token: Token
     place: int
@@ -55,17 +61,14 @@ class AdmitBatch(msgspec.Struct):
 
 
 class OpenBatch(msgspec.Struct):
-    """Begin a batch; the reply is its id."""
+    """Open a batch for staging rows. The reply is its id."""
 
     token: Token
     batch: Batch
 
 
 class StageRows(msgspec.Struct):
-    """Add rows to an open batch: one task like `template` for each payload.
-
-    The reply is how many rows the batch has now.
-    """
+    """Add rows to an open batch: one copy of `template` per payload. The reply is the batch's new row count."""
 
     token: Token
     batch: int
@@ -74,28 +77,31 @@ class StageRows(msgspec.Struct):
 
 
 class SealBatch(msgspec.Struct):
-    """The batch is whole: its rows exist from now on; the reply is the Batch."""
+    """Seal an open batch, which makes its rows visible and runnable. The reply is the `Batch`."""
 
     token: Token
     batch: int
 
 
 class AbortBatch(msgspec.Struct):
-    """Take an open batch back; nothing of it remains."""
+    """Discard an open batch and all its rows."""
 
     token: Token
     batch: int
 
 
 class Reported(msgspec.Struct):
-    """What the engine says; the reply, if a token is given, comes after the fenced commit."""
+    """Apply an engine's reports. If there is a token, the reply follows the fenced commit."""
 
     token: Token
     reports: list[Report]
 
 
 class StartRun(msgspec.Struct):
-    """Begin a run of a workflow; the reply is its id. `client_token` and `again` as in `Submit`."""
+    """Start a workflow run. The reply is its id.
+
+    With `again`, a `client_token` that was accepted before returns the original run.
+    """
 
     token: Token
     run: NewRun
@@ -104,7 +110,7 @@ class StartRun(msgspec.Struct):
 
 
 class Publish(msgspec.Struct):
-    """A definition is that of its name from now on; the reply is the number that it has there."""
+    """Make a workflow definition the current one for its name. The reply is its version number."""
 
     token: Token
     definition: StoredDefinition
@@ -113,7 +119,10 @@ class Publish(msgspec.Struct):
 
 
 class Route(msgspec.Struct):
-    """So many of a hundred new runs of a name get these versions, by number. The reply is the Published."""
+    """Split a workflow's new runs between versions. The reply is the `Published` record.
+
+    `shares` maps version numbers to percentages.
+    """
 
     token: Token
     name: str
@@ -121,10 +130,14 @@ class Route(msgspec.Struct):
 
 
 class Signal(msgspec.Struct):
-    """An event came, with `data` as a text of JSON: steps that wait for it take it. The reply is how many did.
+    """Deliver an event to the workflow steps that wait for it. The reply is how many steps received it.
 
-    `run` 0: of every run; otherwise one step of that run takes it, and it is kept for the first one if none waits yet.
-    `step` "": whichever waits for `event`; otherwise that step, whatever its event is called. `again` as in `Submit`.
+    Attributes:
+        data: The event's data as a JSON string.
+        run: 0 for all runs. Otherwise one step of this run receives the event; if none is waiting yet, the event is
+            buffered for the first that does.
+        step: "" for any step that waits for `event`. Otherwise this step receives it, whatever event it waits for.
+        again: This is a resend; if `client_token` was accepted before, the event is not delivered twice.
     """
 
     token: Token
@@ -140,9 +153,9 @@ Verb = Literal["cancel", "pause", "resume", "replay"]
 
 
 class Scope(msgspec.Struct, frozen=True):
-    """What a verb is meant for: a task, batch or run by number, a lane by name, or everything.
+    """The target of an operation: a task, batch or run by `number`, a lane by `name`, or everything.
 
-    With a run, `name` is the step from which it is done again.
+    For a run, `name` is the step from which to replay it.
     """
 
     kind: Literal["task", "batch", "lane", "all", "run"]
@@ -151,14 +164,14 @@ class Scope(msgspec.Struct, frozen=True):
 
     @property
     def key(self) -> str:
-        """The scope as a fact's key."""
+        """The scope as the key of a stored fact."""
         return f"{self.kind}:{self.name or self.number or '*'}"
 
 
 class Act(msgspec.Struct):
-    """Cancel, pause, resume or replay.
+    """Cancel, pause, resume or replay the tasks in a scope.
 
-    The reply is the state number for a task or a run, else how many tasks it met.
+    For a task or a run the reply is its state number; otherwise it is the number of tasks affected.
     """
 
     token: Token
@@ -168,28 +181,31 @@ class Act(msgspec.Struct):
 
 
 class HandlerRegistered(msgspec.Struct):
-    """A handler was registered."""
+    """A notification that a handler was registered."""
 
     spec: HandlerSpec
 
 
 class LaneRegistered(msgspec.Struct):
-    """A lane was added or got another number of slots."""
+    """A notification that a lane was added or resized."""
 
     spec: LaneSpec
 
 
 class Reorder(msgspec.Struct):
-    """Order by another policy from now on; what waits gets its new place step by step. The reply is the ordering."""
+    """Switch to another ordering. The reply is that ordering.
+
+    Waiting tasks get their new sort keys gradually, over the following steps.
+    """
 
     token: Token
     ordering: Ordering
 
 
 class SetLimits(msgspec.Struct):
-    """Have these limits from now on; one that bounds nothing removes the one of its name.
+    """Add or replace limits. An empty limit removes the one with the same name.
 
-    The reply is a `LimitView` of each that holds then.
+    The reply is a `LimitView` of each limit that is then in force.
     """
 
     token: Token
@@ -197,36 +213,36 @@ class SetLimits(msgspec.Struct):
 
 
 class Barrier(msgspec.Struct):
-    """The reply comes when everything before it is durable."""
+    """Request a reply once all earlier events are durable."""
 
     token: Token
 
 
 class Hold(msgspec.Struct):
-    """Start nothing more (True) or go on (False)."""
+    """Stop starting tasks (`held` is True), or start them again (False)."""
 
     held: bool
 
 
 class RestrictToBatch(msgspec.Struct):
-    """Start nothing but tasks of this batch; 0 lifts it."""
+    """Start only the tasks of this batch; 0 removes the restriction."""
 
     batch: int
 
 
 class RequeueRunning(msgspec.Struct):
-    """The owner ends in good order: what still runs goes back into the queue under a new fence."""
+    """Requeue all running tasks under new fences, as part of a clean shutdown."""
 
 
 class PutTrigger(msgspec.Struct):
-    """Declare a trigger, or change the one of that name; the reply is its TriggerView."""
+    """Create a trigger, or update the one with the same name. The reply is its `TriggerView`."""
 
     token: Token
     spec: TriggerSpec
 
 
 class ActOnTrigger(msgspec.Struct):
-    """Pause, resume, remove or fire a trigger; the reply is its TriggerView."""
+    """Pause, resume, remove or fire a trigger. The reply is its `TriggerView`."""
 
     token: Token
     verb: TriggerVerb
@@ -234,16 +250,16 @@ class ActOnTrigger(msgspec.Struct):
 
 
 class QueryTriggers(msgspec.Struct):
-    """The reply are all triggers, or those of that name, as TriggerViews."""
+    """List all triggers, or only the one called `name`. The reply is a list of `TriggerView`."""
 
     token: Token
     name: str = ""
 
 
 class Emit(msgspec.Struct):
-    """Tell an event to those triggers that are there, and to the steps that wait for it.
+    """Send an event to the existing triggers and to the workflow steps that wait for it. The reply is its number.
 
-    The reply is its number. `again` as in `Submit`.
+    With `again`, a `client_token` that was accepted before does not send the event twice.
     """
 
     token: Token
@@ -283,7 +299,7 @@ Event = (
 
 
 class Reply(msgspec.Struct):
-    """What to tell who asked: a value, or an error when `error` is set."""
+    """The response to an event: `value`, or `error` if that is set."""
 
     token: Token
     value: Any = None
@@ -291,7 +307,7 @@ class Reply(msgspec.Struct):
 
 
 class Closed(msgspec.Struct, gc=False):
-    """A task of that handler ended and that is durable; `result` is empty unless it succeeded."""
+    """A notification that a task's outcome is durable. `result` is empty unless the task succeeded."""
 
     outcome: Outcome
     result: bytes
@@ -299,12 +315,25 @@ class Closed(msgspec.Struct, gc=False):
 
 
 class Effects(msgspec.Struct):
-    """What may leave once `commit` is durable, and when to step again without an event (µs UTC; None: not before one).
+    """The output of one step: a commit, and the actions to take once it is durable.
 
-    `again` asks for a step right after the answers; with `alone` nothing may be taken before it. Attempts in `works`
-    whose payload is empty find it in the answer, by task id. `recalls` asks for what has not begun back. `ended` has
-    the states of the tasks in `closed`, `runs` are those that ended, `begun` the versions of those that triggers began.
-    `sizes` are those of the micro-batches whose attempts left.
+    Attributes:
+        replies: The replies to send.
+        works: The calls to submit. An attempt with an empty payload gets it from the commit's result, by task id.
+        cancels: The attempts to cancel.
+        preempts: The calls to ask to yield.
+        resumes: The suspended calls to resume.
+        recalls: Ask the engine to give back prefetched attempts that have not started.
+        closed: The tasks that finished.
+        batches: The batches that finished.
+        runs: The workflow runs that finished.
+        begun: The versions of the runs that triggers started.
+        warnings: The (message, fields) of warnings to log.
+        ended: The final states of the tasks in `closed`, by id.
+        sizes: The sizes of the micro-batches whose attempts finished.
+        wake_us: When to step again without an event, in µs UTC; None to wait for an event.
+        again: Step again as soon as the commit's queries are answered.
+        alone: No other step may run before those answers arrive.
     """
 
     commit: Commit

@@ -1,10 +1,10 @@
-"""The places between two writes where a crash must do no harm: each has a name, and a test that dies there."""
+"""Named points between writes at which a crash must be harmless. Each has a test that kills the process there."""
 
 from collections.abc import Callable
 from typing import Final
 
 Failpoint = Callable[[str], None]
-"""Called with the name of the place that was just reached; it may end the process or raise."""
+"""A hook that is called with the name of the point just reached. It may exit the process or raise."""
 
 FAMILIES: Final = (
     "shards",
@@ -31,10 +31,13 @@ FAMILIES: Final = (
     "taken",
     "purged",
 )
-"""What a commit writes, in its order; the names are fields of `Commit`."""
+"""The fields of `Commit` that a commit writes, in the order of writing."""
 
 OPENING: Final = ("open.locked", "open.migrating", "open.migrated", "open.taking", "open.taken")
-"""Lock, schema (``migrating`` only where one is missing), and the owner's row, before and after its commit."""
+"""The points in opening a ledger: the lock, the migration, and before and after committing the owner's row.
+
+``open.migrating`` is reached only if a migration is pending.
+"""
 
 PRUNING: Final = (
     "prune.begin",
@@ -46,10 +49,13 @@ PRUNING: Final = (
     "prune.before_commit",
     "prune.after_commit",
 )
-"""One step of pruning."""
+"""The points in one round of pruning."""
 
 CLOSING: Final = ("close.begin", "close.left", "close.emptied", "close.closed")
-"""The owner's row, the log moved into the file, the connection; then the lock goes."""
+"""The points in closing a ledger: clearing the owner's row, checkpointing the log and closing the connection.
+
+The lock is released after the last of them.
+"""
 
 FAILPOINTS: Final = (
     *OPENING,
@@ -68,8 +74,8 @@ FAILPOINTS: Final = (
     "batch.before_rename",
     "batch.after_rename",
 )
-"""Every name there is; ``ledger.<family>`` is reached when the family had something to write."""
+"""All failpoint names. ``ledger.<family>`` is reached only if that field of the commit had something to write."""
 
 
 def nothing(name: str) -> None:
-    """Go on: the failpoint of every run that is no test."""
+    """Do nothing. This is the failpoint hook outside tests."""

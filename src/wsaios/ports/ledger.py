@@ -1,8 +1,8 @@
-"""The Ledger port: one coarse commit with questions answered in the same call, and reads beside it.
+"""The Ledger port: commits that also answer the core's queries, and a separate interface for reads.
 
-`commit` writes everything of a `Commit` in one transaction or nothing, checks the epoch and every stored fence, and
-then, still in the same call, answers the questions as of that transaction. The core steps only after the answer, so
-memory and ledger never disagree between two steps.
+`commit` writes all of a `Commit` in one transaction, or nothing. It checks the epoch and every stored fence, and in the
+same call answers the commit's queries as of that transaction. The core takes its next step only after the answer, so
+memory and ledger agree between steps.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -16,7 +16,7 @@ from wsaios.kernel.task import Batch, Outcome, Shard, Task
 
 
 class ReadyAfter(msgspec.Struct, frozen=True, tag=True):
-    """Tasks in state READY of a shard whose (key, id) is larger than the given one, in that order."""
+    """A query for a shard's READY tasks after the given (key, id), in that order."""
 
     shard: int
     key: int
@@ -25,10 +25,7 @@ class ReadyAfter(msgspec.Struct, frozen=True, tag=True):
 
 
 class DueAfter(msgspec.Struct, frozen=True, tag=True):
-    """Tasks that wait for a time (PENDING or RETRYING with `due_us`) with (due_us, id) larger than given.
-
-    In that order.
-    """
+    """A query for PENDING or RETRYING tasks that have a due time, after the given (due_us, id), in that order."""
 
     due_us: int
     id: int
@@ -36,7 +33,7 @@ class DueAfter(msgspec.Struct, frozen=True, tag=True):
 
 
 class ExpiringAfter(msgspec.Struct, frozen=True, tag=True):
-    """Tasks not RUNNING with `expires_us`, with (expires_us, id) larger than given, in that order."""
+    """A query for tasks that are not RUNNING and have an expiry time, after the given (expires_us, id), in order."""
 
     expires_us: int
     id: int
@@ -44,13 +41,13 @@ class ExpiringAfter(msgspec.Struct, frozen=True, tag=True):
 
 
 class ById(msgspec.Struct, frozen=True, tag=True):
-    """The live tasks and the outcomes among these ids; those that do not exist are left out."""
+    """A query for the unfinished tasks and the outcomes with these ids. Unknown ids are omitted."""
 
     ids: tuple[int, ...]
 
 
 class LiveAfter(msgspec.Struct, frozen=True, tag=True):
-    """Live tasks with `after` < id ≤ `upto`, by id."""
+    """A query for unfinished tasks with `after` < id ≤ `upto`, ordered by id."""
 
     after: int
     upto: int
@@ -58,7 +55,7 @@ class LiveAfter(msgspec.Struct, frozen=True, tag=True):
 
 
 class EndedAfter(msgspec.Struct, frozen=True, tag=True):
-    """Outcomes with `after` < id ≤ `upto` in one of the states, by id."""
+    """A query for outcomes in one of `states` with `after` < id ≤ `upto`, ordered by id."""
 
     after: int
     upto: int
@@ -67,40 +64,40 @@ class EndedAfter(msgspec.Struct, frozen=True, tag=True):
 
 
 class DependentsOf(msgspec.Struct, frozen=True, tag=True):
-    """The open links from a parent, by child, with the children as live tasks."""
+    """A query for a parent's unresolved dependency links and their child tasks, ordered by child."""
 
     parent: int
     limit: int
 
 
 class DependentsOfMany(msgspec.Struct, frozen=True, tag=True):
-    """The open links from several parents, by (parent, child), with the children as live tasks, each once."""
+    """A query for several parents' unresolved dependency links, ordered by (parent, child), and each child task once."""
 
     parents: tuple[int, ...]
     limit: int
 
 
 class IdempotencyOf(msgspec.Struct, frozen=True, tag=True):
-    """What is recorded under these (tenant, key) pairs and not over at `now_us`."""
+    """A query for the idempotency records of these (tenant, key) pairs that have not expired at `now_us`."""
 
     pairs: tuple[tuple[str, str], ...]
     now_us: int
 
 
 class BatchById(msgspec.Struct, frozen=True, tag=True):
-    """One batch, whatever its state."""
+    """A query for one batch, in any state."""
 
     id: int
 
 
 class RunsById(msgspec.Struct, frozen=True, tag=True):
-    """The runs among these ids."""
+    """A query for the workflow runs with these ids."""
 
     ids: tuple[int, ...]
 
 
 class RunsBefore(msgspec.Struct, frozen=True, tag=True):
-    """Runs with an id below the given one in one of the states (none: any), latest first."""
+    """A query for runs with an id below `before` in one of `states` (any state if empty), newest first."""
 
     before: int
     states: tuple[int, ...]
@@ -108,7 +105,7 @@ class RunsBefore(msgspec.Struct, frozen=True, tag=True):
 
 
 class StepsOf(msgspec.Struct, frozen=True, tag=True):
-    """Rows of the steps of a run with (number, item) larger than the given one, in that order."""
+    """A query for a run's step rows after the given (number, item), in that order."""
 
     run: int
     number: int
@@ -117,26 +114,26 @@ class StepsOf(msgspec.Struct, frozen=True, tag=True):
 
 
 class ResultsOf(msgspec.Struct, frozen=True, tag=True):
-    """The results of those of these tasks that succeeded."""
+    """A query for the results of these tasks. Tasks that did not succeed are omitted."""
 
     ids: tuple[int, ...]
 
 
 class DefinitionOf(msgspec.Struct, frozen=True, tag=True):
-    """The definition of one version, or nothing."""
+    """A query for the workflow definition with this version, if there is one."""
 
     version: str
 
 
 class FactOf(msgspec.Struct, frozen=True, tag=True):
-    """The value of one fact, or nothing."""
+    """A query for the value of one fact, if it exists."""
 
     component: str
     key: str
 
 
 class PausedKeys(msgspec.Struct, frozen=True, tag=True):
-    """The keys of what was paused as a whole, in order; they are told as `facts`."""
+    """A query for the sorted keys of the paused scopes (batches, lanes or everything), returned in `Answer.facts`."""
 
 
 Query = (
@@ -161,7 +158,7 @@ Query = (
 
 
 class IdempotencyRow(msgspec.Struct, frozen=True, array_like=True):
-    """A key that stands for a task until `until_us`; `digest` is a hash of what was asked for."""
+    """An idempotency key that maps to a task until `until_us`. `digest` is a hash of the original submission."""
 
     tenant: str
     key: str
@@ -171,7 +168,7 @@ class IdempotencyRow(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Answer(msgspec.Struct):
-    """What was asked, in the order asked for; only the lists that belong to the question are filled."""
+    """The result of one query, in the query's order. Only the lists that apply to the query are filled."""
 
     tasks: list[Task] = []
     outcomes: list[Outcome] = []
@@ -186,7 +183,7 @@ class Answer(msgspec.Struct):
 
 
 class Payload(msgspec.Struct, array_like=True, gc=False):
-    """Arguments, result or checkpoint as bytes with their codec."""
+    """A task's encoded arguments, result or checkpoint, with its codec."""
 
     id: int
     codec: int
@@ -194,7 +191,10 @@ class Payload(msgspec.Struct, array_like=True, gc=False):
 
 
 class StageAdvance(msgspec.Struct, array_like=True, gc=False):
-    """A live task goes on with another handler: from shard `was` to `shard`, with new arguments and no checkpoint."""
+    """Moves an unfinished task to its next handler: from shard `was` to `shard`, with new arguments.
+
+    The task's checkpoint is deleted.
+    """
 
     id: int
     stored_fence: int
@@ -205,19 +205,36 @@ class StageAdvance(msgspec.Struct, array_like=True, gc=False):
 
 
 class Commit(msgspec.Struct):
-    """Everything that one step changes, family by family, applied in the order of the fields.
+    """Everything that one step writes, applied in the order of the fields, and the queries to answer afterwards.
 
-    `accepted` are new live rows. `passed` move live rows to other shards; nothing else does. `updated` replace the live
-    row with the same id whose fence is `stored_fence`.
-    `ended` move a live row (again matched by `stored_fence`) to its outcome; one that was `accepted` in this very
-    commit counts as stored with its fence. `replayed` are live rows made from an outcome that is removed. `payloads`
-    are arguments of accepted tasks; `results` belong to `ended` by id. `saved` replaces the checkpoint of a task
-    (removed when the task ends). `spilled` are older history entries (task id, part number, JSON). `purged` are id
-    ranges (first, last) of an aborted batch: at most `purge_rows` live rows of them are deleted with their payloads.
-    `links` are (parent, child); `releases` are ended parents whose dependents are still to be told. `facts` with
-    value None are deleted. `taken` are rows of the intake that leave it with this commit. `definitions` that are there
-    stay; `runs` and `steps` are new, or replace the row with the same key; `steps_gone` are keys of rows of steps that
-    go before the others come.
+    A live row is the row of an unfinished task.
+
+    Attributes:
+        replayed: Live rows recreated from outcomes, which are deleted.
+        accepted: New live rows.
+        payloads: The arguments of the accepted tasks.
+        passed: Moves of live rows to other shards. Nothing else changes a row's shard.
+        updated: Replacements for the live rows with the same id and the fence `stored_fence`.
+        spilled: Older history entries as (task id, part number, JSON).
+        saved: Replacements for task checkpoints. A checkpoint is deleted when its task finishes.
+        ended: Outcomes that replace live rows, also matched by `stored_fence`. A task accepted in this same commit
+            counts as stored with its fence.
+        results: The results of the tasks in `ended`, matched by id.
+        links: New dependency links as (parent, child).
+        links_done: Dependency links to delete.
+        releases: Finished parents whose dependents have yet to be updated.
+        releases_done: Parents whose dependents have all been updated.
+        keys: Idempotency records.
+        facts: Facts as (component, key, value). The value None deletes a fact.
+        definitions: Workflow definitions. Existing ones are left unchanged.
+        runs: Run rows to insert or replace.
+        steps_gone: The keys of step rows to delete before `steps` is written.
+        steps: Step rows to insert or replace.
+        taken: Intake rows to delete.
+        purged: The (first, last) id ranges of an aborted batch. At most `purge_rows` live rows in them are deleted,
+            with their payloads.
+        questions: The queries to answer.
+        fetch: The ids of the tasks whose payloads and checkpoints to return.
     """
 
     epoch: int
@@ -251,11 +268,11 @@ class Commit(msgspec.Struct):
     fetch: list[int] = []
 
     def writes(self) -> bool:
-        """Whether there is anything to make durable."""
+        """Return whether the commit has anything to write."""
         return any(_written(self))
 
     def writes_only_ends(self) -> bool:
-        """Whether there is nothing to make durable but for outcomes and their results."""
+        """Return whether the commit writes nothing except outcomes and their results."""
         return not any(_written_but_ends(self))
 
 
@@ -287,10 +304,15 @@ _written_but_ends: Final = attrgetter(*(name for name in _WRITES if name != "end
 
 
 class Committed(msgspec.Struct):
-    """The answers to `questions` in order, payloads and checkpoints (``saved``) of the `fetch` ids.
+    """The result of a commit.
 
-    And rows that `purged` deleted. `shards` are those of the tasks and outcomes in `answers`, but for `ReadyAfter`: who
-    asks for a shard has it.
+    Attributes:
+        answers: The answers to the commit's queries, in order.
+        shards: The shards of the tasks and outcomes in `answers`, except for `ReadyAfter`, whose caller already has
+            the shard.
+        payloads: The arguments of the tasks in `Commit.fetch`, by id.
+        saved: The checkpoints of the tasks in `Commit.fetch`, by id.
+        purged_rows: How many rows `Commit.purged` deleted.
     """
 
     answers: list[Answer] = []
@@ -301,12 +323,16 @@ class Committed(msgspec.Struct):
 
 
 class RecoveryState(msgspec.Struct):
-    """What a new owner finds: its epoch and slot, and what it must hold in memory from the start.
+    """What a new owner loads at startup: its epoch and slot, and the state that it must keep in memory.
 
-    `running` are tasks that were in flight when the last owner died; `ready_shards` have rows to start; `batches`
-    are all that are not finished (state STAGING, or fewer ended than rows), `runs` all that have not ended. `shards`
-    are those of all these; the others come with the answers that name them, and no shard has a number above
-    `shard_high`.
+    Attributes:
+        shards: The shards that the other fields refer to. Any other shard arrives with the answer that names it.
+        ready_shards: The ids of the shards that have ready tasks.
+        batches: The unfinished batches: those in state STAGING or with unfinished rows.
+        running: The tasks that were in flight when the previous owner died.
+        releases: Finished parents whose dependents have yet to be updated.
+        shard_high: An upper bound on all shard ids.
+        runs: The unfinished workflow runs.
     """
 
     epoch: int
@@ -324,7 +350,7 @@ class RecoveryState(msgspec.Struct):
 
 
 class TaskView(msgspec.Struct):
-    """What the ledger says of one task: live or ended, never both."""
+    """The ledger's record of one task. Exactly one of `live` and `outcome` is set."""
 
     shard: Shard
     live: Task | None = None
@@ -335,17 +361,22 @@ class TaskView(msgspec.Struct):
 
     @property
     def row(self) -> Task | Outcome:
-        """The live task, else the outcome."""
+        """The task's live row if it is unfinished, otherwise its outcome."""
         row = self.live or self.outcome
         if row is None:
-            raise ValueError("a view has a live task or an outcome")
+            raise ValueError("task view has neither a live task nor an outcome")
         return row
 
 
 class Totals(msgspec.Struct):
-    """Counts for people: live and ended tasks by state number, bytes on disk, runs that have not ended by state.
+    """Summary counts for status reports.
 
-    `paused` are the keys of what was paused as a whole, in order.
+    Attributes:
+        live: Unfinished tasks by state number.
+        ended: Finished tasks by state number.
+        size_bytes: The ledger's size on disk.
+        runs: Unfinished workflow runs by state number.
+        paused: The sorted keys of the paused scopes (batches, lanes or everything).
     """
 
     live: dict[int, int]
@@ -356,11 +387,11 @@ class Totals(msgspec.Struct):
 
 
 Ends = tuple[list[tuple[Outcome, bytes, str]], list[int]]
-"""Outcomes, each with its result bytes (empty without one) and its handler; and ids that no task has."""
+"""A list of (outcome, result bytes or b"", handler), and a list of the ids that match no task."""
 
 
 class Rows(NamedTuple):
-    """Ready tasks of some shards that stand before `place`, of which at most so many count."""
+    """A range to count: the ready tasks of `shards` before the (sort key, id) `place`, up to `most`."""
 
     shards: Sequence[int]
     place: tuple[int, int]
@@ -368,113 +399,120 @@ class Rows(NamedTuple):
 
 
 LAST: Final = ((1 << 63) - 1, 0)
-"""Nothing stands behind this place."""
+"""A (sort key, id) that comes after every task."""
 
 
 class Reads(Protocol):
-    """Questions of people and gateways; each sees the last commit.
+    """Read-only queries for users and gateways. Each sees the latest commit.
 
-    Every one is safe to call from any one thread at a time.
+    The methods may be called from any thread, but from only one at a time.
     """
 
     def task_view(self, task_id: int) -> TaskView | None:
-        """Everything about one task, or None when there is no such task."""
+        """Return the full record of a task, or None if it does not exist."""
 
     def task_list(self, states: Sequence[int], after: int, limit: int) -> list[TaskView]:
-        """Tasks with id > `after` in one of the states (empty: any), by id, without payloads and results."""
+        """Return tasks with id > `after` in one of `states` (any if empty), by id, without payloads or results."""
 
     def ahead(self, shards: Sequence[int], key: int, task_id: int, limit: int) -> int:
-        """How many READY tasks of the shards have a smaller (key, id), counted up to `limit`."""
+        """Count the shards' READY tasks with a smaller (key, id), up to `limit`."""
 
     def batch(self, batch_id: int) -> Batch | None:
-        """One batch, or None."""
+        """Return a batch, or None if it does not exist."""
 
     def batch_by_key(self, key: str) -> Batch | None:
-        """The latest batch with this key that is not aborted, or None."""
+        """Return the newest batch with this key that was not aborted, or None."""
 
     def batch_list(self, limit: int) -> list[Batch]:
-        """Batches, latest first."""
+        """Return up to `limit` batches, newest first."""
 
     def outcomes(self, first: int, last: int, limit: int) -> list[tuple[Outcome, bytes]]:
-        """Outcomes with first ≤ id ≤ last by id, each with its result bytes (empty without one)."""
+        """Return the outcomes with `first` ≤ id ≤ `last`, by id, each with its result bytes (empty if it has none)."""
 
     def ends(self, ids: Sequence[int]) -> Ends:
-        """How those of the ids that have ended did, and those that no task has."""
+        """Return the outcomes of the finished tasks among `ids`, and the ids that match no task."""
 
     def ended_ids(self, first: int, last: int, limit: int) -> list[tuple[int, int]]:
-        """(id, state) of outcomes with first ≤ id ≤ last, by id."""
+        """Return the (id, state) of the outcomes with `first` ≤ id ≤ `last`, by id."""
 
     def asked(self, question: Query) -> Answer:
-        """The answer to a question of the core, as of the last commit."""
+        """Answer one of the core's queries as of the latest commit."""
 
     def totals(self) -> Totals:
-        """Counts over everything; may take a while on large ledgers."""
+        """Return counts over the whole ledger. This may be slow on a large one."""
 
 
 class Ledger(Protocol):
-    """The one durable store.
+    """The durable store of all scheduler state.
 
-    All methods but `prepare` and `holds` block; the driver calls `commit`, `renew` and `prune` from one thread, reads
-    from another. `lease_s` is how long an owner may be silent before another one may take over; 0: for ever.
+    All methods except `prepare` and `holds` block. The runtime calls `commit`, `renew` and `prune` from one thread, and
+    reads from another. `lease_s` is how long an owner may go without renewing its lease before another may take over; 0
+    means that the lease never expires.
     """
 
     name: str
     lease_s: float
 
     def open(self, now_us: int, who: str) -> RecoveryState:
-        """Become the owner: lock, migrate, raise the epoch.
+        """Become the owner: take the lock, migrate the schema and increment the epoch.
 
         Raises:
-            LedgerOwned: another live owner; names it.
-            LedgerTooNew, LedgerBroken, LedgerUnavailable: as they say.
+            LedgerOwned: another running process owns the ledger; the error names it.
+            LedgerTooNew: a newer release wrote the ledger.
+            LedgerBroken: the data is inconsistent or is not a ledger.
+            LedgerUnavailable: the ledger cannot be opened, read or written now.
         """
 
     def prepare(self, batch: Commit) -> Callable[[], Committed]:
-        """Take out of a commit what is written; what is returned writes it and answers, as `commit`.
+        """Capture the commit's data and return a function that writes it and answers its queries, like `commit`.
 
-        Quick and without I/O, for the driver's loop; the rows in `batch` may change afterwards.
+        This is fast and does no I/O, so it can run on the event loop. The rows in `batch` may change afterwards.
         """
 
     def commit(self, batch: Commit) -> Committed:
-        """Write all of it durably or nothing, then answer.
+        """Write the whole commit durably, or nothing, and then answer its queries.
 
         Raises:
-            Fenced: the epoch is over.
-            LedgerBroken: a stored fence did not match: nothing was written. Or its file is gone, and what was written.
-            LedgerUnavailable: the end of the commit may be unknown; the core must be rebuilt from `reopen`.
+            Fenced: this owner's epoch has ended.
+            LedgerBroken: a stored fence did not match, and nothing was written; or the ledger's file is gone, and the
+                written data with it.
+            LedgerUnavailable: the commit's outcome may be unknown; rebuild the core from `reopen`.
         """
 
     def reopen(self, now_us: int) -> RecoveryState:
-        """Read everything again after a failed commit, under the same lock and a new epoch.
+        """Reload the state after a failed commit, under the same lock and a new epoch.
 
         Raises:
-            Fenced: another owner took the ledger meanwhile.
-            LedgerBroken: its file is gone, or another one is there.
+            Fenced: another owner has taken over the ledger.
+            LedgerBroken: the ledger's file was deleted or replaced.
         """
 
     def holds(self) -> bool:
-        """Whether this owner surely still is one: its lease is not nearly over. Quick and without I/O."""
+        """Return whether ownership is certain because the lease is not close to expiry. Fast, and does no I/O."""
 
     def renew(self) -> None:
-        """Make sure that this owner still is one, and prolong its lease; nothing when that was done a moment ago.
+        """Verify ownership and extend the lease. Do nothing if that was done very recently.
 
         Raises:
-            Fenced: another owner took the ledger.
-            LedgerUnavailable: nobody knows; the core must be rebuilt from `reopen`.
+            Fenced: another owner has taken over the ledger.
+            LedgerUnavailable: ownership could not be verified; rebuild the core from `reopen`.
         """
 
     def prune(self, before_us: int, rows: int, held: Collection[int] | None = None) -> int:
-        """Delete at most `rows` outcomes that ended before the time (never rows of a kept batch, nor what a step of a
-        run names) with all that hangs on them, runs that ended before it, expired keys and unused shards; returns how
-        many rows went.
+        """Delete old data and return the number of rows deleted.
 
-        `held` are the shards that the core has in memory; None: nobody knows, and only those of batches that are no
-        more go. With `held` a ledger may keep what is over for up to two days more, to drop a day of it at once, and
-        then says more than `rows`; it says `rows` while it prepares for that, so that it is called again.
+        This deletes up to `rows` outcomes that finished before `before_us`, with all their related rows, except those
+        in a retained batch or referenced by a step of a run. It also deletes runs that finished before that time,
+        expired idempotency keys and unused shards.
+
+        `held` lists the shards that the core has in memory. If it is None, only the shards of deleted batches are
+        deleted. If it is given, a ledger may keep expired data for up to two more days in order to drop a whole day at
+        once, and then returns more than `rows`. While it prepares such a drop it returns `rows`, so that it is called
+        again.
         """
 
     def reads(self) -> Reads:
-        """A second, read-only way in."""
+        """Return a separate, read-only interface to the ledger."""
 
     def close(self) -> None:
-        """Release the lock; safe to call twice."""
+        """Release the lock. Safe to call twice."""

@@ -1,1 +1,12 @@
-"""What starts next: ready shards, policy, slots, limits, retries and micro-batches."""
+"""The executor decides which task starts next, given the ordering policy, free slots and limits.
+
+Terms used in this package:
+
+- shard: the tasks that share a lane, tenant, handler, batch, concurrency key and priority class.
+- window: the first ready tasks of a shard, held in memory. Its head is the one that starts next.
+- position: a task's (sort key, id). Smaller positions start first.
+- parked: a window whose tasks cannot start for now, and which its lane therefore skips.
+- call: one invocation of a handler, for one attempt or a micro-batch. A call takes one slot.
+- ref: the (task id, fence) that identifies an attempt.
+- grade: the index of a priority class in `GRADES`; larger is more urgent.
+"""

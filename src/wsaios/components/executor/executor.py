@@ -1,4 +1,4 @@
-"""Which task starts next: windows of shards, heads of lanes, timers and slots, put together."""
+"""The `Executor` class, which combines shard windows, lane queues, timers, slots and limits."""
 
 from collections.abc import Callable, Iterable
 from typing import Final
@@ -28,7 +28,19 @@ _UNSTARTED: Final = frozenset({State.PENDING, State.READY, State.PAUSED})
 
 
 class Executor(ReadyIndex):
-    """The ready, the waiting-for-a-time and the running, as far as they are in memory."""
+    """The in-memory index of ready, delayed and running tasks, which decides what starts next.
+
+    Attributes:
+        ordering: The current ordering policy and fair-share settings.
+        arbiter: Decides which window may use a limit, and tracks those that wait.
+        prefetch: How many short calls may queue in a lane beyond its slots.
+        yields: Suspends and resumes calls at checkpoints.
+        preemption: Selects calls that must give their slots to more urgent tasks.
+        forecast: Estimates how long a task will wait.
+        due: Tasks that wait for their start or retry time.
+        expiring: Tasks that expire unless they start in time.
+        suspects: Quarantined ready tasks by id; each must run alone.
+    """
 
     def __init__(self, ordering: Ordering) -> None:
         super().__init__()
@@ -44,7 +56,7 @@ class Executor(ReadyIndex):
         self._effective: dict[tuple[Options | None, str], Effective] = {}
 
     def lane(self, spec: LaneSpec) -> None:
-        """Add a lane, or change how many slots it has."""
+        """Add a lane, or update its slots and resources."""
         self.slots.limit(spec.name, spec.slots, spec.reserved)
         self.kinds[spec.name] = spec.kind
         workers = spec.processes.count if spec.kind == "process" else None
@@ -56,21 +68,21 @@ class Executor(ReadyIndex):
             self.settle(*(window for window in self.windows.values() if window.parked == "lane"))
 
     def handler(self, spec: HandlerSpec) -> None:
-        """Make a handler known; its parked tasks may start."""
+        """Register or update a handler, and unpark the windows that may now start."""
         self.handlers[spec.name] = spec
         self._effective.clear()
         name = f"handler:{spec.name}"
         self._own(Limit(name) if spec.limit is None else spec.limit)
         windows = [window for window in self.windows.values() if window.shard.handler == spec.name]
         for window in windows:
-            # What it waits for may be another thing now.
+            # The new spec may change what the window waits for.
             self.arbiter.started(window)
             if window.parked in {"fill", "key", LIMIT}:
                 window.parked = ""
         self.settle(*windows)
 
     def limit(self, limits: Iterable[Limit]) -> None:
-        """Have these limits from now on; one that bounds nothing removes the one of its name."""
+        """Add or replace limits. An empty limit removes the one with the same name."""
         self.slots.limiters.set(limits)
         self._let_go()
 
@@ -83,7 +95,7 @@ class Executor(ReadyIndex):
             self.unpark(window)
 
     def _slot_us(self, lane: str, grade: int, now_us: int) -> int:
-        """When a slot of the lane may be free for a class of work, by how long calls have taken; now, if one is."""
+        """Estimate when the lane has a free slot for the priority class; return `now_us` if it has one already."""
         slots = self.slots
         if slots.room(lane, grade) > 0:
             return now_us
@@ -92,12 +104,12 @@ class Executor(ReadyIndex):
         if self.kinds[lane] != "async" and any(
             reservation.turn is not None and reservation.turn.asked_us is not None for reservation in here
         ):
-            # A process ends at once for what is better.
+            # A preempted process ends immediately, so its slot is about to be free.
             return now_us
         return first_end_us(here, now_us, self.timings.run_us)
 
     def order(self, ordering: Ordering) -> None:
-        """Give places by another policy from now on, and let tenants share or not."""
+        """Switch to another ordering. Rebuild the lane queues if the fair-share settings changed."""
         before = self.ordering
         self._choose(ordering)
         if ordering.fair == before.fair:
@@ -109,7 +121,7 @@ class Executor(ReadyIndex):
             self.awake(window)
 
     def move(self, task: Task, shard: Shard, key: int) -> None:
-        """Give a live task of the shard another place."""
+        """Change the sort key of an unfinished task of the shard."""
         was, task.key = task.key, key
         if task.state == State.READY:
             self.offer(task, shard, was)
@@ -128,7 +140,7 @@ class Executor(ReadyIndex):
         return LaneQueue(self.windows, name, None if fair is None else TenantShares(fair.weights))
 
     def place(self, shard: Shard, body: Body, now_us: int) -> int:
-        """The place of a task within its shard, by the policy and what was measured."""
+        """Compute a task's sort key from the policy and the measured run times."""
         if self._plain is not None:
             return self._plain(body.priority, body.accepted_us)
         timings, handler = self.timings, shard.handler
@@ -137,15 +149,18 @@ class Executor(ReadyIndex):
         return self.ordering.policy.key(facts)
 
     def lane_us(self, lane: str, handler: str = "") -> float | None:
-        """How long a call in the lane has held its slot lately, of this handler if one has; None: none has ended."""
+        """Return the recent mean time that a call holds a slot of the lane, or None if no call has finished.
+
+        Uses the handler's own mean if it has one in this lane.
+        """
         return self.timings.lane_us(lane, handler)
 
     def run_us(self, handler: str) -> int:
-        """How long a call of the handler has taken lately; 0: none has ended."""
+        """Return the handler's recent mean run time, or 0 if none of its calls has finished."""
         return self.timings.run_us(handler)
 
     def options(self, task: Task, handler: str) -> Effective:
-        """The options that apply to a task of that handler."""
+        """Return the task's effective options: its own, merged with the handler's defaults."""
         pair = (task.body.options, handler)
         found = self._effective.get(pair)
         if found is None:
@@ -156,7 +171,7 @@ class Executor(ReadyIndex):
         return found
 
     def offer(self, task: Task, shard: Shard, was: int | None = None) -> None:
-        """Take in a task that became ready, or that is and stood in another place until now."""
+        """Index a task that became ready, or reindex a ready task whose previous sort key was `was`."""
         if task.body.deaths and self.suspect(task):
             return
         window = self.windows.get(shard.id)
@@ -172,18 +187,21 @@ class Executor(ReadyIndex):
             elif window.queued is None or (task.key, task.id) < window.queued:
                 self.awake(window)
         elif window.parked == "fill":
-            # Trimmed while it waited: the rows that would fill the batch are beyond what is in memory.
+            # The window was trimmed while it waited, so the rows that would fill the micro-batch are not in memory.
             self.unpark(window)
 
     def suspect(self, task: Task) -> bool:
-        """Whether a ready task was in flight at so many deaths of its owner that it must run alone."""
+        """Quarantine a ready task that was in flight during `SUSPECT_DEATHS` or more scheduler crashes.
+
+        Return whether the task is a suspect. Suspects stay out of the windows and must run alone.
+        """
         if task.body.deaths < SUSPECT_DEATHS or task.state != State.READY:
             return False
         self.suspects[task.id] = task
         return True
 
     def covers(self, task: Task) -> bool:
-        """Whether a task belongs into memory."""
+        """Return whether the task must be kept in memory."""
         state = task.state
         if state == _RUNNING or task.id in self.suspects:
             return True
@@ -195,18 +213,18 @@ class Executor(ReadyIndex):
 
 
 def plain(ordering: Ordering) -> Plain | None:
-    """How places are given where priority and time are enough; None: more must be known."""
+    """Return the policy's fast sort key function, or None if it needs more than priority and submit time."""
     policy = ordering.policy
     return policy.plain() if isinstance(policy, Fcfs | Priority) else None
 
 
 def due_of(task: Task) -> int | None:
-    """When a task that waits for a time goes on."""
+    """Return when a pending or retrying task is due, or None for any other task."""
     return task.due_us if task.state in _TIMED else None
 
 
 def expiry_of(task: Task) -> int | None:
-    """When a task that never started expires."""
+    """Return when a task that has never started expires, or None if it does not."""
     if task.state in _UNSTARTED and not task.body.flags & Flag.STARTED:
         return task.expires_us
     return None

@@ -1,4 +1,4 @@
-"""What of other tenants starts before a task, where tenants take turns; and when its limits let it start."""
+"""Estimates of how long a task will wait for other tenants and for limits."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from heapq import merge
@@ -15,7 +15,7 @@ from wsaios.ports.ledger import LAST, Rows
 
 
 class Forecast:
-    """Guesses by the counters of the tenants, and by how long calls have taken."""
+    """Estimates waiting times from the tenants' fair-share counters and recent run times."""
 
     def __init__(self, ready_index: ReadyIndex) -> None:
         self._ready_index = ready_index
@@ -23,10 +23,21 @@ class Forecast:
     def others_before(
         self, lane: str, shard: Shard, place: Place, own: int, windows: Iterable[ShardWindow], rests: Mapping[str, int]
     ) -> tuple[int, list[Rows]]:
-        """Each other tenant starts tasks until it has had what this one will have had when `own` of its tasks began.
+        """Estimate how many tasks of other tenants start before a task under fair sharing.
 
-        Between classes of work the place counts as well, as in `passes`. What of a tenant is not in memory the ledger
-        has to count. `rests` are its calls that wait to go on.
+        Each other tenant starts tasks until its counter reaches the value that this tenant's will have after `own`
+        tasks. Between priority classes the position also counts, as in `passes`.
+
+        Args:
+            lane: The task's lane.
+            shard: The task's shard.
+            place: The task's position.
+            own: How many tasks of the same tenant are ahead of it.
+            windows: The windows that compete with it.
+            rests: The number of suspended calls of each tenant.
+
+        Returns:
+            The count found in memory, and the ranges that the ledger must count in addition.
         """
         shares = self._ready_index.lanes[lane].shares
         if shares is None:
@@ -49,7 +60,7 @@ class Forecast:
         for tenant, theirs in tenants.items():
             if (shares.counter(tenant), tenant) > (until, shard.tenant):
                 continue
-            # Those that go first by their places are turns that it has had.
+            # Tasks that go first by position use up part of the tenant's share too.
             left_us = shares.behind(tenant, until) - sum(self._calls_us(better.get(tenant, ()), place))
             here, more = self._turns(theirs, rests.get(tenant, 0), left_us)
             count += here
@@ -58,7 +69,10 @@ class Forecast:
         return count, [rows for rows in asked if rows.shards]
 
     def under(self, name: str, options: Effective, handler: str, ahead: tuple[int, int], now_us: int) -> float | None:
-        """In how many µs a limit lets a task start behind so many (tasks, calls) like it; None: nobody knows."""
+        """Estimate the µs until the named limit lets a task start, or return None if that is unknown.
+
+        `ahead` is the number of (tasks, calls) with the same options that start before it.
+        """
         limiter, (tasks, calls) = self._ready_index.slots.limiters.limiters.get(name), ahead
         if limiter is None or limiter.never(options) is not None:
             return None
@@ -76,7 +90,10 @@ class Forecast:
         return None if ends_us is None else max(ends_us, *waits)
 
     def keyed(self, key: str, options: Effective, handler: str, ahead: tuple[int, int], now_us: int) -> float | None:
-        """The same of a concurrency key."""
+        """Estimate the µs until a concurrency key lets a task start, or return None if that is unknown.
+
+        `ahead` is the number of (tasks, calls) with the same options that start before it.
+        """
         slots, places = self._ready_index.slots, options.concurrency_limit
         reservations = [
             reservation
@@ -88,7 +105,10 @@ class Forecast:
     def _ends_us(
         self, reservations: Collection[Reservation], handler: str, ends: int, places: int, now_us: int
     ) -> float | None:
-        """How long so many ends take on so many places, where calls last like these, or like those of the handler."""
+        """Estimate the µs until `ends` calls finish when `places` run at once, or return None without measurements.
+
+        Calls are assumed to last as long as those in `reservations` or, if there are none, as the handler's.
+        """
         if ends <= 0:
             return 0.0
         run_us = self._ready_index.timings.run_us
@@ -100,7 +120,10 @@ class Forecast:
         return ends / (places * _mean([1 / max(each) for each in took]))
 
     def _turns(self, windows: Sequence[ShardWindow], rests: int, left_us: float) -> tuple[int, int]:
-        """How many calls a tenant begins in this time: those known, and up to how many that the ledger has to count."""
+        """Estimate how many calls a tenant starts within `left_us` of slot time.
+
+        Return the count found in memory, and the most rows that the ledger must count in addition.
+        """
         known: list[float] = []
         for us in chain(repeat(0.0, rests), self._calls_us(windows, LAST)):
             if left_us < 0:
@@ -112,7 +135,7 @@ class Forecast:
         return rests, len(known) - rests + 1 + int(left_us / max(_mean(known[rests:]), 1.0))
 
     def _calls_us(self, windows: Iterable[ShardWindow], until: Place) -> Iterator[float]:
-        """How long each of the tasks in memory that stand before this place is expected to run, the first one first."""
+        """Yield the expected run time of each in-memory task before position `until`, in start order."""
         expected = self._ready_index.timings.expected_us
         rows = merge(*(zip(each, repeat(expected(each.shard.handler))) for each in windows))
         return (us for _, us in takewhile(lambda row: row[0] < until, rows))

@@ -1,4 +1,4 @@
-"""Calls that must give their slots to better work of a higher class."""
+"""Selection of running calls that must give their slots to tasks of a higher priority class."""
 
 from collections.abc import Callable, Iterator
 from itertools import islice
@@ -15,11 +15,11 @@ from wsaios.kernel.task import Effective, Task
 
 _SLACK: Final = 64
 PATIENCE_US: Final = 100_000
-"""How long a coroutine that was asked to make room may take to its next checkpoint until another one is asked too."""
+"""How long a preempted coroutine has to reach its next checkpoint before another call is preempted as well."""
 
 
 class _Candidate(NamedTuple):
-    """A call that may be asked to make room, in the order in which they are."""
+    """A call that may be preempted. Sorts in preemption order: lowest class first, then latest start."""
 
     grade: int
     since: int
@@ -27,12 +27,16 @@ class _Candidate(NamedTuple):
     key: int
 
     def below(self, claim: SlotClaim) -> bool:
-        """Whether it must give its slot to this."""
+        """Return whether this call has both a lower class and a later sort key than `claim`."""
         return self.grade < claim.grade and self.key > claim.key
 
 
 class Preemption:
-    """Who may have to make room, and who must."""
+    """Tracks preemptible calls and selects the ones to preempt.
+
+    Attributes:
+        preemptible: The calls that may be preempted, by lane. Finished calls are removed lazily.
+    """
 
     def __init__(
         self, ready_index: ReadyIndex, yields: Yields, arbiter: LimitArbiter, options: Callable[[Task, str], Effective]
@@ -47,16 +51,16 @@ class Preemption:
         self._coming = self._soonest_us = 0
 
     def inherit(self, old: "Preemption") -> None:
-        """Take over which calls may have to make room."""
+        """Take over the preemptible calls of a previous executor."""
         self.preemptible = old.preemptible
 
     @property
     def any(self) -> bool:
-        """Whether some handler's calls may have to give their slots away."""
+        """Whether any preemptible call has been registered."""
         return bool(self.preemptible)
 
     def add(self, lane: str, ref: Ref, key: int) -> None:
-        """A call that stood at `key` began, and may have to give its slot to work of a higher class."""
+        """Register a preemptible call that has just started with sort key `key`."""
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is not None:
             reservation.turn = YieldState(key, reservation.shard.grade, reservation.shard.tenant)
@@ -68,13 +72,13 @@ class Preemption:
             }
 
     def next_us(self) -> int | None:
-        """When another call is to be asked, where one that was asked did not react; None: never."""
+        """Return when to preempt another call because a preempted one has not yielded, or None."""
         return self._again_us
 
     def waiting(self, lane: str, now_us: int) -> Iterator[ShardWindow]:
-        """The windows of a lane in which calls may have to give their slots away, best first.
+        """Yield the lane's windows for which calls may have to be preempted, in start order.
 
-        One that is parked when it was looked at hides none of the others.
+        If the caller parks a yielded window, the windows behind it are still yielded.
         """
         if not self._look(lane, now_us):
             return
@@ -83,22 +87,31 @@ class Preemption:
         while (head := line.best()) is not None and head != first:
             first = head
             yield self._ready_index.windows[head[2]]
-        # Of the lowest class that may still be asked: what is no better finds nobody.
+        # Only a class above that of the lowest candidate can preempt anything.
         for other in sorted(line.above(self._found[0].grade)) if first is not None and self._found else ():
             if other != first:
                 yield self._ready_index.windows[other[2]]
 
     def begin(self) -> None:
-        """Look at all lanes anew."""
+        """Reset the recheck time before a new pass over all lanes."""
         self._again_us = None
 
     def victims(self, lane: str, window: ShardWindow, ahead: int, calls: int, now_us: int) -> tuple[list[Ref], bool]:
-        """Calls of lower classes that must give their slots to so many better ones at the front of this window.
+        """Select the calls to preempt so that `calls` calls at the front of the window can start.
 
-        Or to one that goes on before them: what is taken from a call must not go to another one that is no better.
-        As many as find no free slot behind those `ahead` of them, less those that were asked a moment ago. Of the
-        lowest class first, and of those the one that began last. And whether there are enough. `waiting` has to give
-        the window.
+        If a suspended call would resume before the window, select for that call instead: a freed slot must not go to a
+        call that is no more urgent than the preempted one. Free slots and calls that were recently preempted reduce the
+        number needed. The lowest class is chosen first, and within it the call that started last.
+
+        Args:
+            lane: The window's lane.
+            window: A window that `waiting` has just yielded.
+            ahead: How many calls get a slot before this window does.
+            calls: How many slots the window needs.
+            now_us: The current time.
+
+        Returns:
+            The selected calls, and whether they free enough slots for the window.
         """
         claim = self._yields.claim(lane, window)
         if claim.goes_on and ahead:
@@ -115,9 +128,10 @@ class Preemption:
         return [each.ref for each in chosen], not claim.goes_on and len(chosen) >= wanted
 
     def displaced(self, now_us: int) -> tuple[ShardWindow, list[tuple[str, Ref]]] | None:
-        """A window that waits for a limit, and the processes of lower classes, with their lanes, that end for it.
+        """Find a window that waits for a limit and can start once some lower-class processes are killed.
 
-        Only the best that waits for a limit is served, and only where it can start as soon as they have ended.
+        Return the window and the (lane, ref) of those calls, or None. Only the first window that waits for each limit
+        is considered.
         """
         ready_index, arbiter = self._ready_index, self._arbiter
         refs = (ref for lane, each in self.preemptible.items() if ready_index.kinds[lane] != "async" for ref in each)
@@ -136,7 +150,10 @@ class Preemption:
         return None
 
     def _in_the_way(self, window: ShardWindow, reservations: list[Reservation], now_us: int) -> list[Reservation]:
-        """Those that must end for the first of a window, beside those that do; the highest and oldest are spared."""
+        """Return the calls that must end, besides those already preempted, for the window's head to start.
+
+        Calls of higher classes, then older calls, are spared where possible.
+        """
         head, shard, slots = window.head(), window.shard, self._ready_index.slots
         if head is None:
             return []
@@ -158,9 +175,9 @@ class Preemption:
         return below
 
     def _look(self, lane: str, now_us: int) -> bool:
-        """Who of a lane may be asked, and how many are on their way; whether there are any."""
+        """Collect the lane's candidates and count its pending preemptions; return whether it has preemptible calls."""
         reservations, found, slots = self.preemptible.get(lane, {}), list[_Candidate](), self._ready_index.slots
-        # A process that was told to end ends; a coroutine may be long on its way to its next checkpoint.
+        # A preempted process is certain to end, but a coroutine may take long to reach its next checkpoint.
         sure = self._ready_index.kinds[lane] != "async"
         coming = list[int]()
         for ref in list(reservations):
@@ -178,7 +195,7 @@ class Preemption:
         return bool(reservations)
 
     def _choose(self, claim: SlotClaim, wanted: int) -> "list[_Candidate]":
-        """The first so many of those that may be asked for this."""
+        """Remove and return up to `wanted` candidates that `claim` may preempt."""
         chosen, at = list[_Candidate](), 0
         while len(chosen) < wanted and at < len(self._found):
             if self._found[at].below(claim):

@@ -1,4 +1,4 @@
-"""The windows of all shards, and the heads of each lane."""
+"""The index of ready tasks: one window per shard and one queue of windows per lane."""
 
 from collections.abc import Callable
 from functools import partial
@@ -17,7 +17,18 @@ ROWS_IN_MEMORY: Final = 65_536
 
 
 class ReadyIndex:
-    """Which window may start something next, and why the others may not."""
+    """Holds the windows of all shards and picks the one that starts next in each lane.
+
+    Attributes:
+        handlers: The registered handlers by name.
+        windows: The windows by shard id.
+        lanes: The queue of each registered lane.
+        timings: Measured run times.
+        slots: Reservations of slots, concurrency keys and limits.
+        suspended: Calls that stopped at a checkpoint.
+        kinds: The kind of each lane.
+        queue_slots: By lane, how many more slots than workers it has. A call in such a slot waits for a worker.
+    """
 
     def __init__(self) -> None:
         self.handlers: dict[str, HandlerSpec] = {}
@@ -33,7 +44,7 @@ class ReadyIndex:
         self._numbers: dict[str, int] = {}
 
     def open(self, shard: Shard, *, complete: bool) -> ShardWindow:
-        """The window of a shard, made when there is none; `complete` False: the ledger holds rows of it."""
+        """Return the shard's window, creating it if needed. Pass `complete=False` if the ledger holds rows of it."""
         window = self.windows.get(shard.id)
         if window is None:
             window = self.windows[shard.id] = ShardWindow(shard, complete=complete)
@@ -42,36 +53,36 @@ class ReadyIndex:
         return window
 
     def awake(self, window: ShardWindow) -> None:
-        """Say that a window may have something to start."""
+        """Queue a window in its lane because it may have a task to start. Parked windows are ignored."""
         if window.lane and not window.parked:
             self.lanes[window.lane].push(window)
             self._awake.add(window.lane)
 
     def unpark(self, window: ShardWindow) -> None:
-        """Let a parked window be looked at again."""
+        """Make a parked window eligible to start tasks again."""
         window.parked = ""
         self._touched[window.shard.id] = window
         self.awake(window)
 
     def touch(self, window: ShardWindow) -> None:
-        """Have a window looked at when the step ends."""
+        """Mark a window to be checked at the end of the step."""
         self._touched[window.shard.id] = window
 
     def touched(self) -> list[ShardWindow]:
-        """The windows to look at, once."""
+        """Return the marked windows and clear the marks."""
         touched, self._touched = self._touched, {}
         return list(touched.values())
 
     def lanes_awake(self) -> list[str]:
-        """The lanes with a window that may have something to start, the one that came first in front."""
-        # Many lanes may be there, and few in use: what a step costs must not depend on those that are not.
+        """Return the lanes that may have a task to start or a call to resume, in order of registration."""
+        # There may be many idle lanes, and they must not add to the cost of a step.
         self._awake = awake = set(filter(self.lanes.__getitem__, self._awake))
         if self.suspended:
             awake.update(self.suspended.lanes())
         return sorted(awake, key=self._numbers.__getitem__) if len(awake) > 1 else list(awake)
 
     def choose(self, lane: str) -> ShardWindow | None:
-        """The window whose head the policy starts next in a lane; None: there is none."""
+        """Return the window whose head starts next in the lane, or None."""
         line = self.lanes[lane]
         if line.sole is not None and lane not in self.slots.reserved:
             head = line.sole.best()
@@ -80,28 +91,28 @@ class ReadyIndex:
         return None if head is None else self.windows[head[2]]
 
     def span(self, lane: str, handler: str) -> Span:
-        """How far the window just chosen, of that handler, would be chosen again and again."""
+        """Return how far the window just chosen stays first in its lane; `handler` is that window's handler."""
         line = self.lanes[lane]
         if line.sole is not None and lane not in self.slots.reserved:
             return Span(line.sole.after_best(), None)
         return line.span(partial(self.timings.expected_us, handler), self.room_of(lane))
 
     def room_of(self, lane: str) -> Callable[[int], int] | None:
-        """How many slots a class of work may take now; None: all that are free."""
+        """Return a function from priority class to usable slots, or None if the lane reserves no slots."""
         return partial(self.slots.room, lane) if lane in self.slots.reserved else None
 
     def room(self) -> int:
-        """How many rows of one shard may be in memory: the more shards, the fewer."""
+        """Return how many rows one window may hold. The number shrinks as the number of windows grows."""
         count = len(self.windows)
         return ROOM if count * ROOM <= ROWS_IN_MEMORY else max(64, ROWS_IN_MEMORY // count)
 
     def drop(self, window: ShardWindow) -> None:
-        """Forget a window that has nothing in it nor in the ledger."""
+        """Remove a window that has no ready tasks, in memory or in the ledger."""
         self.windows.pop(window.shard.id, None)
         self._touched.pop(window.shard.id, None)
 
     def settle(self, *windows: ShardWindow) -> None:
-        """Find the lane and the concurrency key of windows; park those whose handler or lane is not there."""
+        """Resolve each window's lane and concurrency key; park those whose handler or lane is not registered."""
         for window in windows:
             spec = self.handlers.get(window.shard.handler)
             lane = lane_of(window.shard, self.handlers)

@@ -1,4 +1,4 @@
-"""One call that runs, and what it holds."""
+"""The record of what one running call holds."""
 
 from collections.abc import Sequence
 
@@ -9,13 +9,23 @@ from wsaios.kernel.task import Effective, Shard
 
 
 class Reservation(msgspec.Struct, eq=False, gc=False):
-    """One slot taken by a call, with how many of its attempts are `left`; while it is `away` the slot is free.
+    """The slot, concurrency key and limit amounts that one running call holds.
 
-    `key` is the concurrency key of its shard, `size` the number of its `refs`.
-    `away` has a bit for each reason: it awaits other tasks, rests at a checkpoint, or hangs. `paid` is what was taken
-    of rates for it, by limit and unit: cell and amount; `spent` what it says to have used, by unit (None: it said
-    nothing). `ahead`: there was no slot for it yet when it was handed out. `delayed`: it waits for a worker, and its
-    part of rates is held for it.
+    Attributes:
+        key: The concurrency key of the shard.
+        refs: The attempts that the call started with. The first identifies the call for suspension and preemption,
+            even after that attempt has finished.
+        size: The length of `refs`.
+        left: How many of the attempts have not finished.
+        since_us: When the call last took its slot or, while it is `away`, released it.
+        ahead: The call was prefetched before a slot was free, so its real start time is unknown.
+        away: A bit mask of `AWAITING`, `SUSPENDED` and `HUNG`. While it is non-zero, the slot is free.
+        delayed: The call waits for a worker, and its cost is set aside in each rate.
+        used_us: Slot time used before `since_us`.
+        charged: Slot time in µs that the tenant has been charged for the call so far.
+        turn: Set for calls that can be suspended or preempted.
+        paid: The (cell, amount) taken from each rate, by (limit, unit).
+        spent: The usage that the handler reported, by unit; None if it reported none.
     """
 
     lane: str
@@ -36,7 +46,10 @@ class Reservation(msgspec.Struct, eq=False, gc=False):
     spent: dict[str, int] | None = None
 
     def ran(self, now_us: int, ran_us: int | None) -> int:
-        """How long the call has run in its slot until now, µs; `ran_us`: measured, where it may have waited before."""
+        """Return the µs that the call has run in its slot so far.
+
+        `ran_us` is the engine's own measurement, if any. It excludes time that the call spent queued.
+        """
         if self.away:
             return self.used_us
         held_us = now_us - self.since_us

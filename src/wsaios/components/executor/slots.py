@@ -1,4 +1,4 @@
-"""Slots of lanes, places under concurrency keys and what limits count: what is taken, by whom, and the way back."""
+"""Accounting of the lane slots, concurrency keys and limits that running calls hold."""
 
 from collections.abc import Iterator, Mapping
 
@@ -12,10 +12,15 @@ Ref = tuple[int, int]
 
 
 class Slots:
-    """Who sits where. Taking and leaving are exact: every attempt leaves once, whatever is reported twice."""
+    """Holds the reservations of all running calls. Each attempt is released once, even if its end is reported twice.
+
+    Attributes:
+        reserved: For each lane that reserves slots, the number reserved per priority class.
+        limiters: The limits that the reservations count against.
+    """
 
     def __init__(self, timings: Timings) -> None:
-        """`timings` is told what is taken and how long."""
+        """Start with no lanes. Slot usage is reported to `timings`."""
         self.timings = timings
         self._limits: dict[str, int] = {}
         self._taken: dict[str, int] = {}
@@ -27,7 +32,7 @@ class Slots:
         self.limiters = Limiters(self._reservations, timings.run_us)
 
     def limit(self, lane: str, slots: int, reserved: Mapping[str, int]) -> None:
-        """Say how many slots a lane has, and how many of them are kept for a class of work and those above it."""
+        """Set the lane's number of slots, and how many are reserved for each priority class and those above it."""
         self._limits[lane] = slots
         self._taken.setdefault(lane, 0)
         self.reserved.pop(lane, None)
@@ -38,15 +43,15 @@ class Slots:
                 graded[reservation.shard.grade] += reservation.lane == lane and not reservation.away
 
     def slots(self, lane: str) -> int:
-        """How many slots the lane has."""
+        """Return the lane's number of slots."""
         return self._limits[lane]
 
     def free(self, lane: str, prefetch: int = 0) -> int:
-        """How many slots of the lane are free, if it had `prefetch` more; never negative."""
+        """Return the lane's number of free slots, counting `prefetch` extra ones. Never negative."""
         return max(0, self._limits[lane] + prefetch - self._taken[lane])
 
     def room(self, lane: str, grade: int) -> int:
-        """How many free slots of the lane a class of work may take: those kept for classes above it are not for it."""
+        """Return how many free slots the priority class may take, excluding those reserved for higher classes."""
         free = self.free(lane)
         reserved = self.reserved.get(lane)
         if reserved is None:
@@ -55,19 +60,22 @@ class Slots:
         return free - sum(max(0, reserved[above] - graded[above]) for above in range(grade + 1, len(GRADES)))
 
     def taken(self) -> int:
-        """How many slots are taken over all lanes; not those of calls that stand aside."""
+        """Return the number of occupied slots in all lanes. Calls that released their slots do not count."""
         return sum(self._taken.values())
 
     def key_taken(self, key: str) -> int:
-        """How many attempts run under a concurrency key."""
+        """Return how many attempts are running under the concurrency key."""
         return self._keys.get(key, 0)
 
     def key_room(self, key: str, limit: int) -> int:
-        """How many more may run under a concurrency key: the smallest limit counts, of those that run and this one."""
+        """Return how many more attempts may run under the concurrency key.
+
+        The smallest of `limit` and the limits of the running calls applies.
+        """
         return min(limit, *self._key_limits.get(key, ()), limit) - self.key_taken(key)
 
     def take(self, lane: str, shard: Shard, refs: list[Ref], options: Effective, now_us: int) -> None:
-        """One slot for these attempts of a shard, and what they hold of limits."""
+        """Reserve one slot, the concurrency key and the limit amounts for a call of these attempts."""
         size, taken = len(refs), self._taken[lane]
         reservation = Reservation(
             lane, shard, shard.concurrency_key, refs, size, size, options, now_us, taken >= self._limits[lane]
@@ -86,13 +94,16 @@ class Slots:
             self.limiters.take(refs[0], now_us)
 
     def reservation(self, ref: Ref) -> Reservation | None:
-        """Where an attempt sits, or None when it left or never sat."""
+        """Return the attempt's reservation, or None if it has none."""
         return self._reservations.get(ref)
 
     def leave(self, ref: Ref, now_us: int | None, ran_us: int | None = None) -> Reservation | None:
-        """An attempt is over for its engine; returns its seat the first time, None afterwards.
+        """Release an attempt that the engine is done with. Return its reservation the first time, then None.
 
-        `now_us` None: it never came to its engine, and nothing is measured by it. `ran_us` as in `Ended`.
+        Args:
+            ref: The attempt.
+            now_us: The current time, or None if the attempt never reached the engine; then no run time is recorded.
+            ran_us: The call's run time, if the engine measured it.
         """
         reservation = self._reservations.pop(ref, None)
         if reservation is None:
@@ -111,10 +122,10 @@ class Slots:
         return reservation
 
     def stand(self, ref: Ref, *, aside: bool, now_us: int, why: int = AWAITING) -> None:
-        """The call of an attempt stands aside or comes back; its place under a concurrency key stays taken.
+        """Release the slot of a call for the reason `why` or, with `aside=False`, clear that reason.
 
-        It is back when no reason is left. Who comes back sits at once, although the lane may then have more calls than
-        slots until one of them leaves.
+        The call keeps its concurrency key. Once no reason is left, it takes a slot again immediately, even if the lane
+        then has more calls than slots until one finishes.
         """
         reservation = self._reservations.get(ref)
         if reservation is None:
@@ -134,7 +145,7 @@ class Slots:
             self._graded[reservation.lane][reservation.shard.grade] += step
 
     def _rose(self, reservation: Reservation, now_us: int) -> None:
-        """What it had until now counts at once: it may come and go for hours."""
+        """Charge the slot time used so far: a call may release and retake its slot for hours before it finishes."""
         reservation.used_us += max(0, now_us - reservation.since_us)
         more = reservation.used_us - reservation.charged
         if self.timings.shares and more > 0:
@@ -142,7 +153,7 @@ class Slots:
             self.timings.undo(reservation.lane, reservation.shard, -more)
 
     def inherit(self, old: "Slots") -> None:
-        """Take over who sits, not how many may."""
+        """Take over the reservations, rate usage and timings of a previous executor, but not its capacities."""
         for ref in old:
             reservation = old.reservation(ref)
             if isinstance(reservation, Reservation):
@@ -163,13 +174,13 @@ class Slots:
         self.limiters.recount()
 
     def __iter__(self) -> Iterator[Ref]:
-        """Every attempt that sits."""
+        """Iterate over all attempts that hold a reservation."""
         return iter(self._reservations)
 
     def _count(self, reservation: Reservation, now_us: int | None, ran_us: int | None) -> None:
-        """The seat is empty.
+        """Free the slot of a finished call and record its run time.
 
-        Calls that were handed out ahead have had the slots together.
+        Prefetched calls shared the lane's slots, so their slot time is scaled down in proportion.
         """
         lane, used_us = reservation.lane, reservation.used_us
         if not reservation.away:

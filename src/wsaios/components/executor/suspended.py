@@ -1,4 +1,4 @@
-"""Calls that stopped at a checkpoint: running ones without a slot, in one order with what has not begun."""
+"""The queue of suspended calls: those that stopped at a checkpoint and wait for a slot to resume."""
 
 from collections.abc import Callable
 from heapq import heappop, heappush
@@ -7,9 +7,9 @@ from wsaios.components.executor.values import Ref, SuspendedCall
 
 
 class SuspendedCalls:
-    """By lane, class of work and tenant ("" where tenants do not share), best first.
+    """Heaps of suspended calls by lane, priority class and tenant ("" without fair sharing).
 
-    What left meanwhile stays as a husk until it comes to the front.
+    Deletion is lazy: a removed call's entry stays until it reaches the top of its heap.
     """
 
     def __init__(self) -> None:
@@ -23,24 +23,27 @@ class SuspendedCalls:
         return ref in self._inside
 
     def lanes(self) -> list[str]:
-        """Those in which some call rests."""
+        """Return the lanes that have suspended calls."""
         return [lane for lane, groups in self._lanes.items() if any(groups.values())]
 
     def add(self, lane: str, grade: int, tenant: str, rest: SuspendedCall) -> None:
-        """A call stopped, or stands in another place from now on."""
+        """Add a suspended call, or update its position."""
         self._inside[rest.ref] = rest
         heappush(self._lanes.setdefault(lane, {}).setdefault((grade, tenant), []), rest)
 
     def leave(self, ref: Ref) -> bool:
-        """A call rests no longer: it goes on, or is over. Whether it did rest."""
+        """Remove a call that resumed or finished; return whether it was suspended."""
         return self._inside.pop(ref, None) is not None
 
     def firsts(
         self, lane: str, room: Callable[[int], int] | None = None, had: Callable[[str], float] | None = None
     ) -> dict[int, SuspendedCall]:
-        """Of each class of work the one that goes on first.
+        """Return the next call to resume in each priority class.
 
-        `room` says how many slots a class may take now, `had` what a tenant has had: who had the least is first.
+        Args:
+            lane: The lane.
+            room: Returns how many slots a class may take now. Classes with none are left out.
+            served: Returns a tenant's fair-share counter. The tenant with the smallest goes first.
         """
         found: dict[int, tuple[float, SuspendedCall]] = {}
         groups = self._lanes.get(lane, {})
@@ -57,9 +60,9 @@ class SuspendedCalls:
     def best(
         self, lane: str, room: Callable[[int], int] | None = None, had: Callable[[str], float] | None = None
     ) -> SuspendedCall | None:
-        """The one that goes on next: between classes the best place decides."""
+        """Return the next call to resume, or None. Between priority classes the smallest position wins."""
         return min(self.firsts(lane, room, had).values(), default=None)
 
     def refs(self) -> list[Ref]:
-        """All that rest."""
+        """Return the refs of all suspended calls."""
         return list(self._inside)

@@ -6,25 +6,34 @@ Ref = tuple[int, int]
 
 
 class Span(NamedTuple):
-    """How long a window goes on being the best one: up to (key, id) `until` (None: its end), and for `most` tasks."""
+    """How far a window stays first in its lane.
+
+    Attributes:
+        until: The position at which another window takes over; None if there is no such position.
+        most: The maximum number of tasks; None for no maximum.
+    """
 
     until: tuple[int, int] | None
     most: int | None
 
 
 AWAITING: Final = 1
-"""Why a call stands aside: it awaits other tasks."""
+"""Reason for releasing a slot: the call awaits other tasks."""
 SUSPENDED: Final = 2
-"""Why a call stands aside: it stopped at a checkpoint."""
+"""Reason for releasing a slot: the call stopped at a checkpoint."""
 HUNG: Final = 4
-"""Why a call stands aside: it outlived its time, and another worker serves its slot."""
+"""Reason for releasing a slot: the call outlived its timeout, and another worker took over the slot."""
 
 
 class YieldState:
-    """What is known of a call that may give its slot away.
+    """The scheduling state of a call that can be suspended or preempted.
 
-    The place from which it goes on, in which class of work and in whose turn, how often it used up its time, and since
-    when it is asked to make room.
+    Attributes:
+        key: The sort key with which the call competes for a slot.
+        grade: The priority class in which it competes.
+        tenant: The tenant whose fair-share counter orders it.
+        level: How many times it has used up its time quantum.
+        asked_us: When it was asked to yield; None if no request is pending.
     """
 
     __slots__ = ("asked_us", "grade", "key", "level", "tenant")
@@ -38,7 +47,7 @@ class YieldState:
 
 
 class SuspendedCall(NamedTuple):
-    """A call that stopped at a checkpoint, with the place from which it goes on."""
+    """A call that stopped at a checkpoint, with the sort key at which it resumes."""
 
     key: int
     task: int
@@ -46,12 +55,15 @@ class SuspendedCall(NamedTuple):
 
     @property
     def place(self) -> tuple[int, int]:
-        """(key, id), as that of a task."""
+        """The (sort key, task id), comparable with the position of a ready task."""
         return self.key, self.task
 
 
 class SlotClaim(NamedTuple):
-    """What takes the next slot of a lane: its class of work and its place; `goes_on`: a call that had stopped."""
+    """The priority class and sort key of the candidate for a lane's next slot.
+
+    `goes_on` is true for a suspended call and false for a task that has not started.
+    """
 
     grade: int
     key: int

@@ -1,4 +1,4 @@
-"""Calls that gave their slots away at a checkpoint: who of them goes on next, and from which place."""
+"""Suspension and resumption of calls that yield their slots at a checkpoint."""
 
 from collections.abc import Callable
 
@@ -10,7 +10,12 @@ from wsaios.kernel.task import Shard, Task
 
 
 class Yields:
-    """Who stops at a checkpoint, and who goes on next."""
+    """Suspends calls at checkpoints and orders their resumption against tasks that have not started.
+
+    Attributes:
+        rested: Set when a call is suspended; the dispatch cycle clears it.
+        lifted: The original sort key of each call that has inherited a more urgent task's priority.
+    """
 
     def __init__(self, ready_index: ReadyIndex, ordering: Callable[[], Ordering]) -> None:
         self._ready_index = ready_index
@@ -19,10 +24,10 @@ class Yields:
         self.lifted: dict[Ref, int] = {}
 
     def rest(self, ref: Ref, task: Task, shard: Shard, now_us: int, *, used_up: bool) -> None:
-        """A running call stopped at a checkpoint: its slot is free, and it stands in line for another one.
+        """Suspend a call that stopped at a checkpoint: release its slot and queue it for another.
 
-        Who used up the time of his level sinks to the next; who was asked to yield keeps his place. `task` is the first
-        that it still runs for.
+        A call that `used_up` its time quantum drops one level; a preempted call keeps its sort key. `task` is the first
+        task that the call still runs for.
         """
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is None or reservation.away & SUSPENDED:
@@ -43,7 +48,7 @@ class Yields:
         self._line_up(ref, turn)
 
     def goes_on(self, ref: Ref, now_us: int) -> int | None:
-        """A call that rested takes a slot; for how long until it yields again, µs."""
+        """Give a suspended call a slot again; return its time quantum in µs, or None if it has none."""
         slots = self._ready_index.slots
         self._ready_index.suspended.leave(ref)
         slots.stand(ref, aside=False, now_us=now_us, why=SUSPENDED)
@@ -56,25 +61,25 @@ class Yields:
         return self.quantum_us(0 if reservation.turn is None else reservation.turn.level)
 
     def renew(self, ref: Ref, key: int) -> None:
-        """Give a running call another place from which it may go on, at the top level."""
+        """Give a running call a new sort key, and reset it to the top level."""
         self.lifted.pop(ref, None)
         turn = self._stand(ref, key)
         if turn is not None:
             turn.level = 0
 
     def lift(self, ref: Ref, key: int, grade: int, tenant: str) -> None:
-        """Have a call go on from the place, in the class and in the turn of a better task, until it is let down."""
+        """Let a call inherit the sort key, priority class and tenant of a more urgent task until `let_down`."""
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is not None and reservation.turn is not None:
             self.lifted.setdefault(ref, reservation.turn.key)
             self._stand(ref, key, grade, tenant)
 
     def let_down(self, ref: Ref) -> None:
-        """A call that was lifted has its own place again."""
+        """Restore the sort key, priority class and tenant that a call had before `lift`."""
         self._stand(ref, self.lifted.pop(ref))
 
     def _stand(self, ref: Ref, key: int, grade: int = 0, tenant: str = "") -> YieldState | None:
-        """From now on a call has this place, in this class of work or its own, if that is higher, and in this turn."""
+        """Set a call's sort key, priority class (never below its own) and tenant (its own by default)."""
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is None or reservation.turn is None:
             return None
@@ -85,7 +90,7 @@ class Yields:
         return turn
 
     def inherit(self, old: "Yields") -> None:
-        """Take over which calls stand in line: by the ordering of now."""
+        """Take over the suspended calls of a previous executor and queue them by the current ordering."""
         self.lifted = old.lifted
         for ref in self._ready_index.slots:
             reservation = self._ready_index.slots.reservation(ref)
@@ -98,9 +103,9 @@ class Yields:
                 self._line_up(ref, reservation.turn)
 
     def returns(self, lane: str) -> SuspendedCall | None:
-        """The call that goes on next in a lane, if it comes before all that has not begun.
+        """Return the suspended call that takes the lane's next slot, or None if a ready task or no call does.
 
-        In its own class of work it may have to let another tenant go first; between the classes the place decides.
+        Within a priority class another tenant may go first. Between classes the position decides.
         """
         firsts = self._firsts(lane)
         return self._next(lane, self._ready_index.choose(lane) if firsts else None, firsts)
@@ -116,7 +121,7 @@ class Yields:
         return other if other is not None and other.place < place else None
 
     def _precedes(self, rest: SuspendedCall, place: tuple[int, int], tenant: str, lane: str) -> bool:
-        """Whether a call goes on before a task of this tenant, of the same class of work, begins."""
+        """Return whether a suspended call resumes before a task of the same class at `place` starts."""
         reservation, shares = self._ready_index.slots.reservation(rest.ref), self._ready_index.lanes[lane].shares
         if shares is not None and reservation is not None and reservation.turn is not None:
             had, has = shares.counter(reservation.turn.tenant), shares.counter(tenant)
@@ -125,17 +130,17 @@ class Yields:
         return rest.place < place
 
     def within(self, lane: str, span: Span) -> Span:
-        """A span that ends no later than where a call goes on that stopped at a checkpoint."""
+        """Shorten a span so that it ends where the lane's first suspended call resumes."""
         rest = min(self._firsts(lane).values(), default=None)
         if rest is None:
             return span
         until, most = span
-        # Among tenants that share, whose turn it is changes with every task.
+        # With fair sharing, the next tenant may change after every task.
         most = 1 if self._ready_index.lanes[lane].shares is not None else most
         return Span(rest.place if until is None else min(until, rest.place), most)
 
     def claim(self, lane: str, window: ShardWindow) -> SlotClaim:
-        """What takes the next slot of this lane: a call that stopped, or what is first in this window."""
+        """Return the candidate for the lane's next slot: a suspended call, or the window's head."""
         rest, head = self._next(lane, window, self._firsts(lane, free=False)), window.head()
         if rest is None:
             return SlotClaim(window.shard.grade, 0 if head is None else head.key, goes_on=False)
@@ -145,7 +150,7 @@ class Yields:
         )
 
     def _firsts(self, lane: str, *, free: bool = True) -> dict[int, SuspendedCall]:
-        """Of each class the call that goes on first; `free`: of those for which there is a slot."""
+        """Return the next call to resume in each class; with `free`, only in classes that have a free slot."""
         shares = self._ready_index.lanes[lane].shares
         had = None if shares is None else shares.counter
         return self._ready_index.suspended.firsts(lane, self._ready_index.room_of(lane) if free else None, had)
@@ -157,6 +162,6 @@ class Yields:
             self._ready_index.suspended.add(reservation.lane, turn.grade, tenant, SuspendedCall(turn.key, ref[0], ref))
 
     def quantum_us(self, level: int = 0) -> int | None:
-        """How long a call of a level runs until it yields; None: until it is asked to."""
+        """Return how long a call at this level runs before it yields, or None if it yields only on request."""
         policy = self._ordering().policy
         return policy.quantum_us(level) if isinstance(policy, Mlfq) else None

@@ -1,4 +1,4 @@
-"""What to pursue first."""
+"""The goals component: a priority queue of objectives."""
 
 from wsaios.components.goals.queue import Goal, GoalQueue, NextGoal
 

@@ -1,4 +1,4 @@
-"""Standing objectives in the order in which they are pursued."""
+"""A priority queue of long-running goals."""
 
 import hashlib
 import heapq
@@ -19,7 +19,17 @@ _COMPACT_ABOVE: Final = 64
 
 
 class Goal(msgspec.Struct, frozen=True):
-    """One objective; `seq` is its place in the order of arrival, `cadence_s` None means the usual second."""
+    """A goal that the scheduler pursues until it is finished.
+
+    Attributes:
+        id: The id, derived from the tenant and the description.
+        desc: The description.
+        priority: Larger values go first.
+        cadence_s: The minimum number of seconds between two plans for the goal; None means 1 s.
+        tenant: The tenant that owns the goal and its actions.
+        done: Whether the goal is finished.
+        seq: The goal's position in the order of arrival.
+    """
 
     id: str
     desc: str
@@ -31,12 +41,12 @@ class Goal(msgspec.Struct, frozen=True):
 
     @property
     def interval_s(self) -> float:
-        """Seconds from one pursuit to the next, at least."""
+        """The minimum number of seconds between two plans for the goal."""
         return DEFAULT_CADENCE_S if self.cadence_s is None else self.cadence_s
 
 
 class NextGoal(TypedDict):
-    """What `get_next` answers."""
+    """The goal that `GoalQueue.get_next` returns."""
 
     id: str
     desc: str
@@ -45,15 +55,15 @@ class NextGoal(TypedDict):
 
 
 def goal_id(desc: str, tenant: str = "default") -> str:
-    """The id of the goal with this description: the same in every process and before anything is loaded."""
+    """Return the id of a goal. It depends only on the arguments, so every process computes the same one."""
     digest = hashlib.blake2b(msgspec.json.encode([tenant, desc]), digest_size=10)
     return f"goal_{digest.hexdigest()}"
 
 
 class GoalQueue:
-    """Open goals, larger priority first, then in order of arrival.
+    """A queue of goals, ordered by descending priority and then by arrival.
 
-    Every change goes to `sink` as the whole goal under its id.
+    If `sink` is given, it receives the whole goal, keyed by its id, after every change.
     """
 
     component: Final = "goals"
@@ -69,14 +79,21 @@ class GoalQueue:
     def add(
         self, desc: str, priority: int = DEFAULT_PRIORITY, *, cadence_s: float | None = None, tenant: str = "default"
     ) -> str:
-        """Want `desc` and get its id, which is the same whenever it is added.
+        """Add a goal and return its id. The same description and tenant always give the same id.
 
-        An open goal only gets the new priority; a finished one opens again, behind its equals. `cadence_s` None keeps
-        what the goal has, else 1 s.
+        Adding an open goal again updates it and keeps its order of arrival. Adding a finished goal reopens it, behind
+        the other goals of the same priority.
+
+        Args:
+            desc: The description of the goal.
+            priority: Larger values go first.
+            cadence_s: The minimum number of seconds between two plans for the goal. None keeps the current value,
+                which is 1 s for a new goal.
+            tenant: The tenant that owns the goal and its actions.
 
         Raises:
-            InvalidInput: an empty description, a cadence that is not above 0, or a priority or tenant that no task can
-                have.
+            InvalidInput: the description is empty, the cadence is out of range, or the priority or tenant is not valid
+                for a task.
         """
         _check(desc, priority, cadence_s, tenant)
         known_as = goal_id(desc, tenant)
@@ -85,7 +102,7 @@ class GoalQueue:
         return known_as
 
     def get_next(self) -> NextGoal | None:
-        """The first open goal, or None when everything is done. Asking changes nothing."""
+        """Return the first open goal without removing it, or None if no goal is open."""
         while self._order:
             goal = self._goals.get(self._order[0][2])
             if goal is not None and not goal.done and _rank(goal) == self._order[0]:
@@ -94,9 +111,9 @@ class GoalQueue:
         return None
 
     def finish(self, goal: str) -> None:
-        """Mark the goal with this id as done; doing it again changes nothing.
+        """Mark the goal with this id as done. Finishing it again has no effect.
 
-        With a sink, and before `load`, an id that is not known yet is finished by `load`.
+        If the queue has a sink and `load` has not been called yet, an unknown id is remembered, and `load` finishes it.
 
         Raises:
             UnknownGoal: no goal has this id.
@@ -111,17 +128,17 @@ class GoalQueue:
             raise UnknownGoal(goal)
 
     def open(self) -> list[Goal]:
-        """All open goals in their order."""
+        """Return all open goals in queue order."""
         return sorted((goal for goal in self._goals.values() if not goal.done), key=_rank)
 
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
-        """Take over stored goals; later calls replace everything by `facts`.
+        """Load stored goals from (key, value) pairs.
 
-        The first call puts them under what was said since construction and emits each goal that was said, as it is now:
-        changes emitted before are thereby superseded.
+        The first call reapplies the goals added since construction on top of the stored ones and sends each to the sink
+        again, superseding the changes sent before. Later calls replace all goals with `facts`.
 
         Raises:
-            UnknownGoal: `finish` was called before with an id that is not stored either.
+            UnknownGoal: an earlier `finish` named an id that is not among the stored goals either.
         """
         said = [] if self._loaded else sorted(self._goals.values(), key=lambda goal: goal.seq)
         self._goals = {key: msgspec.convert(value, Goal) for key, value in facts}
@@ -155,7 +172,7 @@ class GoalQueue:
             self._sink(Change(self.component, goal.id, msgspec.to_builtins(goal)))
 
     def _compact(self) -> None:
-        # Old places stay in the heap until they come up; without this, goals that change often would fill it.
+        # Stale entries stay in the heap until they reach the top, so goals that change often would fill it.
         self._order = [_rank(goal) for goal in self._goals.values() if not goal.done]
         heapq.heapify(self._order)
 
@@ -167,19 +184,21 @@ def _rank(goal: Goal) -> tuple[int, int, str]:
 def _check(desc: object, priority: object, cadence_s: object, tenant: object) -> None:
     for name, text in (("desc", desc), ("tenant", tenant)):
         if not isinstance(text, str) or not text.strip():
-            raise InvalidInput(f"goal {name}", f"{text!r} is not a text; say in words what is wanted")
+            raise InvalidInput(f"goal {name}", f"must be a non-blank string, not {text!r}")
         checked(text, f"goal {name}")
-    # The actions of a goal have its priority and its tenant.
+    # A goal's actions run as tasks with its priority and tenant, so the same rules apply.
     if len(str(tenant)) > NAME_LENGTH or not str(tenant).isprintable():
         raise InvalidInput("goal tenant", f"must be 1 to {NAME_LENGTH} printable characters, not {tenant!r:.80}")
     if isinstance(priority, bool) or not isinstance(priority, int):
         raise InvalidInput(
-            "goal priority", f"{priority!r} is not an int; larger goes first, {DEFAULT_PRIORITY} is usual"
+            "goal priority", f"{priority!r} is not an int; larger goes first, and the default is {DEFAULT_PRIORITY}"
         )
     if not -PRIORITY_TAKEN <= priority <= PRIORITY_TAKEN:
-        raise InvalidInput("goal priority", f"must be from {-PRIORITY_TAKEN} to {PRIORITY_TAKEN}, as that of a task")
+        raise InvalidInput(
+            "goal priority", f"must be from {-PRIORITY_TAKEN} to {PRIORITY_TAKEN}, like a task's priority"
+        )
     if cadence_s is None:
         return
     if isinstance(cadence_s, bool) or not isinstance(cadence_s, (int, float)) or not 0 < cadence_s <= LONGEST_WAIT_S:
-        reason = f"must be a number of seconds above 0, {LONGEST_WAIT_S:g} at most"
+        reason = f"must be a number of seconds above 0 and at most {LONGEST_WAIT_S:g}"
         raise InvalidInput("goal cadence_s", reason)

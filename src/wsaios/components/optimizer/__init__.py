@@ -1,4 +1,4 @@
-"""Strategies, chosen by what they achieved."""
+"""The optimizer component: chooses among strategies by their measured outcomes."""
 
 from wsaios.components.optimizer.strategies import ParamOptimizer, Strategy, Template
 

@@ -1,4 +1,4 @@
-"""Which of the given strategies to follow next."""
+"""Selection of the next strategy from a list of templates."""
 
 import hashlib
 import math
@@ -20,15 +20,20 @@ _MEASURED: Final = "measured:"
 
 
 class Strategy(TypedDict):
-    """A template to follow, and its fitness (0…1)."""
+    """A chosen template (`params`) and its fitness, from 0 to 1."""
 
     params: Template
     fitness: float
 
 
 class Measurement(msgspec.Struct):
-    """What came of a list of actions; `ok_s` is the time of all successes together, `told` orders by the last
-    outcome.
+    """The accumulated outcomes of one list of actions.
+
+    Attributes:
+        ok: The number of successes.
+        fail: The number of failures.
+        ok_s: The total duration of the successes.
+        told: A sequence number that orders measurements by their latest outcome.
     """
 
     actions: list[Any]
@@ -39,10 +44,9 @@ class Measurement(msgspec.Struct):
 
     @property
     def fitness(self) -> float:
-        """0.9 × share of successes + 0.1 ÷ (1 + mean seconds of a success), so success comes first and speed decides
-        ties.
+        """0.9 × success rate + 0.1 ÷ (1 + mean seconds per success), so success dominates and speed breaks ties.
 
-        Always 0 without a success; one success in 1 s: 0.95.
+        The fitness is 0 without a success, and 0.95 after a single success that took 1 s.
         """
         if not self.ok:
             return 0.0
@@ -50,10 +54,14 @@ class Measurement(msgspec.Struct):
 
 
 class ParamOptimizer:
-    """Tries each template once, then follows the one that did best; fitness is only ever what was told.
+    """Chooses a strategy: tries each template once, then picks the one with the best reported outcomes.
 
-    Outcomes belong to the list of actions. All templates are kept; outcomes of at most `size` strategies that are no
-    longer templates are remembered, so that one that comes back need not be tried anew. Changes go to `sink`.
+    Fitness comes only from the outcomes passed to `tell`. Outcomes are keyed by a template's list of actions.
+
+    Args:
+        size: How many former templates keep their outcomes, so that one that is added back need not be tried again.
+            Current templates always keep theirs.
+        sink: Receives every change.
     """
 
     component: Final = "optimizer"
@@ -66,11 +74,11 @@ class ParamOptimizer:
         self._measured: dict[str, Measurement] = {}
 
     def init(self, templates: Sequence[Mapping[str, object]]) -> None:
-        """Replace the strategies; outcomes of those that stay are kept.
+        """Replace the templates. Those that remain keep their outcomes.
 
         Raises:
-            InvalidInput: names the template that is no dict with a list of ``actions`` (names, or dicts), or is not
-            JSON.
+            InvalidInput: a template is not JSON, or is not a dict with a list of ``actions`` (names or dicts). The
+                message names the template.
         """
         self._take([_template(template, f"template {number}") for number, template in enumerate(templates, start=1)])
         self._forget()
@@ -83,11 +91,13 @@ class ParamOptimizer:
         *,
         feasible: Callable[[Template], bool] | None = None,
     ) -> Strategy | None:
-        """The first feasible template without an outcome (fitness 0), else the fittest one, the earlier of equals.
+        """Return the strategy to try next as ``{"params": template, "fitness": float}``, without changing any state.
 
-        None when no template is feasible; `feasible` None takes all. Asking changes nothing.
+        This is the first feasible template that has no outcome yet (fitness 0) or else the fittest one; the earlier
+        template wins a tie. Return None if no template is feasible. Without `feasible`, all templates are. `goal`,
+        `state` and `rules_result` do not affect the choice.
         """
-        del goal, state, rules_result  # One measure serves every goal for now; the verb has them for a finer one.
+        del goal, state, rules_result  # Part of the interface, but one fitness measure serves all goals.
         best: tuple[float, Template] | None = None
         for key, template in self._templates or ():
             if feasible is not None and not feasible(_copy(template)):
@@ -100,22 +110,23 @@ class ParamOptimizer:
         return None if best is None else {"params": _copy(best[1]), "fitness": best[0]}
 
     def tell(self, actions: Sequence[object], *, ok: bool, duration_s: float) -> None:
-        """Say how following these actions ended and how long it took.
+        """Record whether a run of these actions succeeded and how long it took.
 
         Raises:
-            InvalidInput: a duration that is not a number of seconds from 0.
+            InvalidInput: the duration is negative or not finite, or `actions` is not a non-empty list of actions.
         """
         if not 0 <= duration_s < math.inf:
-            raise InvalidInput("duration_s", f"{duration_s!r} is not a number of seconds from 0")
+            raise InvalidInput("duration_s", f"{duration_s!r} is not a finite, non-negative number of seconds")
         names = _actions(actions, "actions")
         self._add(Measurement(names, int(ok), int(not ok), duration_s if ok else 0.0))
         self._forget()
 
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
-        """Take over stored templates and outcomes; later calls replace everything by `facts`.
+        """Load stored templates and outcomes from (key, value) pairs.
 
-        The first call puts them under what was said since construction (templates given stay, outcomes add up) and
-        emits all that was said, as it is now: changes emitted before are thereby superseded.
+        The first call merges in the changes made since construction: templates passed to `init` replace the stored
+        ones, and outcomes are added up. It sends these to the sink again, superseding the changes sent before. Later
+        calls replace everything with `facts`.
         """
         said, outcomes = (None, []) if self._loaded else (self._templates, list(self._measured.values()))
         self._loaded = True
@@ -176,7 +187,7 @@ def _keyed(template: Template) -> tuple[str, Template]:
 
 
 def _key(actions: JsonValue) -> str:
-    # Sorted, so that an action written as a dict is known whatever the order of its keys.
+    # Sort dict keys so that equal actions get the same hash.
     return hashlib.blake2b(msgspec.json.encode(actions, order="sorted"), digest_size=10).hexdigest()
 
 
@@ -187,7 +198,9 @@ def _copy(template: Template) -> Template:
 def _template(template: object, where: str) -> Template:
     plain = checked(template, where)
     if not isinstance(plain, dict) or "actions" not in plain:
-        raise InvalidInput(where, f"{template!r} is no dict with a list of actions, such as {{'actions': ['fetch']}}")
+        raise InvalidInput(
+            where, f"{template!r} is not a dict with a list of actions, such as {{'actions': ['fetch']}}"
+        )
     _actions(plain["actions"], f"{where}['actions']")
     return plain
 
@@ -198,5 +211,5 @@ def _actions(actions: object, where: str) -> list[JsonValue]:
         raise InvalidInput(where, f"{actions!r} is not a list of at least one action")
     for action in plain:
         if not action or not isinstance(action, (str, dict)):
-            raise InvalidInput(where, f"{action!r} is neither the name of an action nor a dict that describes one")
+            raise InvalidInput(where, f"{action!r} is neither an action name nor a dict that describes an action")
     return plain

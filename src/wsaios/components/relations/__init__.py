@@ -1,4 +1,4 @@
-"""Entities and the links between them."""
+"""The relations component: a graph of entities and typed links."""
 
 from wsaios.components.relations.store import EntityView, LinkView, Query, RelationStore
 

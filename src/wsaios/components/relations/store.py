@@ -1,4 +1,4 @@
-"""Entities and typed links, each known by its ends and its type."""
+"""A store of entities and directed links. A link is identified by its source, destination and type."""
 
 from collections.abc import Iterable
 from typing import Any, Final, TypedDict
@@ -15,14 +15,14 @@ _LinkKey = tuple[str, str, str]
 
 
 class EntityView(TypedDict):
-    """One entity as `query` shows it."""
+    """An entity in the result of `RelationStore.query`."""
 
     type: str
     attrs: dict[str, Any]
 
 
 class LinkView(TypedDict):
-    """One link as `query` shows it."""
+    """A link in the result of `RelationStore.query`."""
 
     src: str
     dst: str
@@ -31,7 +31,7 @@ class LinkView(TypedDict):
 
 
 class Query(TypedDict):
-    """Entities by id, and links; both ends of every link are among the entities."""
+    """The result of `RelationStore.query`: entities by id, and links. Both ends of every link are in `entities`."""
 
     entities: dict[str, EntityView]
     links: list[LinkView]
@@ -52,7 +52,10 @@ class _Link(msgspec.Struct, frozen=True):
 
 
 class RelationStore:
-    """Answers in the order in which things were added. Changes go to `sink`, one fact for each entity and each link."""
+    """A graph of entities and directed, typed links. Queries return them in insertion order.
+
+    If `sink` is given, it receives every change, as one fact per entity or link.
+    """
 
     component: Final = "relations"
 
@@ -69,22 +72,22 @@ class RelationStore:
         self._next_seq = 0
 
     def add_entity(self, eid: str, etype: str, **attrs: object) -> None:
-        """Know an entity; one that was known gets the new type and exactly these attributes, and keeps its links.
+        """Add an entity. If the id exists, replace its type and all its attributes, and keep its links.
 
         Raises:
-            InvalidInput: an id or type that is no text, or an attribute that is not JSON.
+            InvalidInput: the id or type is not a non-empty string, or an attribute is not JSON.
         """
         _text(eid, "entity id")
         _text(etype, "entity type")
         self._put_entity(eid, etype, _object(attrs, f"attributes of entity {eid!r}"))
 
     def add_link(self, src: str, dst: str, ltype: str, props: dict[str, object] | None = None) -> bool:
-        """Link two known entities; False, and nothing done, when one of them is unknown.
+        """Link two entities and return True. If either is unknown, change nothing and return False.
 
-        There is one link of a type from `src` to `dst`; adding it again replaces its properties.
+        There is at most one link of each type from `src` to `dst`; adding it again replaces its properties.
 
         Raises:
-            InvalidInput: a type that is no text, or properties that are not a JSON object.
+            InvalidInput: the type is not a non-empty string, or the properties are not a JSON object.
         """
         _text(ltype, "link type")
         where = f"properties of link {src!r} → {dst!r}"
@@ -95,10 +98,11 @@ class RelationStore:
         return True
 
     def query(self, eid: str | None = None, ltype: str | None = None) -> Query:
-        """The links that touch `eid` and are of type `ltype`, with the entities at their ends; with `eid` that
-        entity too.
+        """Return the links that touch the entity `eid` and have the type `ltype`, with the entities at their ends.
 
-        Without arguments everything. What is unknown is not in the answer.
+        The result is ``{"entities": {id: {"type", "attrs"}}, "links": [{"src", "dst", "type", "props"}]}``. An omitted
+        argument matches everything, and with no arguments the whole graph is returned. The entity `eid` is included
+        even if it has no matching links. An unknown id or type matches nothing.
         """
         links = [self._links[key] for key in self._candidates(eid, ltype) if ltype is None or key[2] == ltype]
         if eid is None and ltype is None:
@@ -112,10 +116,10 @@ class RelationStore:
         }
 
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
-        """Take over stored facts; later calls replace everything by `facts`.
+        """Load stored entities and links from (key, value) pairs.
 
-        The first call puts them under what was said since construction and emits each entity and link that was said,
-        as it is now: changes emitted before are thereby superseded.
+        The first call reapplies the entities and links added since construction on top of the stored ones and sends
+        each to the sink again, superseding the changes sent before. Later calls replace the whole graph with `facts`.
         """
         entities, links = ({}, {}) if self._loaded else (self._entities, self._links)
         self._loaded = True
@@ -181,7 +185,7 @@ class RelationStore:
 
 def _text(value: object, what: str) -> None:
     if not isinstance(value, str) or not value:
-        raise InvalidInput(what, f"{value!r} is not a text with at least one character")
+        raise InvalidInput(what, f"{value!r} is not a non-empty string")
     checked(value, what)
 
 

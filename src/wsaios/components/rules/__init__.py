@@ -1,4 +1,4 @@
-"""Conditions that propose or forbid actions."""
+"""The rules component: infers indirect links and proposes actions for a goal."""
 
 from wsaios.components.rules.engine import ActionProposal, Match, RuleEngine, RulesResult
 

@@ -1,4 +1,4 @@
-"""The built-in rules: what follows from links, and what the words of a goal call for."""
+"""The built-in rules: transitive matches over links, and actions proposed by keywords in a goal."""
 
 from collections.abc import Iterator, Mapping
 from itertools import islice
@@ -11,12 +11,12 @@ MAX_MATCHES: Final = 10_000
 MAX_STEPS: Final = 100_000
 _SOURCES: Final = {"goal": "GoalQueue.get_next", "state": "StateStore.snapshot", "relations": "RelationStore.query"}
 
-# Each row: words of which a goal has at least one, and the action that it then proposes.
+# Each row: keywords, and the action proposed for a goal that contains any of them.
 _PROPOSALS: Final = ((("提升", "增加"), "analyze"), (("降低", "减少"), "audit"))
 
 
 class Match(TypedDict):
-    """Two entities that a chain of two links connects, and how strongly (0…1)."""
+    """Two entities connected by a chain of two links, with a weight from 0 to 1."""
 
     src: str
     dst: str
@@ -24,14 +24,14 @@ class Match(TypedDict):
 
 
 class ActionProposal(TypedDict):
-    """An action worth doing for the goal."""
+    """An action that the rules propose for a goal."""
 
     name: str
     priority: str
 
 
 class RulesResult(TypedDict):
-    """What `run` answers; `truncated` is there, and True, only when a bound cut the matches off."""
+    """The result of `RuleEngine.run`. `truncated` is present, and True, only if a limit cut the matches short."""
 
     matches: list[Match]
     actions: list[ActionProposal]
@@ -40,26 +40,32 @@ class RulesResult(TypedDict):
 
 
 class RuleEngine:
-    """Keeps nothing: the same question has the same answer."""
+    """Evaluates the built-in rules. It has no state, so equal inputs give equal results."""
 
     def run(
         self, goal: Mapping[str, object], state: Mapping[str, object], relations: Mapping[str, object]
     ) -> RulesResult:
-        """What the rules find for a goal (its ``desc``), a state snapshot and the answer of a relations query (its
-        ``links``).
+        """Evaluate the rules and return ``{"matches", "actions", "score"}``.
 
-        Links a → b and b → c between three different entities match a → c with weight 0.7, each pair once, in the
-        order of the links; at most `MAX_MATCHES` of them, and at most `MAX_STEPS` pairs of links are looked at.
-        A goal with 提升 or 增加 proposes ``analyze``, with 降低 or 减少 ``audit``. `score` (0…1) is 0.5 for a
-        proposal plus half of the strongest match: 0, 0.35, 0.5 or 0.85.
+        Links a → b and b → c between three different entities give the match a → c with weight 0.7. Each pair appears
+        once, in the order of the links. At most 100,000 pairs of links are examined and 10,000 matches returned; if
+        either limit is exceeded, the result also has ``"truncated": True``.
+
+        A goal that contains 提升 or 增加 proposes ``analyze``; one that contains 降低 or 减少 proposes ``audit``. The score is
+        0.5 if any action is proposed, plus half the largest match weight: 0, 0.35, 0.5 or 0.85.
+
+        Args:
+            goal: A goal from `GoalQueue.get_next`. The rules read its ``desc``.
+            state: A snapshot from `StateStore.snapshot`. No built-in rule reads it.
+            relations: A result of `RelationStore.query`. The rules read its ``links``.
 
         Raises:
-            InvalidInput: one of the three is no mapping.
+            InvalidInput: an argument is not a mapping.
         """
         for name, value in (("goal", goal), ("state", state), ("relations", relations)):
             if not isinstance(value, Mapping):
-                raise InvalidInput(name, f"must be a mapping, as {_SOURCES[name]} gives it, not {type(value).__name__}")
-        del state  # No built-in rule reads it; the verb has it for those that will.
+                raise InvalidInput(name, f"must be a mapping, as {_SOURCES[name]} returns, not {type(value).__name__}")
+        del state  # Part of the interface, but no built-in rule reads it.
         matches, truncated = _transitive(_targets(relations))
         desc = str(goal.get("desc", ""))
         actions: list[ActionProposal] = [
@@ -74,7 +80,7 @@ class RuleEngine:
 
 
 def _targets(relations: Mapping[str, object]) -> dict[str, dict[str, None]]:
-    """Who is linked to whom, by source, whatever the type of the links."""
+    """Return the destinations of each source entity, ignoring link types and self-links."""
     targets: dict[str, dict[str, None]] = {}
     links = relations.get("links")
     for link in links if isinstance(links, list) else ():
@@ -85,7 +91,7 @@ def _targets(relations: Mapping[str, object]) -> dict[str, dict[str, None]]:
 
 
 def _transitive(targets: dict[str, dict[str, None]]) -> tuple[list[Match], bool]:
-    # Many paths may lead to few pairs, so the paths are bounded as well as the pairs.
+    # Many paths may lead to few pairs, so limit the number of paths as well as the number of pairs.
     paths = ((src, dst) for src, middles in targets.items() for dst in _beyond(middles, targets))
     pairs: dict[tuple[str, str], None] = {}
     for src, dst in islice(paths, MAX_STEPS):

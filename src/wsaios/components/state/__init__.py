@@ -1,4 +1,4 @@
-"""All facts, once."""
+"""The state component: a key-value store with dotted keys and watchers."""
 
 from wsaios.components.state.store import StateStore, WatchFailure
 

@@ -1,4 +1,4 @@
-"""The facts of the running system: one tree, watched."""
+"""The state store: a tree of JSON values that notifies watchers of changes."""
 
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -18,7 +18,7 @@ MAX_CHAIN: Final = 16
 
 
 class WatchFailure(msgspec.Struct, frozen=True):
-    """A watcher raised `error` when it was told of `key`."""
+    """A record that the watcher `callback` raised `error` when it was notified of a change to `key`."""
 
     callback: Callback
     key: str
@@ -26,11 +26,16 @@ class WatchFailure(msgspec.Struct, frozen=True):
 
 
 class StateStore:
-    """Facts under dotted keys: ``set("a.b", 1)`` makes ``get("a")`` answer ``{"b": 1}``, and the other way round.
+    """A tree of JSON values under dotted keys, with watchers.
 
-    What comes in and goes out is copied. Changes go to `sink`: one for each fact, which is what was set at a key as
-    a whole, so a write into a large dict stores all of that dict again. Watchers are called through `notify`;
-    without it at once, and what they raise is kept in `watch_failures`.
+    After ``set("a.b", 1)``, ``get("a")`` returns ``{"b": 1}``; after ``set("a", {"b": 1})``, ``get("a.b")`` returns 1.
+    Values are copied on the way in and out.
+
+    Args:
+        sink: Receives one change per stored fact. A value set at one key is stored as one fact, so a write into a
+            large dict stores the whole dict again.
+        notify: Calls a watcher, given ``(callback, key, old, new)``. By default watchers are called synchronously,
+            and the last 100 exceptions that they raise are kept in `watch_failures`.
     """
 
     component: Final = "state"
@@ -45,21 +50,21 @@ class StateStore:
         self.watch_failures: deque[WatchFailure] = deque(maxlen=FAILURES_KEPT)
 
     def get(self, key: str, default: JsonValue = None) -> JsonValue:
-        """What is at `key`, a dict for all that is below it, else `default`."""
+        """Return the value at `key`, a dict of everything below `key`, or `default` if there is neither."""
         found = self._tree.read(parts_of(key))
         return default if isinstance(found, Absent) else found
 
     def set(self, key: str, value: object) -> None:
-        """Make `value` what is at `key`, in place of all that was at or below it.
+        """Set the value at `key`, replacing everything at or below it.
 
-        The last write wins: one below a number or a text takes their place. An equal value changes nothing and tells
-        nobody.
+        The last write wins: setting a key below a number or a string replaces that value with a dict. Setting an equal
+        value changes nothing and notifies no watcher.
 
         Raises:
-            InvalidInput: names the place in `value` that is not JSON, or the fault of the key.
+            InvalidInput: the key is invalid, or `value` is not JSON; the message names the offending part.
         """
         parts = parts_of(key)
-        # The names of the key are levels too: what is set below a fact becomes part of it.
+        # The key's segments count towards the depth limit, because a value set below a fact becomes part of it.
         new = bounded(checked(value, f"state {key!r}", len(parts) - 1), f"state {key!r}")
         old = self._tree.read(parts)
         unchanged = not isinstance(old, Absent) and same(old, new)
@@ -72,19 +77,19 @@ class StateStore:
             self._tell_all(StateWrite(key, old, new), before)
 
     def snapshot(self) -> dict[str, JsonValue]:
-        """An independent copy of everything."""
+        """Return a deep copy of the whole state."""
         everything = self._tree.read([])
         return everything if isinstance(everything, dict) else {}
 
     def watch(self, pattern: str, callback: Callback) -> Callable[[], None]:
-        """Call ``callback(key, old, new)`` after each change of what matches; call what this returns to end that.
+        """Call ``callback(key, old, new)`` after each matching change. Return a function that unsubscribes.
 
-        Patterns are ``*``, ``prefix*`` and an exact key. ``*`` and ``prefix*`` are told the key that was set (and,
-        when a dict was set above the prefix, each changed value in it); an exact key is told of every change of its
-        value, set there, above or below. None stands for what is not there.
+        The pattern is ``*``, ``prefix*`` or an exact key. A wildcard watcher receives the key that was set or, if a
+        dict was set above the prefix, each matching value in it that changed. An exact watcher receives every change to
+        its key's value, whether the write was at, above or below that key. A missing value is passed as None.
 
         Raises:
-            InvalidInput: a pattern with * before its end, or a callback that cannot be called.
+            InvalidInput: the pattern has ``*`` anywhere but at its end, or `callback` is not callable.
         """
         watch = Watch(pattern, callback)
         self._watches.append(watch)
@@ -96,10 +101,10 @@ class StateStore:
         return unsubscribe
 
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
-        """Take over stored facts, without telling watchers; later calls replace everything by `facts`.
+        """Load stored facts from (key, value) pairs without notifying watchers.
 
-        The first call puts them under what was set since construction and emits each of those facts, as it is now:
-        changes emitted before are thereby superseded.
+        The first call reapplies the values set since construction on top of the stored ones and sends each to the sink
+        again, superseding the changes sent before. Later calls replace the whole state with `facts`.
         """
         said = [] if self._loaded else self._tree.facts()
         self._loaded = True
@@ -113,7 +118,7 @@ class StateStore:
         if self._sink is None:
             return
         for key, value in changes:
-            # None is a value here, and a Change needs None to say that the fact is gone.
+            # Wrap the value: None is a valid state value, but in a Change it means that the fact was deleted.
             stored = None if isinstance(value, Absent) else {"value": value}
             self._sink(Change(self.component, key, stored))
 
@@ -130,12 +135,12 @@ class StateStore:
     def _tell(self, callback: Callback, key: str, old: JsonValue, new: JsonValue) -> None:
         try:
             self._call(callback, key, old, new)
-        except Exception as error:  # noqa: BLE001 - a watcher is not ours: whatever it raises, the others go on
+        except Exception as error:  # noqa: BLE001 - watchers are user code; one failure must not stop the others
             self.watch_failures.append(WatchFailure(callback, key, error))
 
     def _call(self, callback: Callback, key: str, old: JsonValue, new: JsonValue) -> None:
         if self._chain == MAX_CHAIN:
-            msg = f"not called: watchers set each other's keys {MAX_CHAIN} times in a row"
+            msg = f"watcher not called: watchers triggered each other {MAX_CHAIN} times in a row"
             raise RecursionError(msg)
         self._chain += 1
         try:

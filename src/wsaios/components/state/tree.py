@@ -13,7 +13,7 @@ MAX_PARTS: Final = 64
 
 
 class Absent(Enum):
-    """Nothing is there (None is a value)."""
+    """The marker for a missing value, since None is a valid one."""
 
     ABSENT = 0
 
@@ -22,7 +22,7 @@ ABSENT: Final = Absent.ABSENT
 
 
 class _Fact(msgspec.Struct):
-    """What was set at one key as a whole. Its value is replaced, never altered: it may be on its way to the ledger."""
+    """A value that was set at one key. It is replaced, never mutated, because a pending commit may refer to it."""
 
     value: JsonValue
 
@@ -31,13 +31,13 @@ _Branch = dict[str, "_Branch | _Fact"]
 
 
 def parts_of(key: object) -> list[str]:
-    """The names of a dotted key, from the root.
+    """Split a dotted key into its segments.
 
     Raises:
-        InvalidInput: no str, an empty name between dots, or more than `MAX_PARTS` names.
+        InvalidInput: the key is not a string, has an empty segment, or has more than `MAX_PARTS` segments.
     """
     if not isinstance(key, str):
-        raise InvalidInput("state key", f"{key!r} is {type(key).__name__}; keys are text such as 'site.rank'")
+        raise InvalidInput("state key", f"must be a string such as 'site.rank', not {type(key).__name__} {key!r}")
     parts = key.split(".")
     if "" in parts or len(parts) > MAX_PARTS:
         raise InvalidInput("state key", f"{key!r} must be 1 to {MAX_PARTS} names with single dots between them")
@@ -46,15 +46,16 @@ def parts_of(key: object) -> list[str]:
 
 
 class FactTree:
-    """Branches come from dotted keys; a fact holds what was set at its key, and all writes below it change that
-    fact.
+    """A tree whose branches are the segments of dotted keys and whose leaves are facts.
+
+    A fact holds the value that was set at its key. A write below that key updates the same fact.
     """
 
     def __init__(self) -> None:
         self._root: _Branch = {}
 
     def read(self, parts: list[str]) -> JsonValue | Absent:
-        """An independent copy of what is at this place; no parts: everything."""
+        """Return a deep copy of the value at this path, or `ABSENT`. An empty path returns the whole tree."""
         node: _Branch | _Fact | JsonValue = self._root
         for part in parts:
             inside = node.value if isinstance(node, _Fact) else node
@@ -64,12 +65,12 @@ class FactTree:
         return _plain(node)
 
     def place(self, parts: list[str], value: JsonValue, *, bound: bool = False) -> list[tuple[str, JsonValue | Absent]]:
-        """Put `value` there and return the facts that this changed, as (key, value or ABSENT).
+        """Store `value` at this path and return the changed facts as (key, value or `ABSENT`).
 
-        What stood in the way (a number where a branch is needed, a branch where the value goes) is replaced.
+        Whatever is in the way is replaced: a scalar where a branch is needed, or a branch where the value goes.
 
         Raises:
-            InvalidInput: with `bound`, when a fact above it would become too large; then nothing has changed.
+            InvalidInput: `bound` is set and the enclosing fact would become too large. Nothing is changed.
         """
         branch = self._root
         for depth, part in enumerate(parts[:-1], start=1):
@@ -88,7 +89,7 @@ class FactTree:
         return [*changes, (key, value)]
 
     def is_branch(self, parts: list[str]) -> bool:
-        """Whether several facts stand below this place and none at or above it."""
+        """Return whether the path is a branch: there are facts below it, and none at or above it."""
         node: _Branch | _Fact | None = self._root
         for part in parts:
             if not isinstance(node, dict):
@@ -97,7 +98,7 @@ class FactTree:
         return isinstance(node, dict)
 
     def facts(self) -> list[tuple[str, JsonValue]]:
-        """All facts by key; none of them is below another."""
+        """Return all facts as (key, value). No fact is below another."""
         return list(_facts(self._root, ""))
 
 

@@ -1,4 +1,4 @@
-"""Which watchers a write concerns, and what each is told."""
+"""Matching of state writes against watch patterns."""
 
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
@@ -12,7 +12,7 @@ WILDCARD: Final = "*"
 
 
 class StateWrite(NamedTuple):
-    """One write: the values at the very key that was set."""
+    """The old and new value at one key."""
 
     key: str
     old: JsonValue | Absent
@@ -20,28 +20,28 @@ class StateWrite(NamedTuple):
 
 
 class Watch:
-    """A pattern (``*``, ``prefix*`` or an exact key) and who is told."""
+    """A callback and the pattern that it watches: ``*``, ``prefix*`` or an exact key."""
 
     def __init__(self, pattern: str, callback: Callback) -> None:
         self.callback = callback
         if not isinstance(pattern, str):
-            raise InvalidInput("watch pattern", f"{pattern!r:.80} is no text such as 'site.*'")
+            raise InvalidInput("watch pattern", f"must be a string such as 'site.*', not {pattern!r:.80}")
         self.exact = not pattern.endswith(WILDCARD)
         if self.exact:
             parts_of(pattern)
         self.stem = pattern.removesuffix(WILDCARD)
         if WILDCARD in self.stem:
-            raise InvalidInput("watch pattern", f"{pattern!r}: * stands only at the end, as in 'site.*'")
+            raise InvalidInput("watch pattern", f"{pattern!r}: * is allowed only at the end, as in 'site.*'")
         checked(pattern, "watch pattern")
         if not callable(callback):
             raise InvalidInput("watch callback", f"{callback!r} cannot be called; pass a function of (key, old, new)")
 
     def is_above(self, key: str) -> bool:
-        """Whether a write at a deeper `key` changes what this exact watch looks at."""
+        """Return whether this watch is for an exact key that is an ancestor of `key`."""
         return self.exact and key.startswith(f"{self.stem}.")
 
     def concerns(self, write: StateWrite) -> Iterator[StateWrite]:
-        """What to tell of a write at or above what is watched."""
+        """Yield the changes to report for a write at or above the watched keys."""
         if write.key == self.stem or (not self.exact and write.key.startswith(self.stem)):
             yield write
         elif self.stem.startswith(f"{write.key}."):

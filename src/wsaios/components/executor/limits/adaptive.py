@@ -1,18 +1,18 @@
-"""How many calls a service takes at a time, found out from what it refuses."""
+"""A concurrency limit that adapts to a service's rate-limit responses."""
 
 from wsaios.kernel.limit import Learn
 
 _ROOM_LEFT = 2.0
-"""A round that began with all that was allowed adds up to one, and what is allowed has a part that is not whole."""
+"""The limit grows only while usage is within this margin: 1 for a round's growth, 1 for the limit's fractional part."""
 
 
 class AdaptiveLimit:
-    """Additive increase, multiplicative decrease, once for each round.
+    """A concurrency limit with additive increase and multiplicative decrease, each applied once per round of calls.
 
-    A success adds 1/allowed while the limit is made use of, so that a whole round adds one. A refusal cuts it; others
-    of calls that began before the cut say nothing new, as in congestion control (Jacobson, "Congestion Avoidance and
-    Control", 1988). Until the time that the service asked to wait (`Retry-After`, RFC 9110, section 10.2.3) nothing
-    starts. What was learned is not kept: after a restart it begins anew.
+    While the limit is in full use, each success adds 1/allowed, so a whole round adds 1. A refusal cuts the limit.
+    Refusals of calls that started before the cut do not cut it again, as in congestion control (Jacobson, "Congestion
+    Avoidance and Control", 1988). No call starts before `closed_us`, the end of the wait that the service requested
+    (`Retry-After`, RFC 9110, section 10.2.3). The learned value is not stored, so a restart resets it.
     """
 
     __slots__ = ("_allowed", "_cut_us", "closed_us", "how")
@@ -25,23 +25,23 @@ class AdaptiveLimit:
 
     @property
     def allowed(self) -> int:
-        """How many may run at a time."""
+        """The number of calls that may run at once."""
         return int(self._allowed)
 
     def succeeded(self, running: int) -> None:
-        """A call ended well, while so many ran with it."""
+        """Record a call that succeeded while `running` calls were in flight."""
         if running + _ROOM_LEFT >= self._allowed:
             self._allowed = min(float(self.how.most), self._allowed + 1.0 / max(1, self.allowed))
 
     def refused(self, began_us: int, now_us: int, wait_us: int) -> None:
-        """The service refused a call that began then, and asked to wait so long."""
+        """Record that the service refused a call that started at `began_us`, and asked to wait `wait_us`."""
         self.closed_us = max(self.closed_us, now_us + wait_us)
         if began_us > self._cut_us:
             self._allowed = max(float(self.how.least), self._allowed * self.how.cut)
             self._cut_us = now_us
 
     def inherit(self, old: "AdaptiveLimit") -> None:
-        """Go on with what another one has learned; that the service asked to wait holds whatever is changed."""
+        """Take over the requested wait of a previous limit, and its learned value if the settings are the same."""
         self.closed_us = old.closed_us
         if old.how == self.how:
-            self._allowed, self._cut_us = old._allowed, old._cut_us  # noqa: SLF001  # of its own class
+            self._allowed, self._cut_us = old._allowed, old._cut_us  # noqa: SLF001  # same class

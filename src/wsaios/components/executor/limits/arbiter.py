@@ -1,4 +1,4 @@
-"""Who waits for a limit, who is woken when some of it is free, and who must let a better one go first."""
+"""Arbitration between the windows that compete for a limit: which may start, which wait, and which to wake."""
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -19,23 +19,32 @@ from wsaios.kernel.limit import MANY, NEVER, REQUESTS, TASKS, LimitBlock
 from wsaios.kernel.task import Effective, HandlerSpec, Shard, Task
 
 _UNKNOWN_US: Final = 60_000_000
-"""So long a call is taken to last while none of its handler has ended."""
+"""The assumed run time of a handler that has no finished call yet."""
 _SOON_US: Final = 10_000
 _FEW: Final = 20
 _EACH_US: Final = 1000
-"""For each queue more than a few that waits for a limit, looking again in vain is put off by so much."""
+"""The delay added before a limit is rechecked, for each waiting shard beyond `_FEW`."""
 _LOOKS: Final = 20
 _LOOKS_BEHIND: Final = 3
 
 
 class LimitArbiter:
-    """Windows that are parked for a limit hide nobody else. Of those under one limit the better goes first.
+    """Grants limits to windows in start order, with backfilling.
 
-    A large one that lacks some of a resource is not passed for ever: when it began to wait, the time was worked out at
-    which enough will be free; until then others may take what they will have given back by then, or what it leaves;
-    after that only what it leaves. Source: EASY backfilling, Lifka, "The ANL/IBM SP Scheduling System" (1995), and
-    Mu'alem and Feitelson (2001). One that waits for its slot or another limit is left what it needs after `HOLD_US`;
-    others may have it until then.
+    A window that is parked for a limit does not block the other windows of its lane.
+
+    A task that needs much of a resource does not starve. When it starts to wait, the arbiter estimates when enough will
+    be free. Until then, later tasks may take what they will have returned by that time, or what the waiting task does
+    not need. After that time they may take only what it does not need. Source: EASY backfilling, Lifka, "The ANL/IBM SP
+    Scheduling System" (1995), and Mu'alem and Feitelson (2001).
+
+    If a task waits for a slot or for another limit, later tasks may use its part of this limit for `HOLD_US`. After
+    that, its part is held for it.
+
+    Attributes:
+        moved: A window started under a limit, or could not start for another reason, so other waiters may be next.
+        heeds: Returns False for a window that the user holds back, for example by a pause.
+        waiting: The parked windows of each limit.
     """
 
     def __init__(
@@ -45,7 +54,14 @@ class LimitArbiter:
         options: Callable[[Task, str], Effective],
         slot_us: Callable[[str, int, int], int],
     ) -> None:
-        """`options` finds those that apply to a task, `slot_us` when a slot of a lane may be free."""
+        """Start with no waiters.
+
+        Args:
+            limiters: All limits.
+            windows: The windows by shard id.
+            options: Returns the effective options of a task, given its handler.
+            slot_us: Estimates when a slot is free, given the lane, the priority class and the current time.
+        """
         self.limiters = limiters
         self.moved = False
         self.heeds: Callable[[ShardWindow], bool] = lambda _: True
@@ -62,15 +78,16 @@ class LimitArbiter:
         self._rest: dict[str, int] = {}
 
     def rows(self, window: ShardWindow, spec: HandlerSpec, now_us: int) -> int:
-        """How many of the tasks at the front may start now; 0: it must wait, and is in line for that.
+        """Return how many tasks at the front of the window the limits allow to start now.
 
-        NEVER: it asks for more than there is.
+        0 means that the window must wait and has been queued for a limit. `NEVER` means that its first task needs more
+        than a limit's total capacity.
         """
         limiters = self.limiters.of(window.shard, window.lane)
         head = window.head() if limiters else None
         if head is None:
             return MANY
-        # Fewer than where no limit counts: what is behind the first may need other amounts.
+        # Less than MANY, which means that no limit applies: the tasks behind the first may need other amounts.
         options, found = self._options(head, window.shard.handler), MANY - 1
         together = _together(window, options, spec.batch_size)
         for limiter in limiters:
@@ -92,9 +109,10 @@ class LimitArbiter:
     def fits(
         self, shard: Shard, lane: str, options: Effective, now_us: int, *, after: Collection[Reservation] = ()
     ) -> bool:
-        """Whether a task that stands in no window may start; if time lets it, that is when to look again.
+        """Return whether the limits allow a task that is in no window to start.
 
-        `after`: as soon as these calls have ended.
+        If only a rate or a requested wait blocks it, schedule a recheck. With `after`, answer for the moment when those
+        calls have finished.
         """
         limiters = self.limiters.of(shard, lane)
         if after:
@@ -108,7 +126,7 @@ class LimitArbiter:
         return True
 
     def started(self, window: ShardWindow) -> None:
-        """Some of a window started, or it may be under other limits now: it waits no longer, and others may be next."""
+        """Stop the window's wait because it started tasks or its limits changed; other waiters may be next."""
         number = window.shard.id
         self.waiting.remove(number)
         for limiter in self.limiters.of(window.shard, window.lane):
@@ -117,21 +135,22 @@ class LimitArbiter:
                 self.moved, self._again = True, False
 
     def claim(self, window: ShardWindow, now_us: int) -> None:
-        """A process ends for the first task of this window: what that needs of limits is left to it from now on."""
+        """Hold from now on what the window's first task needs of its limits, because a process is killed for it."""
         number = window.shard.id
         for limiter in self.limiters.of(window.shard, window.lane):
             wait = limiter.queue.setdefault(number, LimitWait(now_us))
             wait.since_us = min(wait.since_us, now_us - HOLD_US)
             if self._at.get(number) is limiter:
-                # Nothing is over before it starts.
+                # No other call can finish before this task starts, so allow no backfilling.
                 wait.promised_us = now_us
             else:
                 limiter.loose[number] = None
 
     def left(self, number: int) -> None:
-        """Another task may be the first of this shard, or what was free for it waits for something else.
+        """Handle a shard whose first task may have changed, or which now waits for something other than a limit.
 
-        If it waits for a limit, that is looked at again; if it was woken for one, that is free for those behind it.
+        If the shard is parked for a limit, recheck that limit. If it had been woken for one, offer the capacity to the
+        waiters behind it.
         """
         limiter = self._at.get(number)
         if limiter is not None:
@@ -142,14 +161,14 @@ class LimitArbiter:
         window = self._windows.get(number)
         for each in self.limiters.of(window.shard, window.lane) if window is not None else ():
             if number in each.loose and len(each.queue) > 1:
-                # Others may have let it go first, whoever was woken.
+                # Other waiters may have deferred to this shard, even if it was not among those woken.
                 self.limiters.stirred[each.name] = None
                 self.moved = True
 
     def wake(self, now_us: int) -> list[ShardWindow]:
-        """The windows that may have something to start since some of a limit is free, best first.
+        """Return the windows that may be able to start because a limit has free capacity, in start order.
 
-        When none of them did, twice as many the next time.
+        If none of them starts, the next call wakes twice as many.
         """
         self._looks, self._again = self._looks + 1 if self._again else 0, False
         stirred, times = self.limiters.stirred, self._times
@@ -173,13 +192,13 @@ class LimitArbiter:
         return [self._windows[number] for _, number in sorted(found)]
 
     def rest(self, now_us: int) -> None:
-        """Nothing more starts in this step: what may be free, nobody could use."""
+        """Defer the pending checks to a later step, because no window could use the free capacity in this one."""
         if self.limiters.stirred:
             self._rest.update(dict.fromkeys(self.limiters.stirred, now_us))
             self.limiters.stirred.clear()
 
     def _rouse(self, now_us: int) -> None:
-        """Something else may have happened to those who go first: the more wait, the less often that is looked at."""
+        """Resume deferred checks, since the first waiters may have changed. Long queues are rechecked less often."""
         for name, looked_us in list(self._rest.items()):
             limiter = self.limiters.limiters.get(name)
             again_us = looked_us + _EACH_US * max(0, (0 if limiter is None else len(limiter.queue)) - _FEW)
@@ -191,14 +210,14 @@ class LimitArbiter:
                 self._look_again(limiter, again_us)
 
     def next_us(self) -> int | None:
-        """When time frees something that is waited for."""
+        """Return when the next timed recheck of a limit is due, or None."""
         times = self._times
         while times and self._timed.get(times[0][1]) != times[0][0]:
             heappop(times)
         return times[0][0] if times else None
 
     def let_go(self) -> list[ShardWindow]:
-        """Other limits hold: nobody waits for the old ones."""
+        """Clear all waits after the limits changed, and return the windows that were parked for a limit."""
         for number in list(self._at):
             self.waiting.remove(number)
         self._times.clear()
@@ -209,7 +228,7 @@ class LimitArbiter:
         return [window for window in self._windows.values() if window.parked == LIMIT]
 
     def never(self, task: Task, shard: Shard, lane: str) -> str:
-        """Why a task of the shard can never start; "": it can."""
+        """Return why the task can never start under its limits, or "" if it can."""
         options = self._options(task, shard.handler)
         for limiter in self.limiters.of(shard, lane):
             unit = limiter.never(options)
@@ -218,7 +237,7 @@ class LimitArbiter:
         return ""
 
     def lacks(self, window: ShardWindow, now_us: int) -> Limiter | None:
-        """The limit of which a window waits for something that calls give back when they end; None: for none."""
+        """Return the limit that the window waits for, if it lacks something that running calls return; else None."""
         limiter, head = self._at.get(window.shard.id), window.head()
         if limiter is None or head is None:
             return None
@@ -226,7 +245,7 @@ class LimitArbiter:
         return limiter if any(unit == TASKS or limiter.capacity(unit) is not None for unit in lacks) else None
 
     def why(self, window: ShardWindow, now_us: int) -> LimitBlock | None:
-        """For which limit the first of a window waits; None: it does not."""
+        """Describe the limit that blocks the window's first task, or return None if no limit does."""
         limiter, head = self._at.get(window.shard.id), window.head()
         if limiter is None or head is None or window.parked != LIMIT:
             return None
@@ -236,7 +255,7 @@ class LimitArbiter:
         return LimitBlock(limiter.name, detail, tuple(dict.fromkeys(task for task, _ in refs)))
 
     def _lack_of_better(self, limiter: Limiter, window: ShardWindow, head: Task, now_us: int) -> str:
-        """What the best of those waits for that go first under a limit."""
+        """Describe what the first window ahead of this one in the limit's queue waits for; "" if none is ahead."""
         found = [
             (best.key, best.id, other, best)
             for number in limiter.queue
@@ -252,7 +271,7 @@ class LimitArbiter:
         return lack or f"a slot of lane {other.lane!r}"
 
     def _needs(self, limiter: Limiter, window: ShardWindow, head: Task) -> Effective:
-        """What the next call of a window waits for under a limit."""
+        """Return the options of the window's next call, with the costs of a whole micro-batch where it waits for one."""
         wait, options = limiter.queue.get(window.shard.id), self._options(head, window.shard.handler)
         return options if wait is None else gathered(limiter, options, _together(window, options, wait.rows))
 
@@ -267,17 +286,17 @@ class LimitArbiter:
         lacks = limiter.lacks(options, now_us)
         self._pass_on(number, _LOOKS if lacks else _LOOKS_BEHIND)
         if lacks and wait.passed:
-            # What went first was not over in time.
+            # A backfilled call did not finish in time.
             wait.passed, wait.caution = False, 2 * wait.caution
         if not lacks:
-            # A better one goes first, and need not start before something else happens to it.
+            # The window only defers to an earlier one, which may not start until something else changes: check again.
             self.limiters.stirred[limiter.name] = None
         elif wait.promised_us is None and any(limiter.capacity(unit) is not None for unit in lacks):
             wait.promised_us, _ = shadow(limiter, options, self.limiters.run_us)
         self._look_again(limiter, limiter.when_us(options, now_us))
 
     def _pass_on(self, number: int, looks: int) -> None:
-        """What was free for one that was woken may be free for those behind it; so many times in vain."""
+        """Offer a woken window's unused capacity to the waiters behind it, for at most `rounds` fruitless rounds."""
         if number in self._woke and self._looks < looks:
             self.moved = self._again = True
 
@@ -287,9 +306,9 @@ class LimitArbiter:
             heappush(self._times, (at_us, limiter.name))
 
     def _woken(self, limiter: Limiter, now_us: int) -> list[Place]:
-        """The best of each sort, as many as there is room for: what holds one sort back may let another pass."""
+        """Select the first waiters of each group, as many as fit. One group may be blocked while another can start."""
         if limiter.running >= limiter.most:
-            # Nobody can start; what leaves stirs it again.
+            # Nothing can start; the next call to finish marks the limit for a check again.
             self.limiters.stirred.pop(limiter.name, None)
             return []
         waiting = self._in_turn(sorted(self._firsts(limiter, now_us)))
@@ -321,7 +340,7 @@ class LimitArbiter:
         return woken
 
     def _sorts(self, numbers: Iterable[int]) -> list[tuple[str, int, int]]:
-        """Of each window its lane, its class of work, and about how long its calls take."""
+        """Return each window's group: its lane, its priority class and the magnitude of its handler's run time."""
         windows, took, found = self._windows, dict[str, int](), []
         for number in numbers:
             window = windows[number]
@@ -332,7 +351,7 @@ class LimitArbiter:
         return found
 
     def _in_turn(self, waiting: list[Place]) -> list[Place]:
-        """As a lane would choose among them: `Line.best`, again and again."""
+        """Sort the waiters in the order in which repeated calls of `LaneQueue.best` would choose them."""
         of_lane = self.waiting.had
         if of_lane is None:
             return waiting
@@ -358,7 +377,7 @@ class LimitArbiter:
         return found
 
     def _goes_first(self, other: ShardWindow, best: Task, window: ShardWindow, head: Task) -> bool:
-        """Whether another window starts its first before this one, as their lane chooses."""
+        """Return whether `best`, the head of `other`, starts before `head`, the head of `window`."""
         theirs, mine = (best.key, best.id), (head.key, head.id)
         if self.waiting.had is None or other.lane != window.lane:
             return theirs < mine
@@ -370,7 +389,7 @@ class LimitArbiter:
         return not passes(mine, own, theirs, had)
 
     def _firsts(self, limiter: Limiter, now_us: int) -> Iterator[Place]:
-        """Of each sort that is parked for a limit as many as there is room for, or the one that holds it up."""
+        """Yield from each wait group as many windows as fit, or the one window that blocks the group."""
         self.waiting.tidy(limiter)
         for line in self.waiting.lines(limiter):
             for count, window in enumerate(line, 1):
@@ -378,14 +397,14 @@ class LimitArbiter:
                 yield (window.bound if head is None else (head.key, head.id)), window.shard.id
                 options = None if head is None else self._needs(limiter, window, head)
                 rows = _room(limiter, options, now_us)
-                # What needs less may pass one that people hold back.
+                # A task that needs less may overtake one that the user holds back.
                 passed = rows <= 0 and limiter.varied and not self.heeds(window)
                 if count >= rows << self._looks and not passed:
                     break
 
     def _better(self, limiter: Limiter, window: ShardWindow, head: Task) -> Iterator[tuple[ShardWindow, Task]]:
-        """Those in the queue of a limit that go before this window, each with its first task."""
-        # Where all need the same nobody lacks what this one finds.
+        """Yield the limit's waiters that start before this window, each with its first task."""
+        # If all tasks need the same amounts, no parked window lacks what this one has found free.
         for line in self.waiting.lines(limiter) if limiter.varied else ():
             for parked in line:
                 best = parked.head()
@@ -402,7 +421,7 @@ class LimitArbiter:
     def _beside(
         self, limiter: Limiter, window: ShardWindow, head: Task, rows: int, now_us: int, *, single: bool
     ) -> int:
-        """How many of `rows` may start beside what better ones that wait for this limit need of it."""
+        """Return how many of `rows` may start without taking what earlier waiters need of this limit."""
         mine, took_us = self._options(head, window.shard.handler), self.limiters.run_us(window.shard.handler)
         for other, best in self._better(limiter, window, head):
             number = other.shard.id
@@ -410,8 +429,8 @@ class LimitArbiter:
             theirs = self._needs(limiter, other, best)
             lacks = limiter.lacks(theirs, now_us) if other.parked == LIMIT and self._at.get(number) is limiter else None
             waits = lacks or (lacks is None and other.parked in {"", LIMIT})
-            # Turns differ between lanes and classes. Places do not: what is held goes by them too, or some might hold
-            # something for one another in a ring.
+            # Fair-share order differs between lanes and classes, but positions are global. Holding capacity also
+            # requires a smaller position, so that windows cannot hold it for each other in a cycle.
             held = waits and now_us - wait.since_us >= HOLD_US and (best.key, best.id) < (head.key, head.id)
             if not (lacks or held) or limiter.never(theirs) is not None or not self.heeds(other):
                 continue
@@ -432,7 +451,7 @@ class LimitArbiter:
     def _back_in_time(
         self, limiter: Limiter, other: ShardWindow, theirs: Effective, took_us: int, now_us: int
     ) -> set[str]:
-        """What a call that takes so long has given back of a limit before a better task has all else that it needs."""
+        """Return the units that a call of length `took_us` gives back before the head of `other` could start."""
         wait, at = limiter.queue[other.shard.id], self._at.get(other.shard.id)
         if other.parked == LIMIT and at is not None:
             free_us = lacked_until_us(at, at.queue[other.shard.id], theirs, now_us, self.limiters.run_us)
@@ -443,22 +462,23 @@ class LimitArbiter:
         if over_us <= free_us:
             wait.passed = True
         elif free_us > now_us:
-            # What is believed of the end of a call changes while it runs.
+            # The estimated end of a call changes while it runs.
             self._look_again(limiter, now_us + max(_SOON_US, over_us - free_us))
         return back
 
 
 def _together(window: ShardWindow, options: Effective, most: int) -> int:
-    """For how many rows of a window, up to `most`, its next call would pay."""
+    """Return how many rows, up to `most`, the window's next call would pay rate costs for."""
     if window.shard.concurrency_key:
         most = min(most, options.concurrency_limit)
     return window.ready(most) if most > 1 and options.costs else 1
 
 
 def _passes(limiter: Limiter, mine: Effective, theirs: Effective, lacks: Iterable[str], run_us: RunUs | None) -> bool:
-    """Whether a worse task may take of what a better one lacks, by what it leaves.
+    """Return whether a later task may start although an earlier one lacks the units in `lacks`.
 
-    `run_us` None: it gives all of a resource back before the better one is expected to start.
+    It may take only the resources that the earlier task will not need. Pass `run_us=None` if it returns all its
+    resources before the earlier task is expected to start.
     """
     left: dict[str, int] | None = None
     for unit in lacks:
@@ -477,9 +497,9 @@ def _passes(limiter: Limiter, mine: Effective, theirs: Effective, lacks: Iterabl
 
 
 def _room(limiter: Limiter, options: Effective | None, now_us: int) -> int:
-    """How many such tasks to wake.
+    """Return how many tasks with these options to wake.
 
-    One that is not loaded (None) or asks for more than there is must be looked at too, or it hides its shard.
+    A task that is not loaded (None) or can never fit counts as 1: unless it is examined, it blocks its shard.
     """
     return limiter.rows(options, now_us) if options is not None and limiter.never(options) in {None, TASKS} else 1
 
@@ -487,7 +507,7 @@ def _room(limiter: Limiter, options: Effective | None, now_us: int) -> int:
 def _left(
     limiter: Limiter, mine: Effective, theirs: Effective, lacks: Iterable[str], now_us: int, *, single: bool
 ) -> int:
-    """How many tasks may start, if a better one is left what it needs of all that it does not lack."""
+    """Return how many tasks may start while leaving an earlier task what it needs of the units not in `lacks`."""
     calls, rows = MANY if TASKS in lacks else limiter.most - limiter.running - 1, MANY
     asked = dict(theirs.resources)
     for unit, amount in mine.resources:

@@ -1,4 +1,4 @@
-"""When a task that lacks something is expected to have it, and what others may take until then."""
+"""Backfilling estimates: when a blocked task can start, and what other tasks may use until then."""
 
 from collections.abc import Callable, Iterable
 from typing import Final
@@ -10,13 +10,14 @@ from wsaios.kernel.task import Effective
 
 _NEVER_US: Final = 1 << 62
 RunUs = Callable[[str], int]
-"""How long calls of a handler have taken lately; 0: nobody knows."""
+"""Returns a handler's recent mean run time in µs, or 0 if it is unknown."""
 
 
 def shadow(limiter: Limiter, theirs: Effective, run_us: RunUs) -> tuple[int | None, dict[str, int]]:
-    """When enough of what runs will have ended for such a task, and what is left beside it then, by unit.
+    """Return the shadow time of a task with options `theirs`, and the resources left over then, by unit.
 
-    By how long the handlers of what runs have taken lately; None: of some nobody knows.
+    The shadow time is when enough running calls will have finished for the task to start, estimated from recent run
+    times. It is None if it depends on a handler whose run time is unknown.
     """
     ends = sorted(
         (_ends_us(reservation, run_us), number, reservation) for number, reservation in enumerate(limiter.reservations)
@@ -36,7 +37,7 @@ def shadow(limiter: Limiter, theirs: Effective, run_us: RunUs) -> tuple[int | No
 
 
 def lacked_until_us(limiter: Limiter, wait: LimitWait, theirs: Effective, now_us: int, run_us: RunUs) -> int:
-    """Until when at least such a task, which waits for this limit, lacks something of it."""
+    """Estimate the earliest time at which this limit can let a waiting task with options `theirs` start."""
     until_us = now_us if limiter.learner is None else max(now_us, limiter.learner.closed_us)
     for unit in limiter.lacks(theirs, now_us):
         rate = limiter.rates.get(unit)
@@ -45,7 +46,7 @@ def lacked_until_us(limiter: Limiter, wait: LimitWait, theirs: Effective, now_us
         elif (when_us := rate.when_us(max(1, cost_of(theirs, unit)), now_us)) is not None:
             until_us = max(until_us, when_us)
         else:
-            # It is held for calls that wait for a worker: for as long again, for all that anybody knows.
+            # The amount is set aside for calls that wait for a worker. Assume that they wait as long again.
             since_us = max(
                 (reservation.since_us for reservation in limiter.reservations if reservation.delayed), default=now_us
             )
@@ -54,9 +55,9 @@ def lacked_until_us(limiter: Limiter, wait: LimitWait, theirs: Effective, now_us
 
 
 def first_end_us(reservations: Iterable[Reservation], now_us: int, run_us: RunUs) -> int:
-    """When the first of these calls is expected to end; now, if there is none.
+    """Estimate when the first of these calls finishes; return `now_us` if there are none.
 
-    One that takes longer than others of its handler, or was never seen, is taken to go on for as long as it has.
+    A call that is overdue, or whose handler has no measurement, is assumed to need as long again as it has run.
     """
     ends = (
         (reservation.since_us + run_us(reservation.shard.handler), reservation.since_us) for reservation in reservations
@@ -65,9 +66,10 @@ def first_end_us(reservations: Iterable[Reservation], now_us: int, run_us: RunUs
 
 
 def enough_for_both_us(limiter: Limiter, mine: Effective, theirs: Effective, now_us: int) -> int | None:
-    """When the next rate that has too little for two such tasks has enough; None: none has too little.
+    """Return the next time at which a rate that is too low for both tasks together has enough, or None.
 
-    Of one that never has, a whole turn later: by then the other task may be expected to wait for as long again.
+    For a rate that never has enough, use one full period from now: by then the other task may be expected to wait as
+    long again.
     """
     times = (
         rate.when_us(cost_of(mine, unit) + cost_of(theirs, unit), now_us) or rate.leaves_us(now_us)
@@ -78,7 +80,7 @@ def enough_for_both_us(limiter: Limiter, mine: Effective, theirs: Effective, now
 
 
 def given_back(limiter: Limiter, now_us: int, over_us: int, by_us: int) -> set[str]:
-    """Of which units a call that starts now and is over then has nothing any more at a later time."""
+    """Return the units that a call running from `now_us` to `over_us` no longer holds at `by_us`."""
     units = {unit for unit, rate in limiter.rates.items() if rate.leaves_us(now_us) <= by_us}
     return units | {TASKS, *limiter.capacities} if over_us <= by_us else units
 

@@ -1,4 +1,4 @@
-"""One limit at work: what is taken of it, by which calls, and who waits for it."""
+"""The runtime state of one limit: its usage, the calls that hold it and the shards that wait for it."""
 
 from collections import Counter
 from collections.abc import Callable, Collection
@@ -15,17 +15,20 @@ from wsaios.kernel.limit import MANY, MILLION, REQUESTS, TASKS, Limit, Rate, mil
 from wsaios.kernel.task import Effective
 
 HOLD_US: Final = 1_000_000
-"""After so long worse ones leave what a task needs of one limit, while it waits for its slot or for another limit."""
+"""How long a task waits for a slot or another limit before its part of this limit is held for it."""
 GATHER_US: Final = 5_000_000
-"""A micro-batch waits for no more rows than a bucket gains enough for in this time."""
+"""A micro-batch waits for at most as many rows as a token bucket can pay for from this much refill time."""
 
 
 class LimitWait:
-    """A queue that waits for a limit: since when, and by when what it lacks was expected to be free.
+    """The state of one shard's wait for a limit.
 
-    `passed`: a worse one may have what it needs, for it is expected to be over in time. For each time that this was
-    wrong, `caution` is doubled: as many times as long as measured such calls are taken to last. `rows` are to start
-    in one call.
+    Attributes:
+        since_us: When the wait began.
+        promised_us: When the missing resources were expected to be free; None if unknown.
+        passed: A later task was allowed to backfill because it was expected to finish in time.
+        caution: The factor applied to the run times of backfill candidates. It doubles whenever one finishes late.
+        rows: How many rows are to start in one call.
     """
 
     __slots__ = ("caution", "passed", "promised_us", "rows", "since_us")
@@ -38,10 +41,18 @@ class LimitWait:
 
 
 class Limiter:
-    """The one place where a limit is counted. Amounts are whole millionths, `running` counts calls.
+    """Counts the usage of one limit. Amounts are integers in millionths of a unit.
 
-    `queue` are the shards that wait for it, and those that did and have not started since: these are `loose`. `varied`:
-    not every task needs the same of it. `returns`: a call gives something back when it ends.
+    Attributes:
+        running: The number of calls that count as running.
+        used: The amount in use of each resource in `capacities`.
+        rates: The counter of each rate, by unit.
+        adaptive: The adaptive concurrency limit, if there is one.
+        queue: The shards that began to wait for this limit and have not started since, by id.
+        loose: The shards in `queue` that are not currently parked for this limit.
+        varied: Tasks may need different amounts of this limit.
+        returns: A call frees capacity when it finishes.
+        keyed: This is the limit of a concurrency key.
     """
 
     def __init__(self, name: str) -> None:
@@ -60,7 +71,7 @@ class Limiter:
         self.keyed = name.startswith("key:")
 
     def change(self, limit: Limit, stored: Callable[[str], Used | None]) -> None:
-        """Bound by this from now on; `stored` is what the ledger knows of a rate that was not there."""
+        """Apply a new definition of the limit. `stored` returns the ledger's usage for a newly added rate, by unit."""
         if limit == self.limit:
             return
         was, self.limit = self.limit, limit
@@ -78,21 +89,21 @@ class Limiter:
         self.returns = self._tasks < MANY or learner is not None or bool(self.capacities)
 
     def forget(self, number: int) -> bool:
-        """A shard waits no longer; whether it did."""
+        """Remove a shard from the queue; return whether it was in it."""
         self.loose.pop(number, None)
         return self.queue.pop(number, None) is not None
 
     @property
     def most(self) -> int:
-        """How many calls may run."""
+        """The number of calls that may run at once."""
         return self._tasks if self.learner is None else min(self._tasks, self.learner.allowed)
 
     def capacity(self, unit: str) -> int | None:
-        """How much of a resource there is; None: it is not limited here."""
+        """Return the capacity of a resource, or None if this limit does not restrict it."""
         return self.capacities.get(unit)
 
     def rows(self, options: Effective, now_us: int, *, single: bool = True) -> int:
-        """How many tasks with these options may start now; `single`: each in a call of its own, else all in one."""
+        """Return how many tasks with these options may start now: one per call if `single`, else all in one call."""
         if self.learner is not None and self.learner.closed_us > now_us:
             return 0
         calls, rows = self.most - self.running, MANY
@@ -107,7 +118,7 @@ class Limiter:
         return calls if single or calls <= 0 else rows
 
     def lacks(self, options: Effective, now_us: int) -> list[str]:
-        """The units of which too little is left for one such task."""
+        """Return the units of which too little is free for one task with these options."""
         found = [TASKS] if self.running >= self.most else []
         for unit, amount in options.resources:
             capacity = self.capacities.get(unit)
@@ -117,7 +128,7 @@ class Limiter:
         return found
 
     def never(self, options: Effective) -> str | None:
-        """The unit of which such a task asks for more than there is at all."""
+        """Return a unit of which a task with these options needs more than the total capacity, or None."""
         if self._tasks < 1:
             return TASKS
         for unit, amount in options.resources:
@@ -126,7 +137,10 @@ class Limiter:
         return next((unit for unit, rate in self.rates.items() if cost_of(options, unit) > rate.limit), None)
 
     def when_us(self, options: Effective, now_us: int) -> int | None:
-        """From when on time alone lets such a task start; None: time does not."""
+        """Return the future time at which the rates and any requested wait allow such a task to start.
+
+        Return None if they allow it already, or if waiting alone is not enough.
+        """
         times = [rate.when_us(max(1, cost_of(options, unit)), now_us) for unit, rate in self.rates.items()]
         if self.learner is not None:
             times.append(self.learner.closed_us)
@@ -134,7 +148,7 @@ class Limiter:
         return max(known) if known and len(known) == len(times) and max(known) > now_us else None
 
     def sit(self, reservation: Reservation) -> None:
-        """A call holds its part from now on."""
+        """Count a call and its resources against the limit."""
         self.reservations[reservation] = None
         self.running += _counted(self, reservation)
         for unit, amount in reservation.options.resources:
@@ -142,7 +156,7 @@ class Limiter:
                 self.used[unit] = self.used.get(unit, 0) + amount
 
     def pay(self, reservation: Reservation, now_us: int) -> None:
-        """A call starts: that is taken of the rates."""
+        """Take the cost of a starting call from the rates."""
         for unit, rate in self.rates.items():
             cost = cost_of(reservation.options, unit)
             if cost:
@@ -150,7 +164,7 @@ class Limiter:
                 reservation.paid[self.name, unit] = rate.take(cost, now_us), cost
 
     def rise(self, reservation: Reservation) -> None:
-        """An attempt of a call left; with the last one all that the call held is free."""
+        """Free a call's count and resources if its last attempt has finished."""
         if reservation.left or reservation not in self.reservations:
             return
         self.running -= _counted(self, reservation)
@@ -160,9 +174,9 @@ class Limiter:
                 self.used[unit] -= amount
 
     def settle(self, reservation: Reservation, now_us: int | None) -> bool:
-        """A call is over: what was taken of the rates for it is put right; True: the ledger must hear of it now.
+        """Correct the rates by what a finished call really used; return whether the stored usage must be updated.
 
-        `now_us` None: it never began.
+        Pass `now_us=None` if the call never started, to refund everything.
         """
         changed = False
         for unit, rate in self.rates.items():
@@ -176,7 +190,10 @@ class Limiter:
         return changed
 
     def stand(self, reservation: Reservation, *, aside: bool) -> None:
-        """A call awaits other tasks, or does no longer: it counts as little as its slot does, but keeps its key."""
+        """Stop counting a call while it awaits other tasks (`aside`), or count it again.
+
+        The limit of a concurrency key counts it throughout.
+        """
         if reservation in self.reservations and not self.keyed:
             self.running += -1 if aside else 1
 
@@ -191,15 +208,15 @@ def _counter(rate: Rate, used: Used | None) -> SlidingWindow | TokenBucket:
 
 
 def _counted(limiter: Limiter, reservation: Reservation) -> int:
-    """1 for a call that counts as running."""
+    """Return 1 if the call counts as running under this limit, else 0."""
     return 0 if reservation.away & AWAITING and not limiter.keyed else 1
 
 
 def gathered(limiter: Limiter, options: Effective, rows: int) -> Effective:
-    """What a micro-batch of so many such rows waits for: of buckets enough for all, within bounds.
+    """Return the options with token bucket costs multiplied for a micro-batch of up to `rows` rows.
 
-    Else each row would start alone, as soon as its own cost has trickled in. The other rows may cost less, or be
-    held back by something else: what that wastes is bounded by `GATHER_US`.
+    Without this, each row would start alone as soon as the bucket covered its own cost. The other rows may cost less or
+    be blocked by something else; `GATHER_US` bounds the time that this wastes.
     """
     if rows == 1 or not options.costs:
         return options
@@ -216,14 +233,14 @@ def gathered(limiter: Limiter, options: Effective, rows: int) -> Effective:
 
 
 def cost_of(options: Effective, unit: str) -> int:
-    """What one such task takes of a rate."""
+    """Return what one task with these options takes from a rate, in millionths."""
     if unit == REQUESTS:
         return MILLION
     return next((amount for name, amount in options.costs if name == unit), 0)
 
 
 def fits_after(limiter: Limiter, options: Effective, over: Collection[object]) -> bool:
-    """Whether there is enough for such a task when these calls have ended."""
+    """Return whether a task with these options fits the limit once the calls in `over` have finished."""
     stay, kept = [reservation for reservation in limiter.reservations if reservation not in over], Counter[str]()
     for reservation in stay:
         kept.update(dict(reservation.options.resources))

@@ -1,4 +1,4 @@
-"""All limits that there are, and the counts of each: which of them a task is under, what is taken, what is kept."""
+"""The registry of all limits: which apply to a task, and how much of each is in use."""
 
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
@@ -15,14 +15,20 @@ Under = tuple[str, str, str, str]
 
 
 class Limiters:
-    """Taking and giving back are exact: whatever is counted can be counted anew from those who sit.
+    """Holds all limits and applies each call to those that cover it.
 
-    `any`: there is a limit. `learns`: one finds out how many may run. `stirred` are
-    the limits of which something became free.
+    Call and resource counts are exact: `recount` can rebuild them from the reservations at any time.
+
+    Attributes:
+        any: At least one limit is defined.
+        learns: At least one limit is adaptive.
+        limiters: The limiters by name, created on first use.
+        dirty: The names of the limits whose waiters must be checked because capacity may be free.
+        usage: The rate usage to store in the ledger.
     """
 
     def __init__(self, reservations: Mapping[Ref, Reservation], run_us: Callable[[str], int]) -> None:
-        """`reservations` are those who sit; `run_us` as in `Limiter`."""
+        """Start with no limits. `reservations` is the live map of running calls; `run_us` gives mean run times."""
         self.any = False
         self.learns = False
         self.limiters: dict[str, Limiter] = {}
@@ -36,7 +42,7 @@ class Limiters:
         self.usage = Usage(self.limiters)
 
     def set(self, limits: Iterable[Limit]) -> None:
-        """Have these limits from now on; one that bounds nothing removes the one of its name."""
+        """Add or replace limits. An empty limit removes the one with the same name."""
         for limit in limits:
             if limit.bounds:
                 self._set[limit.on] = limit
@@ -45,7 +51,10 @@ class Limiters:
         self._changed()
 
     def own(self, limit: Limit) -> bool:
-        """What a lane or handler says of itself, where none of that name was set, unit by unit; whether that is new."""
+        """Set the limit that a lane or handler declares for itself; return whether it changed.
+
+        A limit of the same name passed to `set` overrides it unit by unit.
+        """
         if self._own.get(limit.on, Limit(limit.on)) == limit:
             return False
         self._own[limit.on] = limit
@@ -55,9 +64,9 @@ class Limiters:
         return True
 
     def of(self, shard: Shard, lane: str) -> tuple[Limiter, ...]:
-        """The limits that tasks of a shard are under in a lane.
+        """Return the limiters that apply to the shard's tasks in the lane.
 
-        Callbacks are under none of their tenant: a receiver that hangs would stop its work.
+        Callbacks are exempt from their tenant's limit; otherwise a receiver that hangs would block the tenant's tasks.
         """
         under = lane, shard.handler, shard.tenant, shard.concurrency_key
         found = self._of.get(under)
@@ -74,11 +83,11 @@ class Limiters:
         return found
 
     def timed(self, shard: Shard, lane: str) -> bool:
-        """Whether one of these limits counts when a call begins."""
+        """Return whether a rate or an adaptive limit applies to the shard, so that the start time of a call matters."""
         return any(limiter.rates or limiter.learner is not None for limiter in self.of(shard, lane))
 
     def take(self, ref: Ref, now_us: int) -> None:
-        """The call of an attempt starts."""
+        """Count the attempt's call against its limits as it starts."""
         reservation = self._reservations[ref]
         for limiter in self.of(reservation.shard, reservation.lane):
             limiter.sit(reservation)
@@ -87,7 +96,10 @@ class Limiters:
                 self.usage.paid[limiter.name] = None
 
     def delay(self, ref: Ref, begins_us: int | None) -> None:
-        """The call of an attempt waits for a worker (None), or begins at last: rates count it from then."""
+        """Record that a call waits for a worker (`begins_us` is None) or starts at `begins_us`.
+
+        Rates count the call from its real start, and set its cost aside until then.
+        """
         reservation = self._reservations.get(ref)
         if reservation is None:
             return
@@ -102,7 +114,7 @@ class Limiters:
             self._release(reservation, begins_us)
 
     def leave(self, reservation: Reservation, now_us: int | None) -> None:
-        """An attempt of a call left; `now_us` None: it never began."""
+        """Release one attempt of a call. Pass `now_us=None` if it never started."""
         if reservation.delayed and not reservation.left:
             self._release(reservation, None)
         for limiter in self.of(reservation.shard, reservation.lane):
@@ -113,14 +125,14 @@ class Limiters:
                 self.stirred[limiter.name] = None
 
     def stand(self, reservation: Reservation, *, aside: bool) -> None:
-        """A call awaits other tasks, or does no longer."""
+        """Stop counting a call while it awaits other tasks (`aside`), or count it again."""
         for limiter in self.of(reservation.shard, reservation.lane):
             limiter.stand(reservation, aside=aside)
             if aside and limiter.queue and limiter.returns:
                 self.stirred[limiter.name] = None
 
     def told(self, ref: Ref, wait_us: int | None, now_us: int) -> None:
-        """The call of an attempt ended well (None), or was refused and asked to wait so long."""
+        """Report to the adaptive limits that a call succeeded (`wait_us` is None) or was refused with that wait."""
         reservation = self._reservations.get(ref)
         if reservation is None or (wait_us is None and ref != reservation.refs[0]):
             return
@@ -135,7 +147,7 @@ class Limiters:
                 self.stirred[limiter.name] = None
 
     def recount(self) -> None:
-        """Count anew from who sits."""
+        """Rebuild all call and resource counts from the reservations."""
         for limiter in self.limiters.values():
             limiter.running, limiter.used, limiter.reservations = 0, {}, {}
             for rate in limiter.rates.values():
@@ -147,7 +159,7 @@ class Limiters:
                     _hold(limiter, reservation, 1)
 
     def views(self, now_us: int) -> list[LimitView]:
-        """All limits by name, and each one at work under a limit for all of a kind."""
+        """Return a view of each defined limit and of each active instance of a wildcard limit, sorted by name."""
         names = {
             *self._set,
             *self._own,
@@ -156,9 +168,9 @@ class Limiters:
         return [self._view(name, now_us) for name in sorted(names)]
 
     def inherit(self, old: "Limiters") -> None:
-        """Go on with what another one has learned and taken of rates; the rest is counted from who sits."""
+        """Take over the rate usage and learned limits of a previous executor. `recount` rebuilds the rest."""
         self.usage.inherit(old.usage, self._per_us)
-        # The limits of handlers are not known yet.
+        # Handler limits are not registered yet, so keep the old limiters until they are.
         self._former = {name: limiter for name, limiter in old.limiters.items() if limiter.reservations}
         for name, limiter in old.limiters.items():
             own = self._limiter(name)
@@ -166,7 +178,7 @@ class Limiters:
                 own.learner.inherit(limiter.learner)
 
     def _release(self, reservation: Reservation, now_us: int | None) -> None:
-        """What was held for a delayed call is taken now, or (None) free."""
+        """Charge the cost set aside for a delayed call or, if `now_us` is None, free it."""
         reservation.delayed = False
         for limiter in self.of(reservation.shard, reservation.lane):
             _hold(limiter, reservation, -1)
@@ -216,7 +228,7 @@ class Limiters:
         return limiter
 
     def _changed(self) -> None:
-        """Other limits hold: all that was counted is counted by these."""
+        """Apply changed limit definitions and recount the running calls against them."""
         self._of.clear()
         for name in [name for name in self.limiters if self._limit(name) is None]:
             del self.limiters[name]
@@ -228,7 +240,7 @@ class Limiters:
         self.stirred.update(dict.fromkeys(self.limiters))
 
     def _prune(self) -> None:
-        """Limits of which nothing is taken and for which nobody waits come back when they are needed."""
+        """Drop the limiters that have no usage and no waiters. They are recreated on demand."""
         self._of.clear()
         for name, limiter in list(self.limiters.items()):
             idle = not limiter.reservations and not limiter.queue and limiter.learner is None
@@ -237,7 +249,7 @@ class Limiters:
 
 
 def _take_over(limiter: Limiter, former: Limiter) -> None:
-    """A bucket knows more than is kept of it: how much each call that runs may give back."""
+    """Reuse unchanged token buckets: their stored form omits how much each running call may give back."""
     for unit, rate in former.limit.rates.items():
         if rate.burst is not None and limiter.limit.rates.get(unit) == rate:
             former.rates[unit].held = limiter.rates[unit].held

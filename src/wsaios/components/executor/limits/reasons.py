@@ -1,4 +1,4 @@
-"""What of a limit a task waits for, in words."""
+"""Messages that explain why a limit blocks a task."""
 
 from wsaios.components.executor.limits.limiter import Limiter, cost_of
 from wsaios.components.executor.limits.token_bucket import TokenBucket
@@ -8,7 +8,7 @@ from wsaios.kernel.views import about
 
 
 def words(limiter: Limiter, options: Effective, now_us: int) -> str:
-    """Why a task with these options cannot start under a limit now; "": nothing of it is lacking."""
+    """Describe why the limit blocks a task with these options now; return "" if it does not."""
     if limiter.learner is not None and limiter.learner.closed_us > now_us:
         wait_s = (limiter.learner.closed_us - now_us) / MILLION
         return f"limit {limiter.name!r} is closed for {about(wait_s)} more: the service asked to wait"
@@ -17,12 +17,12 @@ def words(limiter: Limiter, options: Effective, now_us: int) -> str:
 
 
 def behind(limiter: Limiter, lack: str) -> str:
-    """That a better task goes first under a limit, and what that one lacks."""
-    return f"a better one goes first under limit {limiter.name!r}{lack and f', and waits itself: {lack}'}"
+    """Describe a wait behind an earlier task; `lack` is what that task itself waits for."""
+    return f"another task goes first under limit {limiter.name!r}{lack and f', and is itself waiting: {lack}'}"
 
 
 def too_much(limiter: Limiter, options: Effective, unit: str) -> str:
-    """That a task asks for more of a unit than there is at all."""
+    """Describe a task that needs more of a unit than the limit's total capacity."""
     capacity = limiter.capacity(unit)
     most = limiter.rates[unit].limit if capacity is None else capacity
     asked = dict(options.resources)[unit] if capacity is not None else cost_of(options, unit)
@@ -33,10 +33,10 @@ def _lack(limiter: Limiter, options: Effective, unit: str, now_us: int) -> str:
     capacity = limiter.capacity(unit)
     if unit == TASKS:
         learned = limiter.learner is not None and limiter.most == limiter.learner.allowed
-        return f"lets {limiter.most} run at a time{' (as it has learned)' if learned else ''}, and {limiter.running} do"
+        return f"allows {limiter.most} at a time{' (learned)' if learned else ''}, with {limiter.running} running"
     if capacity is not None:
         free, asked = capacity - limiter.used.get(unit, 0), dict(options.resources)[unit]
-        return f"has {shown(free)} of {shown(capacity)} {unit} left, and it asks for {shown(asked)}"
+        return f"has {shown(free)} of {shown(capacity)} {unit} left, and the task needs {shown(asked)}"
     rate = limiter.rates[unit]
     when_us = rate.when_us(max(1, cost_of(options, unit)), now_us)
     wait = "" if when_us is None else f"; enough is free in {about((when_us - now_us) / MILLION)}"
@@ -47,4 +47,4 @@ def _lack(limiter: Limiter, options: Effective, unit: str, now_us: int) -> str:
         left = shown(rate.room(now_us) // 1000 * 1000)
         return f"has {left} of {shown(rate.limit)} {unit} in its bucket, which {gains}{wait}"
     used = shown(rate.limit - rate.held - rate.room(now_us))
-    return f"lets {shown(rate.limit)} {unit} start in {rate.per_us / MILLION:g} s, and {used} did{wait}"
+    return f"allows {shown(rate.limit)} {unit} per {rate.per_us / MILLION:g} s, with {used} used{wait}"

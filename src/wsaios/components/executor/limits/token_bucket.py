@@ -1,4 +1,4 @@
-"""How much may start: a token bucket, which fills evenly and holds no more than a burst."""
+"""A token bucket rate counter, which refills evenly up to its burst size."""
 
 from bisect import bisect_right
 from operator import itemgetter
@@ -10,24 +10,25 @@ _LAYERS: Final = 4096
 
 
 class TokenBucket:
-    """Gains `amount` in every `per_us`, up to `limit`; it is full at first. Its verbs are those of `Sliding`.
+    """A bucket that starts full and gains `amount` per `per_us`, up to `limit`. Same interface as `SlidingWindow`.
 
-    In any time t at most limit + amount × t / per_us is taken and kept. Source: Turner, "New directions in
+    In any time t, at most limit + amount × t / per_us is taken and not refunded. Source: Turner, "New directions in
     communications" (1986); RFC 2697.
 
-    What is missing lies in layers, one for each taking, and time takes off the newest first. So the layers up to a
-    taking are the least that was missing ever since: as much as the bucket would have held, had it not been taken.
+    To make refunds exact, the deficit is a stack of layers, one per `take`, and refilling removes the newest first. The
+    layers up to a `take` thus sum to the smallest deficit since then, which is the most that the bucket would have
+    gained without that `take`.
     """
 
     __slots__ = ("_at_us", "_layers", "_missing", "amount", "held", "limit", "per_us")
 
     def __init__(self, limit: int, amount: int, per_us: int, used: Used | None = None) -> None:
-        """`used` is what was taken before, perhaps of a far higher rate: no more than one `per_us` is owed for it."""
+        """Start from the earlier usage `used`. It may come from a far higher rate, so cap the debt at one period."""
         self.limit = limit
         self.amount = amount
         self.per_us = per_us
         self.held = 0
-        # As they were at the last taking, and times per_us: each µs takes a whole number off.
+        # Layers and deficit are as of the last take, multiplied by per_us so that each µs refills an integer.
         self._layers: list[tuple[int, int]] = []
         self._at_us = self._missing = 0
         for at_us, taken in sorted(used or ()):
@@ -35,11 +36,11 @@ class TokenBucket:
                 self.take(min(taken, self.room(at_us) + amount), at_us)
 
     def room(self, now_us: int) -> int:
-        """How much may be taken now; below 0 when more was used than had been asked for."""
+        """Return how much may be taken now; negative if calls used more than they requested."""
         return self.limit - self.held - _up(self._missing_at(now_us), self.per_us)
 
     def take(self, amount: int, now_us: int) -> int:
-        """Take it; returns when that was, for `give_back`."""
+        """Take `amount`, and return the time to pass to `give_back`."""
         self._take_off(self._missing - self._missing_at(now_us), now_us)
         layers = self._layers
         layers.append((now_us, amount * self.per_us))
@@ -50,24 +51,27 @@ class TokenBucket:
         return now_us
 
     def give_back(self, amount: int, taken_us: int) -> None:
-        """Some of what was taken was not used: the bucket is as if that had never been taken."""
+        """Refund an unused amount, leaving the bucket as if it had never been taken."""
         self._take_off(amount * self.per_us, taken_us)
 
     def when_us(self, amount: int, now_us: int) -> int | None:
-        """From when on `amount` may be taken, if nothing else is; None: time alone does not bring so much."""
+        """Return when `amount` is available if nothing else is taken, or None if waiting alone is not enough."""
         return None if amount > self.limit - self.held else self.through_us(amount, now_us)
 
     def through_us(self, amount: int, now_us: int) -> int:
-        """When all of `amount` has been taken, piece by piece as soon as there is room."""
+        """Return when all of `amount` will have been taken, if each part is taken as soon as there is room."""
         lacking = self._missing_at(now_us) + (amount + self.held - self.limit) * self.per_us
         return now_us + _up(max(0, lacking), self.amount)
 
     def leaves_us(self, now_us: int) -> int:
-        """When what is taken now has been made up for, at the latest."""
+        """Return the latest time by which an amount taken now has been refilled."""
         return now_us + _up(self.limit * self.per_us, self.amount)
 
     def used(self) -> Used:
-        """What is missing, to be kept. Cells are kept for `per_us`: an empty one lasts until the bucket is full."""
+        """Return the deficit in the form that the ledger stores.
+
+        Stored cells expire after `per_us`, so an extra empty cell keeps the record until the bucket is full.
+        """
         if not self._missing:
             return []
         last_us = self._at_us + _up(self._missing, self.amount) - self.per_us
@@ -75,18 +79,18 @@ class TokenBucket:
         return [*cells, (last_us, 0)] if last_us > self._at_us else cells
 
     def leave(self, now_us: int) -> None:
-        """Forget what was taken, if the bucket is full again."""
+        """Drop the layers if the bucket is full again."""
         if not self._missing_at(now_us):
             self._missing, self._layers = 0, []
 
     def _missing_at(self, now_us: int) -> int:
         if now_us < self._at_us:
-            # A cell of a window bears the time of its end.
+            # Usage inherited from a sliding window is dated at the end of its cell, which may be in the future.
             self._at_us, self._layers = now_us, [(now_us, self._missing)]
         return max(0, self._missing - (now_us - self._at_us) * self.amount)
 
     def _take_off(self, wanted: int, upto_us: int) -> None:
-        """Of the layers up to this time, the newest first."""
+        """Remove `wanted` from the layers taken up to `upto_us`, newest first."""
         layers = self._layers
         first = end = bisect_right(layers, upto_us, key=itemgetter(0))
         found = 0

@@ -1,4 +1,4 @@
-"""What was taken of rates, as the ledger keeps it: whoever owns it next takes no more in the same time."""
+"""Storage of rate usage in the ledger, so that rate limits still hold after a restart or failover."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from heapq import heappop, heappush
@@ -9,14 +9,16 @@ from wsaios.components.executor.limits.sliding_window import SlidingWindow, Used
 from wsaios.components.executor.limits.token_bucket import TokenBucket
 
 USED: Final = "limit_used"
-"""Facts by limit and unit: how long the time is, µs, and the cells."""
+"""The component name of the stored facts. Each has the key "<limit> <unit>" and the value (period in µs, cells)."""
 Window = tuple[int, Used]
 
 
 class Usage:
-    """Written with the commit that holds the starts; what is over is removed with a later one.
+    """Writes rate usage in the commit that starts the calls, and deletes expired usage in a later commit.
 
-    `paid` are the limits of which something was taken since the last commit, `stored` what nobody has asked for yet.
+    Attributes:
+        paid: The names of the limits whose rate usage changed since the last commit.
+        stored: Usage from the ledger that no limiter has claimed yet.
     """
 
     def __init__(self, limiters: Mapping[str, Limiter]) -> None:
@@ -28,20 +30,21 @@ class Usage:
 
     @property
     def any(self) -> bool:
-        """Whether there is something to write or to forget."""
+        """Whether there is usage to write or to expire."""
         return bool(self.paid or self._inherited or self._ends)
 
     def load(self, facts: Iterable[tuple[str, str, Any]]) -> None:
-        """Take over what the ledger knows; before the first task is looked at."""
+        """Load the stored usage. Call this before the first task is dispatched."""
         for component, key, value in facts:
             if component == USED:
                 per_us, cells = value
                 self._store(key, per_us, [(end, amount) for end, amount in cells])
 
     def inherit(self, old: "Usage", per_us: Callable[[str, str], int | None]) -> None:
-        """Go on with what another one has counted, whatever became of its last commits: the next one writes it.
+        """Take over a previous executor's usage and rewrite it in the next commit, in case its last commits failed.
 
-        `per_us` is how long the time of a rate is (None: not known): what was counted over another is not what holds.
+        `per_us` returns the current period of a rate by limit and unit, or None if unknown. Usage that was counted over
+        a different period is dropped.
         """
         for key, window in old.windows():
             name, _, unit = key.rpartition(" ")
@@ -50,19 +53,19 @@ class Usage:
         self._inherited = dict.fromkeys(self.stored)
 
     def windows(self) -> Iterator[tuple[str, Window]]:
-        """All that is known to have been taken, by limit and unit."""
+        """Yield all known usage with its key."""
         yield from self.stored.items()
         for name, limiter in self._limiters.items():
             for unit, rate in limiter.rates.items():
                 yield f"{name} {unit}", (rate.per_us, rate.used())
 
     def take(self, key: str) -> Used | None:
-        """What was taken of a rate before; from now on the rate counts it."""
+        """Remove and return the stored usage of a rate, whose counter tracks it from now on."""
         stored = self.stored.pop(key, None)
         return None if stored is None else stored[1]
 
     def kept(self, now_us: int) -> list[tuple[str, str, Any]]:
-        """What the next commit writes."""
+        """Return the facts for the next commit: changed usage, and None for expired usage."""
         facts: dict[str, Any] = {key: self._window(key, now_us) for key in self._inherited}
         self._inherited.clear()
         for name in self.paid:
@@ -95,10 +98,10 @@ class Usage:
         return self.stored.get(key) if rate is None else _written(rate, now_us)
 
     def _empty(self, key: str, now_us: int) -> bool:
-        """Whether nothing of a rate is in its time any more; else it is looked at again when that is over."""
+        """Return whether all usage of a rate has expired; if not, schedule another check for when it does."""
         rate = self._rate(key)
         if rate is not None:
-            # Nobody else may ever ask: then it would keep its limit in memory.
+            # If the rate is never used again, its old usage would keep the limiter in memory.
             rate.leave(now_us)
         window = self._window(key, now_us)
         if window is None or (empty_us := _empty_us(*window)) <= now_us:
@@ -108,7 +111,7 @@ class Usage:
 
 
 def _written(rate: SlidingWindow | TokenBucket, now_us: int) -> Window:
-    """A delayed call may begin before the next commit: to a successor it has."""
+    """Return a rate's stored form. Delayed calls count as started, since they may start before the next commit."""
     return rate.per_us, [*rate.used(), (now_us, rate.held)] if rate.held else rate.used()
 
 

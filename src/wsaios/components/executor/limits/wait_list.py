@@ -1,4 +1,4 @@
-"""The windows that are parked for each limit, in order, so that what becomes free looks at the first few alone."""
+"""Sorted lists of the windows parked for each limit, so that freed capacity is offered only to the first few."""
 
 from bisect import bisect_left, insort
 from collections.abc import Callable, Iterator, Mapping
@@ -12,13 +12,16 @@ from wsaios.kernel.task import Effective, Task
 
 LIMIT: Final = "limit"
 Place = tuple[tuple[int, int], int]
-"""(key, id) of the first task of a shard, and the shard."""
+"""The position of a shard's first task, and the shard id."""
 Had = Callable[[str], Callable[[str], float]]
-"""Of a lane, what a tenant has had of it."""
+"""Maps a lane to a function that returns a tenant's fair-share counter in it."""
 
 
 class WaitGroup(NamedTuple):
-    """Windows of which none passes another under a limit; `needs` None: their first tasks are not in memory."""
+    """The key of a group of windows with similar needs, which never overtake each other under a limit.
+
+    `needs` is None if their first tasks are not in memory.
+    """
 
     lane: str
     grade: int
@@ -27,9 +30,11 @@ class WaitGroup(NamedTuple):
 
 
 class WaitList:
-    """A window is filed by its first task, and anew when somebody says that this may be another one.
+    """Indexes the parked windows of each limit by their first task, and reindexes one after `changed`.
 
-    `at` is the limit that each shard is parked for; `had` None: tenants do not share.
+    Attributes:
+        at: The limiter that each shard is parked for.
+        served: Looks up the tenants' fair-share counters; None without fair sharing.
     """
 
     def __init__(
@@ -45,14 +50,14 @@ class WaitList:
         self._stale: dict[Limiter, dict[int, None]] = {}
 
     def add(self, limiter: Limiter, number: int) -> None:
-        """A shard in the queue of a limit is parked for it."""
+        """Record that a shard in the limiter's queue is parked for it."""
         self.remove(number)
         self.at[number] = limiter
         limiter.loose.pop(number, None)
         self.changed(number)
 
     def remove(self, number: int) -> None:
-        """A shard is parked no longer; it keeps its place in the queue of that limit."""
+        """Record that a shard is no longer parked. It stays in the limiter's queue."""
         limiter = self.at.pop(number, None)
         if limiter is None:
             return
@@ -65,23 +70,23 @@ class WaitList:
             limiter.loose[number] = None
 
     def changed(self, number: int) -> None:
-        """Another task may be the first of a shard that is parked."""
+        """Mark a parked shard for reindexing because its first task may have changed."""
         self._stale.setdefault(self.at[number], {})[number] = None
 
     def share(self, had: Had | None) -> None:
-        """Tenants take turns from now on, or do not."""
+        """Turn fair sharing on with these counters, or off with None."""
         self.had = had
         for number in self.at:
             self.changed(number)
 
     def lines(self, limiter: Limiter) -> Iterator[Iterator[ShardWindow]]:
-        """For each sort the windows that are parked for a limit, as their lane would choose among them."""
+        """Return one iterator per wait group over the windows parked for the limiter, in their lane's start order."""
         for number in self._stale.pop(limiter, ()):
             self._file(limiter, number)
         return (self._line(sort.lane, tenants) for sort, tenants in self._lines.get(limiter, {}).items())
 
     def tidy(self, limiter: Limiter) -> None:
-        """Those that were woken for a limit, and have nothing left to start, leave its queue."""
+        """Remove woken shards that have nothing left to start from the limiter's queue."""
         for number in list(limiter.loose):
             window = self._windows.get(number)
             if window is None or window.place() is None:
@@ -108,7 +113,7 @@ class WaitList:
             return
         shard, head, needs = window.shard, window.head(), None
         if head is None:
-            # Nobody says when it is loaded.
+            # Nothing reports when the first task is loaded, so reindex the shard next time too.
             self.changed(number)
         else:
             options = self._options(head, shard.handler)
@@ -138,7 +143,7 @@ class WaitList:
             del self._lines[limiter]
 
     def _forget(self, limiter: Limiter, number: int) -> None:
-        """A shard has nothing to start: it waits for no limit, and what comes into it must be looked at."""
+        """Remove an empty shard from all limit queues and unpark it, so that its next task is examined."""
         window = self._windows.get(number)
         others = () if window is None else self._limiters.of(window.shard, window.lane)
         for each in (limiter, self.at.get(number, limiter), *others):
@@ -149,5 +154,5 @@ class WaitList:
 
 
 def _about(amount: int) -> int:
-    """The same for amounts that are within a fifth of each other at most, so that there are few sorts."""
+    """Return a logarithmic bucket number, to keep groups few. Amounts in one bucket differ by at most a fifth."""
     return int(4 * log2(amount))

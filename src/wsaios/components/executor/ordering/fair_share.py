@@ -1,4 +1,4 @@
-"""What each tenant has had of a lane, counted in weighted slot time: the tenant with the least goes first."""
+"""Weighted fair sharing of a lane: the tenant that has used the least slot time goes first."""
 
 from collections.abc import Callable, Mapping
 from heapq import heappop, heappush, heapreplace
@@ -9,18 +9,20 @@ _SLACK: Final = 64
 
 
 def passes(place: Place, had: float, above: Place, above_had: float) -> bool:
-    """Whether the first of a class of work starts before that of a class above it.
+    """Return whether the head of a lower priority class starts before the head of a higher one.
 
-    A better place does, but not when the tenant above has had less.
+    It does if its position is smaller, unless the higher class's tenant has a smaller fair-share counter. `place` and
+    `served` describe the lower class, `above` and `above_served` the higher.
     """
     return place < above and had <= above_had
 
 
 class TenantShares:
-    """A virtual counter for each tenant: slot time in µs, divided by the tenant's weight (1 unless given).
+    """One virtual counter per tenant: its slot time in µs, divided by its weight (1 by default).
 
-    A tenant that comes back is lifted to where those who waited are, so that idleness is no credit. Source: Sheng et
-    al., "Fairness in Serving Large Language Models" (OSDI 2024); start-time fair queueing lifts in the same way.
+    A tenant that returns from idleness is raised to the level of the active tenants, so idle time earns no credit.
+    Source: Sheng et al., "Fairness in Serving Large Language Models" (OSDI 2024); start-time fair queueing does the
+    same.
     """
 
     def __init__(self, weights: Mapping[str, float]) -> None:
@@ -29,59 +31,59 @@ class TenantShares:
         self._reached = 0.0
 
     def counter(self, tenant: str) -> float:
-        """What the tenant has had, per weight."""
+        """Return the tenant's slot time divided by its weight."""
         return self._counters.get(tenant, 0.0)
 
     def come(self, tenant: str) -> float:
-        """The tenant waits for something again; its counter from now on."""
+        """Raise the counter of a tenant that has work again to the current level, and return it."""
         counter = self._counters[tenant] = max(self._counters.get(tenant, 0.0), self._reached)
         return counter
 
     def reach(self, tenant: str) -> None:
-        """The tenant is served next: nobody who comes back is behind it."""
+        """Record that the tenant is served next, so that no returning tenant starts with a smaller counter."""
         self._reached = max(self._reached, self._counters.get(tenant, 0.0))
 
     def charge(self, tenant: str, us: float) -> float:
-        """It has had so much slot time, or less than it was charged before (`us` < 0); its counter from now on."""
+        """Charge the tenant `us` of slot time (a refund if negative), and return its new counter."""
         counter = self._counters[tenant] = self.after(tenant, us)
         return counter
 
     def after(self, tenant: str, us: float) -> float:
-        """What its counter will be when it has had so much more slot time."""
+        """Return what the tenant's counter would be after `us` more slot time."""
         return self._counters.get(tenant, 0.0) + us / self._weights.get(tenant, 1.0)
 
     def room(self, tenant: str, other: float, us: float) -> int:
-        """How many works of `us` the tenant is due until it has had more than `other`; at least one."""
+        """Return how many calls of length `us` the tenant may start until its counter exceeds `other`; at least 1."""
         return 1 + max(0, int(self.behind(tenant, other) / max(us, 1.0)))
 
     def behind(self, tenant: str, other: float) -> float:
-        """How much slot time the tenant is due until it has had as much."""
+        """Return the µs of slot time that the tenant may use until its counter reaches `other`."""
         return (other - self._counters.get(tenant, 0.0)) * self._weights.get(tenant, 1.0)
 
 
 class TenantQueue:
-    """Whose turn it is among the tenants that wait: the one with the smallest counter; of equal ones by name."""
+    """A priority queue of the tenants that have work, ordered by counter and then by name."""
 
     def __init__(self, shares: TenantShares, waits: Callable[[str], bool]) -> None:
-        """`waits` says whether a tenant has something that may start."""
+        """Start empty. `waits` returns whether a tenant has a task that may start."""
         self._shares = shares
         self._waits = waits
         self._heap: list[tuple[float, str]] = []
         self._inside: dict[str, float] = {}
 
     def come(self, tenant: str) -> None:
-        """A tenant may have something to start."""
+        """Add a tenant that may have a task to start."""
         if tenant not in self._inside:
             self._enter(tenant, self._shares.come(tenant))
 
     def changed(self, tenant: str) -> None:
-        """Its counter is another one: a larger one is found when its turn comes, a smaller one must be said."""
+        """Reorder a tenant whose counter decreased. An increase needs no call: `first` detects it."""
         counter = self._shares.counter(tenant)
         if self._inside.get(tenant, counter) > counter:
             self._enter(tenant, counter)
 
     def first(self) -> str | None:
-        """The tenant whose turn it is; None: nobody waits."""
+        """Return the tenant to serve next, or None if no tenant has work."""
         heap = self._heap
         while heap:
             counter, tenant = heap[0]
@@ -98,7 +100,7 @@ class TenantQueue:
         return None
 
     def second(self) -> float | None:
-        """A counter that nobody but the first is below; None: there is no other."""
+        """Return a lower bound on the counters of all tenants but the first, or None if there are no others."""
         heap = self._heap
         rest = [heap[place][0] for place in (1, 2) if place < len(heap)]
         return min(rest, default=None)

@@ -1,4 +1,4 @@
-"""The heads of the shards of one lane, the best in front."""
+"""A heap that orders the shards of one lane by their first task."""
 
 from collections.abc import Iterator, Mapping
 from heapq import heapify, heappop, heappush, heapreplace
@@ -9,11 +9,14 @@ from wsaios.components.executor.ordering.window import ShardWindow
 _SLACK: Final = 64
 
 Head = tuple[int, int, int]
-"""The best task of one shard as (key, id, shard): smaller (key, id) first."""
+"""The first task of a shard as (sort key, task id, shard id). Smaller tuples start first."""
 
 
 class Heads:
-    """A heap with one living entry for each window that may start something; parked windows are not in it."""
+    """A heap with one valid entry for each unparked window that may have a task to start.
+
+    An entry is valid if it equals its window's `queued`. Stale entries are removed lazily.
+    """
 
     def __init__(self, windows: Mapping[int, ShardWindow], lane: str) -> None:
         self._windows = windows
@@ -21,7 +24,7 @@ class Heads:
         self._heap: list[Head] = []
 
     def push(self, window: ShardWindow) -> None:
-        """Say that the head of the window may have become better, or that it is no longer parked."""
+        """Queue a window that was unparked or whose head may have moved forward."""
         place = window.place()
         if place is None or (window.queued is not None and window.queued <= place):
             return
@@ -31,7 +34,7 @@ class Heads:
             self._shrink()
 
     def best(self) -> Head | None:
-        """The smallest head; entries that are no longer true are put right on the way."""
+        """Return the smallest head, or None. Stale entries on top of the heap are updated or dropped."""
         heap, windows = self._heap, self._windows
         while heap:
             head = heap[0]
@@ -52,19 +55,19 @@ class Heads:
         return None
 
     def after_best(self) -> tuple[int, int] | None:
-        """A (key, id) that no head but the best comes before; None: there is no other head."""
+        """Return a lower bound on the positions of all heads but the smallest, or None if there are no others."""
         heap = self._heap
         while len(heap) > 1:
-            second = heap[1] if len(heap) == 2 or heap[1] < heap[2] else heap[2]  # noqa: PLR2004  # the children of the root
+            second = heap[1] if len(heap) == 2 or heap[1] < heap[2] else heap[2]  # noqa: PLR2004  # root's children
             if second != heap[0]:
                 return second[0], second[1]
-            # A head that became worse and then better again stands there twice.
+            # A head that moved back and then forward again has two equal entries.
             heappop(heap)
         return None
 
     def __iter__(self) -> Iterator[Head]:
-        """Every head that may start, each once, in no order."""
-        # A head that grew worse may meet an older entry of its own.
+        """Iterate over the heads that may start, once each and in no particular order."""
+        # A head that moved back may duplicate one of its own older entries.
         for head in set(self._heap):
             window = self._windows.get(head[2])
             if window is None or window.parked or window.lane != self._lane:
@@ -73,11 +76,11 @@ class Heads:
                 yield head
 
     def __len__(self) -> int:
-        """How many entries there are, those that are no longer true included."""
+        """Return the number of entries, including stale ones."""
         return len(self._heap)
 
     def _shrink(self) -> None:
-        """A head that better ones pass again and again leaves an entry for each of them; keep one of each window."""
+        """Drop all stale entries. A window leaves one behind each time its head moves forward."""
         windows, living = self._windows, {}
         for head in self._heap:
             window = windows.get(head[2])

@@ -1,4 +1,4 @@
-"""Everything that may start in one lane, best first: classes with slots of their own, tenants in turn, then place."""
+"""The start order within one lane, by reserved slots, tenant fair share and position."""
 
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
@@ -11,7 +11,7 @@ from wsaios.kernel.limit import MANY
 
 
 class ClassQueue:
-    """The windows of one class of work in a lane, tenant by tenant where they share, else all together."""
+    """The windows of one priority class in a lane: one heap per tenant with fair sharing, otherwise a single heap."""
 
     def __init__(self, windows: Mapping[int, ShardWindow], lane: str, shares: TenantShares | None) -> None:
         self._windows = windows
@@ -23,7 +23,7 @@ class ClassQueue:
         self._chosen = ""
 
     def push(self, window: ShardWindow) -> None:
-        """Say that the head of the window may have become better, or that it is no longer parked."""
+        """Queue a window that was unparked or whose head may have moved forward."""
         if self._turns is None:
             self.all.push(window)
             return
@@ -36,7 +36,7 @@ class ClassQueue:
             self._turns.come(tenant)
 
     def best(self) -> Head | None:
-        """The head that starts next; None: there is none."""
+        """Return the head that starts next, or None."""
         if self._turns is None:
             return self.all.best()
         tenant = self._turns.first()
@@ -46,7 +46,7 @@ class ClassQueue:
         return self._heads[tenant].best()
 
     def span(self, us: Callable[[], float]) -> Span:
-        """How far the window just found is the best one; `us` is how long one of its tasks is expected to take."""
+        """Return how far the window found by `best` stays first. `us` returns a task's expected run time."""
         if self._turns is None or self._shares is None:
             return Span(self.all.after_best(), None)
         other = self._turns.second()
@@ -54,20 +54,20 @@ class ClassQueue:
 
     @property
     def had(self) -> float:
-        """What the tenant of the head just found has had; 0 where that does not matter."""
+        """The fair-share counter of the tenant found by `best`; 0 without fair sharing."""
         return 0.0 if self._shares is None else self._shares.counter(self._chosen)
 
     def due(self, other: float, us: Callable[[], float]) -> int:
-        """How many tasks of `us` that tenant may have until it has had more than `other`."""
+        """Return how many tasks the tenant found by `best` may start until its counter exceeds `other`."""
         return MANY if self._shares is None else self._shares.room(self._chosen, other, us())
 
     def changed(self, tenant: str) -> None:
-        """What a tenant has had is another amount now."""
+        """Reorder a tenant whose counter decreased."""
         if self._turns is not None:
             self._turns.changed(tenant)
 
     def heads(self) -> Iterator[Heads]:
-        """All its heaps."""
+        """Yield all heaps of this class."""
         yield from self._heads.values()
         yield self.all
 
@@ -84,10 +84,15 @@ class ClassQueue:
 
 
 class LaneQueue:
-    """The groups of one lane. `sole`: there is one, and tenants do not matter: its heads are all there is to choose."""
+    """The queue of ready windows in one lane, with one `ClassQueue` per priority class.
+
+    Attributes:
+        shares: The tenants' counters; None without fair sharing.
+        sole: The only heap, if there is one class and no fair sharing. Callers use it as a fast path.
+    """
 
     def __init__(self, windows: Mapping[int, ShardWindow], lane: str, shares: TenantShares | None) -> None:
-        """`shares` None: tenants do not matter."""
+        """Start empty. Pass `shares=None` to turn fair sharing off."""
         self._new = partial(ClassQueue, windows, lane, shares)
         self._groups: dict[int, ClassQueue] = {}
         self.shares = shares
@@ -96,7 +101,7 @@ class LaneQueue:
         self._place: Place = (0, 0)
 
     def push(self, window: ShardWindow) -> None:
-        """Say that the head of the window may have become better, or that it is no longer parked."""
+        """Queue a window that was unparked or whose head may have moved forward."""
         grade = window.shard.grade
         group = self._groups.get(grade)
         if group is None:
@@ -105,9 +110,12 @@ class LaneQueue:
         group.push(window)
 
     def best(self, room: Callable[[int], int] | None = None) -> Head | None:
-        """The head that starts next; `room` says how many slots a class may take now (None: all it likes)."""
+        """Return the head that starts next, or None.
+
+        `room` returns how many slots a priority class may take now; None means no restriction.
+        """
         found, least = None, 0.0
-        # From the highest class on.
+        # Highest class first.
         for grade in sorted(self._groups, reverse=True):
             group = self._groups[grade]
             if room is not None and room(grade) <= 0:
@@ -118,14 +126,17 @@ class LaneQueue:
         return found
 
     def others(self) -> Iterator[int]:
-        """The shards that stand for the other classes where tenants take turns: of each class one is compared."""
+        """With fair sharing, yield the shard of each other class that `best` compared its choice with.
+
+        If such a shard cannot start, it may hide a more urgent one behind it.
+        """
         for grade, group in self._groups.items() if self.shares is not None else ():
             head = group.best() if grade != self._at else None
             if head is not None:
                 yield head[2]
 
     def span(self, us: Callable[[], float], room: Callable[[int], int] | None = None) -> Span:
-        """How far the window just found is the best one."""
+        """Return how far the window found by `best` stays first. `us` returns a task's expected run time."""
         until, most = self._groups[self._at].span(us)
         for grade, group in self._groups.items():
             if grade == self._at or (room is not None and room(grade) <= 0):
@@ -137,7 +148,7 @@ class LaneQueue:
             if not passed:
                 until = other[:2] if until is None else min(until, other[:2])
             if self.shares is not None and (passed or grade > self._at):
-                # It goes first as soon as it has had less.
+                # The other class takes over as soon as its tenant has the smaller counter.
                 due = self._groups[self._at].due(group.had, us)
                 most = due if most is None else min(most, due)
         if room is not None:
@@ -145,7 +156,7 @@ class LaneQueue:
         return Span(until, most)
 
     def charge(self, tenant: str, us: float) -> None:
-        """A tenant has had so much slot time here, or less than it was charged before."""
+        """Charge a tenant `us` of slot time in this lane; a negative amount is a refund."""
         if self.shares is not None:
             self.shares.charge(tenant, us)
             if us < 0:
@@ -153,12 +164,12 @@ class LaneQueue:
                     group.changed(tenant)
 
     def above(self, least: int) -> Iterator[Head]:
-        """The heads of the classes above this one, in no order."""
+        """Yield the heads of all priority classes above `least`, in no particular order."""
         for grade, group in self._groups.items():
             if grade > least:
                 for heads in group.heads():
                     yield from heads
 
     def __len__(self) -> int:
-        """How many entries there are, those that are no longer true included."""
+        """Return the number of entries, including stale ones."""
         return len(self.sole) if self.sole is not None else sum(map(len, self._groups.values()))

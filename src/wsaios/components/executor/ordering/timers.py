@@ -1,4 +1,4 @@
-"""Tasks that wait for a time: the nearest ones in memory, the others in the ledger."""
+"""Timers for tasks. The earliest are in memory; the rest stay in the ledger."""
 
 from collections.abc import Callable, Iterable, Iterator
 from heapq import heapify, heappop, heappush, nsmallest
@@ -13,10 +13,22 @@ _FIRST: Final = (-(1 << 63), 0)
 
 
 class TimerWindow:
-    """The nearest tasks by one of their times; `time_of` gives it, or None once the task no longer waits for it."""
+    """A heap of the tasks with the earliest timers of one kind, such as due time or expiry.
+
+    Attributes:
+        complete: Every task with such a timer is in memory.
+        bound: Unless `complete`, the (time, id) up to which every such task is in memory.
+        asked: A query for more tasks is in flight.
+        refill: How many tasks to request per query.
+    """
 
     def __init__(self, time_of: Callable[[Task], int | None], *, complete: bool) -> None:
-        """`complete` False: the ledger may hold waiting tasks that are not in memory."""
+        """Start empty.
+
+        Args:
+            time_of: Returns a task's time, or None if the task no longer waits for it.
+            complete: False if the ledger may hold waiting tasks.
+        """
         self._time_of = time_of
         self._heap: list[tuple[int, int]] = []
         self._tasks: dict[int, Task] = {}
@@ -26,31 +38,31 @@ class TimerWindow:
         self.bound: tuple[int, int] = _FIRST
 
     def __len__(self) -> int:
-        """How many tasks are in memory."""
+        """Return the number of tasks in memory."""
         return len(self._tasks)
 
     def covers(self, task: Task) -> bool:
-        """Whether the task waits for this time and belongs into memory."""
+        """Return whether the task has such a timer and it falls within the range kept in memory."""
         at = self._time_of(task)
         return at is not None and (self.complete or (at, task.id) <= self.bound)
 
     def add(self, task: Task) -> None:
-        """Take a task in when it belongs into memory."""
+        """Add a task if its timer falls within the range kept in memory."""
         at = self._time_of(task)
         if at is not None and (self.complete or (at, task.id) <= self.bound):
             self._tasks[task.id] = task
             heappush(self._heap, (at, task.id))
 
     def leave(self, task: Task) -> None:
-        """A task no longer waits; husks in the heap never outnumber the living for long."""
+        """Remove a task, and rebuild the heap if most of its entries are stale."""
         if self._tasks.pop(task.id, None) is not None and len(self._heap) > LOW_WATER + 2 * len(self._tasks):
             self._heap = [(self._time_of(each) or 0, each.id) for each in self._tasks.values()]
             heapify(self._heap)
 
     def extend(self, tasks: Iterable[Task], bound: tuple[int, int] | None) -> None:
-        """Take the answer to the question for more.
+        """Add the tasks that a refill query returned.
 
-        Its tasks, and its last (time, id) when there may be more (None: complete).
+        `bound` is the last (time, id) read, or None if the ledger has no more.
         """
         for task in tasks:
             at = self._time_of(task)
@@ -63,21 +75,18 @@ class TimerWindow:
             self.bound = bound
 
     def of_shard(self, number: int) -> Iterator[Task]:
-        """Those of a shard that are in memory, in no order."""
+        """Return the shard's tasks that are in memory, in no particular order."""
         return (task for task in self._tasks.values() if task.shard == number and self._time_of(task) is not None)
 
     def reset(self) -> list[Task]:
-        """Read everything anew: the ledger got rows that were never in memory.
-
-        Returns what is no longer kept for its time.
-        """
+        """Remove and return all tasks, to force a reload after the ledger gained rows that were never in memory."""
         gone = list(self._tasks.values())
         self._heap, self._tasks = [], {}
         self.complete, self.bound = False, _FIRST
         return gone
 
     def due(self, now_us: int, most: int) -> Iterator[Task]:
-        """Remove and yield up to `most` tasks whose time has come, nearest first."""
+        """Remove and yield up to `most` tasks that are due, earliest first."""
         heap = self._heap
         while heap and heap[0][0] <= now_us and most > 0:
             at, number = heappop(heap)
@@ -88,13 +97,13 @@ class TimerWindow:
                 yield task
 
     def next_us(self) -> int | None:
-        """When something is due next; a time that is too early is possible, one too late is not."""
+        """Return when the next task is due, or None. The result may be too early, but never too late."""
         if self._heap:
             return self._heap[0][0]
         return None if self.complete else self.bound[0]
 
     def trim(self) -> list[Task]:
-        """Give up what is too far away to be kept in memory; returns it."""
+        """Above `HIGH_WATER` tasks, keep the earliest `REFILL`; remove and return the rest."""
         if len(self._tasks) <= HIGH_WATER:
             return []
         times = [(self._time_of(task) or 0, number) for number, task in self._tasks.items()]
@@ -106,5 +115,5 @@ class TimerWindow:
         return gone
 
     def thirsty(self) -> bool:
-        """Whether the ledger should be asked for more now."""
+        """Return whether to query the ledger for more tasks now."""
         return not self.complete and not self.asked and len(self._tasks) < LOW_WATER

@@ -1,4 +1,4 @@
-"""What was measured: how long handlers and lanes take, and what each tenant has had."""
+"""Measured run times of handlers and lanes, and the slot time that each tenant has used."""
 
 from collections.abc import Callable
 from typing import Final
@@ -13,9 +13,9 @@ HALF_LIFE_US: Final = 3_600_000_000
 
 
 class HandlerTiming:
-    """How long calls of a handler take: of the first ones the plain mean, later each counts a tenth.
+    """A handler's mean call time: the plain mean of the first 10 calls, then a moving average with weight 0.1.
 
-    `held` is their part of the time of the slots, what lies between two calls included.
+    `mean` is the run time in µs. `held` is the slot time per call in µs, which includes the gap between two calls.
     """
 
     __slots__ = ("count", "held", "lane", "mean")
@@ -27,14 +27,17 @@ class HandlerTiming:
 
 
 class Timings:
-    """Fed by slots that are taken and left. Times are slot time in µs: without what a call stood aside.
+    """Records run times and charges tenants as calls take and free slots.
 
-    `shares`: some lane is shared, so that whoever takes a slot is charged for it. `uses`: somebody asks which share
-    of all slot time a tenant had.
+    All times are slot time in µs, which excludes periods when a call had released its slot.
+
+    Attributes:
+        shares: Fair sharing is on, so a tenant is charged when its call takes a slot.
+        uses: The policy needs each tenant's share of the total slot time, so that is recorded.
     """
 
     def __init__(self, lines: Callable[[str], LaneQueue | None]) -> None:
-        """`lines` finds what waits in a lane."""
+        """Start with no measurements. `queues` returns a lane's queue by name."""
         self.shares = False
         self.uses = False
         self._lines = lines
@@ -43,21 +46,24 @@ class Timings:
         self._used: dict[str, tuple[float, int]] = {}
 
     def run_us(self, handler: str) -> int:
-        """How long a call of the handler has taken lately; 0: none has ended."""
+        """Return the handler's recent mean run time, or 0 if none of its calls has finished."""
         pace = self._handlers.get(handler)
         return 0 if pace is None else int(pace.mean)
 
     def expected_us(self, handler: str) -> float:
-        """As `run_us`, with a guess for one that was never seen."""
+        """Return the handler's recent mean run time, or a default of 1 ms if none of its calls has finished."""
         pace = self._handlers.get(handler)
         return _UNKNOWN_US if pace is None else pace.mean
 
     def cost(self, handler: str) -> float:
-        """How long the handler takes beside the one that takes longest, 0 … 1."""
+        """Return the handler's run time relative to the longest mean seen for any handler, from 0 to 1."""
         return self.run_us(handler) / self._longest if self._longest else 0.0
 
     def lane_us(self, lane: str, handler: str = "") -> float | None:
-        """How long a call in the lane holds its slot, one of this handler if that is known; None: none has ended."""
+        """Return the mean time that a call holds a slot of the lane, or None if no call has finished.
+
+        Uses the handler's own mean if it has one in this lane.
+        """
         own = self._handlers.get(handler)
         if own is not None and own.lane == lane:
             return own.held
@@ -66,14 +72,14 @@ class Timings:
         return sum(pace.held * pace.count for pace in paces) / count if count else None
 
     def share(self, tenant: str, now_us: int) -> float:
-        """The part of all slot time of the last hours that the tenant had, callbacks aside; an hour halves it."""
+        """Return the tenant's fraction of recent slot time, excluding callbacks. Usage has a half-life of one hour."""
         if len(self._used) <= 1 and tenant in self._used:
             return 1.0
         total = sum(_decayed(used, now_us) for used in self._used.values())
         return _decayed(self._used.get(tenant, (0.0, 0)), now_us) / total if total else 0.0
 
     def began(self, lane: str, shard: Shard) -> float:
-        """A slot was taken for tasks of a shard; what the tenant is charged for it beforehand."""
+        """Charge the tenant the expected run time of a call that takes a slot, and return that amount."""
         line = self._lines(lane)
         if line is None or line.shares is None:
             return 0.0
@@ -83,7 +89,7 @@ class Timings:
         return expected
 
     def ended(self, lane: str, shard: Shard, held_us: int, used_us: int, charged: float, now_us: int) -> None:
-        """The slot was left after `held_us`; the call itself ran for `used_us`."""
+        """Record a finished call that held its slot for `held_us` and ran for `used_us`; correct the advance charge."""
         pace = self._handlers.get(shard.handler)
         if pace is None:
             pace = self._handlers[shard.handler] = HandlerTiming(lane)
@@ -100,13 +106,13 @@ class Timings:
             self._used[tenant] = used + used_us, now_us
 
     def undo(self, lane: str, shard: Shard, charged: float) -> None:
-        """A tenant was charged so much too much."""
+        """Refund `charged` µs to the shard's tenant; a negative amount is an extra charge."""
         line = self._lines(lane)
         if line is not None:
             line.charge(shard.tenant, -charged)
 
     def inherit(self, old: "Timings") -> None:
-        """Go on with what another one has measured."""
+        """Take over the measurements of a previous executor."""
         own = {name: getattr(self, name) for name in ("_lines", "shares", "uses")}
         self.__dict__.update(old.__dict__ | own)
 

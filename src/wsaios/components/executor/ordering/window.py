@@ -1,4 +1,4 @@
-"""The part of a shard that is in memory: its best tasks, in order."""
+"""The in-memory part of a shard: its first ready tasks, in start order."""
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
@@ -15,16 +15,25 @@ Row = tuple[int, int, Task]
 
 
 class ShardWindow:
-    """The best ready tasks of one shard, sorted; `complete` when the ledger holds no others.
+    """The first ready tasks of one shard, sorted by (sort key, id).
 
-    A task that stopped being ready stays as a husk until it comes to the front, so leaving costs nothing. `missed` is
-    the best place of what came in while the ledger was asked for more: the answer knows nothing of it.
+    Deletion is lazy: a task that is no longer ready keeps its row until the row reaches the front.
+
+    Attributes:
+        shard: The shard, with its handler's concurrency key applied.
+        lane: The lane in which its tasks run; "" until that is resolved.
+        parked: Why no task can start now, such as "handler", "lane", "key" or "limit"; "" if not parked.
+        complete: The ledger holds no other ready tasks of this shard.
+        bound: Unless `complete`, the position up to which every ready task is in memory.
+        asked: A query for more rows is in flight.
+        missed: The smallest position that changed while that query was in flight. The answer is stale from there on.
+        queued: The position under which the window is in its lane's heap; None if it is not.
     """
 
     __slots__ = ("_at", "_rows", "asked", "bound", "complete", "lane", "missed", "parked", "queued", "shard")
 
     def __init__(self, shard: Shard, *, complete: bool) -> None:
-        """`complete` False: the ledger may hold rows of it that are not in memory."""
+        """Start empty. Pass `complete=False` if the ledger may hold ready tasks of the shard."""
         self.shard = shard
         self.complete = complete
         self.bound: tuple[int, int] = _FIRST
@@ -37,17 +46,17 @@ class ShardWindow:
         self._at = 0
 
     def __len__(self) -> int:
-        """How many rows are in memory, husks included."""
+        """Return the number of rows in memory, including stale ones."""
         return len(self._rows) - self._at
 
     def covers(self, task: Task) -> bool:
-        """Whether a ready task of this shard belongs into memory."""
+        """Return whether a ready task of this shard falls within the range kept in memory."""
         return self.complete or (task.key, task.id) <= self.bound
 
     def add(self, task: Task, was: int | None = None) -> bool:
-        """Take a task in when it belongs into memory; False: it stays in the ledger only.
+        """Insert a task and return True, or return False if it is beyond `bound` and stays in the ledger only.
 
-        `was` is the key under which it stood here until now.
+        `was` is the task's previous sort key, if the key changed.
         """
         if was is not None:
             place = bisect_left(self._rows, (was, task.id), lo=self._at)
@@ -70,15 +79,15 @@ class ShardWindow:
         return True
 
     def miss(self, task: Task) -> None:
-        """The answer that is on its way does not know what has become of this task: it counts only up to there."""
+        """Record that the task changed after the refill query was sent, so the answer is valid only up to it."""
         place = (task.key, task.id)
         if self.missed is None or place < self.missed:
             self.missed = place
 
     def extend(self, tasks: Iterable[Task], bound: tuple[int, int] | None) -> None:
-        """Take the answer to `ReadyAfter(bound)`.
+        """Append the tasks that a `ReadyAfter` query returned.
 
-        Its tasks, and its last (key, id) when there may be more (None: complete).
+        `bound` is the last position read, or None if the ledger has no more.
         """
         missed, self.missed = self.missed, None
         rows = [(task.key, task.id, task) for task in tasks]
@@ -92,7 +101,7 @@ class ShardWindow:
             self.bound = bound
 
     def head(self) -> Task | None:
-        """The best task, or None when none is in memory."""
+        """Return the first ready task, or None if there is none in memory."""
         rows, at = self._rows, self._at
         end = len(rows)
         while at < end:
@@ -106,9 +115,9 @@ class ShardWindow:
         return None
 
     def place(self) -> tuple[int, int] | None:
-        """(key, id) of the best task; for one that is not in memory, that which it must come after.
+        """Return the position of the first task, or None if the shard has no ready task.
 
-        None: there is none.
+        If the first task is not in memory, return `bound`, which is a lower bound on its position.
         """
         task = self.head()
         if task is not None:
@@ -118,10 +127,11 @@ class ShardWindow:
     def take(
         self, most: int, now_us: int, *, lasting: bool = False, admits: Callable[[Task], bool] | None = None
     ) -> list[Task]:
-        """Remove up to `most` tasks with equal options from the front; [] when none is in memory.
+        """Remove and return up to `most` tasks with equal options from the front; [] if none is in memory.
 
-        After the first it ends before a task whose `expires_us` has come; `lasting`: before one that may expire, or was
-        in flight at a death of its owner. Where there is `admits`, that is asked in place of comparing options.
+        The first task is always taken. After it, stop before an expired task. With `lasting`, also stop before a task
+        that has an expiry time or was in flight during a scheduler crash. `admits`, if given, replaces the comparison
+        of options.
         """
         first = self.head()
         if first is None:
@@ -148,10 +158,10 @@ class ShardWindow:
         return taken
 
     def run(self, most: int, until: tuple[int, int] | None, now_us: int, *, lasting: bool = False) -> list[Task]:
-        """Remove up to `most` tasks from the front that come before `until`, whatever their options.
+        """Remove and return up to `most` tasks from the front that come before `until`, whatever their options.
 
-        It ends before a task whose `expires_us` has come; `lasting`: before one with other options than the first, or
-        that may expire, or was in flight at a death of its owner.
+        Stop before an expired task. With `lasting`, also stop before a task that has an expiry time, has other options
+        than the first, or was in flight during a scheduler crash.
         """
         taken: list[Task] = []
         rows, at = self._rows, self._at
@@ -171,7 +181,7 @@ class ShardWindow:
         return taken
 
     def ready(self, most: int) -> int:
-        """How many ready tasks stand at the front, counted up to `most`."""
+        """Count the ready tasks in memory, up to `most`."""
         count = 0
         for _, _, task in self._rows[self._at :]:
             if count == most:
@@ -180,7 +190,7 @@ class ShardWindow:
         return count
 
     def __iter__(self) -> Iterator[tuple[int, int]]:
-        """(key, id) of the ready tasks in memory, the best first."""
+        """Iterate over the positions of the ready tasks in memory, in order."""
         return ((key, number) for key, number, task in islice(self._rows, self._at, None) if task.state == _READY)
 
     def _compact(self) -> None:
@@ -189,12 +199,12 @@ class ShardWindow:
             self._at = 0
 
     def oldest_us(self, most: int) -> int:
-        """Since when the longest waiting of the first `most` ready rows is ready, µs UTC."""
+        """Return the earliest time (µs UTC) at which one of the first `most` ready tasks became ready."""
         ready = (task for _, _, task in self._rows[self._at :] if task.state == _READY)
         return min(task.body.history[-1][1] for task in islice(ready, most))
 
     def trim(self, room: int) -> list[Task]:
-        """With more than `room` rows, give up the later half of them; returns those."""
+        """If there are more than `room` rows, keep the first `room // 2`; remove and return the rest."""
         if len(self) <= room:
             return []
         keep = self._at + room // 2
@@ -205,5 +215,5 @@ class ShardWindow:
         return gone
 
     def thirsty(self, room: int) -> bool:
-        """Whether the ledger should be asked for more rows now, `room` being how many may be in memory."""
+        """Return whether to query the ledger for more rows now. `room` is the window's capacity."""
         return not self.complete and not self.asked and len(self) <= room // 4
