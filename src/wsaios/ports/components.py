@@ -162,7 +162,7 @@ class Changes:
     def squeeze(self) -> None:
         """Keep only the last change of each fact, to bound memory while nothing is being committed."""
         count = len(self._fresh)
-        last = {(said[0].component, said[0].key): said for said in self._fresh[:count]}
+        last = {(pending[0].component, pending[0].key): pending for pending in self._fresh[:count]}
         # Replace only this slice: other threads may have appended changes in the meantime.
         self._fresh[:count] = last.values()
 
@@ -171,10 +171,10 @@ class Changes:
 
         `changed_us` has the times of those changes, by (component, key).
         """
-        for said in list(self._fresh):
-            change, said_us = said
-            if changed_us.get((change.component, change.key), said_us) > said_us:
-                self._fresh.remove(said)
+        for pending in list(self._fresh):
+            change, pending_us = pending
+            if changed_us.get((change.component, change.key), pending_us) > pending_us:
+                self._fresh.remove(pending)
 
     def put_over(self, facts: Mapping[str, dict[str, object]]) -> None:
         """Apply the pending changes to facts loaded from the ledger, and requeue them for the next commit."""

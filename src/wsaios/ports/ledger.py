@@ -71,7 +71,7 @@ class DependentsOf(msgspec.Struct, frozen=True, tag=True):
 
 
 class DependentsOfMany(msgspec.Struct, frozen=True, tag=True):
-    """A query for several parents' unresolved dependency links, ordered by (parent, child), and each child task once."""
+    """A query for several parents' unresolved dependency links, by (parent, child), and each child task once."""
 
     parents: tuple[int, ...]
     limit: int

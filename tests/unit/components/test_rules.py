@@ -21,7 +21,7 @@ def test_two_links_in_a_row_match_their_outer_ends() -> None:
 def test_what_is_no_mapping_is_named_with_where_to_get_it(place: int, field: str) -> None:
     given: list[Any] = [{"desc": "x"}, {}, links("ab")]
     given[place] = RelationStore()
-    with pytest.raises(InvalidInput, match=r"as .* gives it") as caught:
+    with pytest.raises(InvalidInput, match=r"as .* returns") as caught:
         RuleEngine().run(*given)
     assert caught.value.field == field
 

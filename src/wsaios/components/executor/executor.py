@@ -64,7 +64,7 @@ class Executor(ReadyIndex):
         self._own(Limit(f"lane:{spec.name}", dict(spec.resources)))
         if spec.name not in self.lanes:
             self._numbers[spec.name] = len(self.lanes)
-            self.lanes[spec.name] = self._line(spec.name)
+            self.lanes[spec.name] = self._new_queue(spec.name)
             self.settle(*(window for window in self.windows.values() if window.parked == "lane"))
 
     def handler(self, spec: HandlerSpec) -> None:
@@ -84,14 +84,14 @@ class Executor(ReadyIndex):
     def limit(self, limits: Iterable[Limit]) -> None:
         """Add or replace limits. An empty limit removes the one with the same name."""
         self.slots.limiters.set(limits)
-        self._let_go()
+        self._clear_waits()
 
     def _own(self, limit: Limit) -> None:
         if self.slots.limiters.own(limit):
-            self._let_go()
+            self._clear_waits()
 
-    def _let_go(self) -> None:
-        for window in self.arbiter.let_go():
+    def _clear_waits(self) -> None:
+        for window in self.arbiter.clear_waits():
             self.unpark(window)
 
     def _slot_us(self, lane: str, grade: int, now_us: int) -> int:
@@ -115,7 +115,7 @@ class Executor(ReadyIndex):
         if ordering.fair == before.fair:
             return
         for name in self.lanes:
-            self.lanes[name] = self._line(name)
+            self.lanes[name] = self._new_queue(name)
         for window in self.windows.values():
             window.queued = None
             self.awake(window)
@@ -129,13 +129,13 @@ class Executor(ReadyIndex):
     def _choose(self, ordering: Ordering) -> None:
         self.ordering, self._plain = ordering, plain(ordering)
         self.timings.shares = ordering.fair is not None
-        self.arbiter.waiting.share(None if ordering.fair is None else self._had)
+        self.arbiter.waiting.share(None if ordering.fair is None else self._served)
         self.timings.uses = isinstance(ordering.policy, Multifactor) and ordering.policy.share > 0
 
-    def _had(self, lane: str) -> Callable[[str], float]:
+    def _served(self, lane: str) -> Callable[[str], float]:
         return (self.lanes[lane].shares or TenantShares({})).counter
 
-    def _line(self, name: str) -> LaneQueue:
+    def _new_queue(self, name: str) -> LaneQueue:
         fair = self.ordering.fair
         return LaneQueue(self.windows, name, None if fair is None else TenantShares(fair.weights))
 

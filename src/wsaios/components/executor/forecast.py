@@ -21,7 +21,13 @@ class Forecast:
         self._ready_index = ready_index
 
     def others_before(
-        self, lane: str, shard: Shard, place: Place, own: int, windows: Iterable[ShardWindow], rests: Mapping[str, int]
+        self,
+        lane: str,
+        shard: Shard,
+        place: Place,
+        own: int,
+        windows: Iterable[ShardWindow],
+        suspended: Mapping[str, int],
     ) -> tuple[int, list[Rows]]:
         """Estimate how many tasks of other tenants start before a task under fair sharing.
 
@@ -34,7 +40,7 @@ class Forecast:
             place: The task's position.
             own: How many tasks of the same tenant are ahead of it.
             windows: The windows that compete with it.
-            rests: The number of suspended calls of each tenant.
+            suspended: The number of suspended calls of each tenant.
 
         Returns:
             The count found in memory, and the ranges that the ledger must count in addition.
@@ -44,7 +50,7 @@ class Forecast:
             return 0, []
         mine: list[ShardWindow] = []
         better: dict[str, list[ShardWindow]] = {}
-        tenants: dict[str, list[ShardWindow]] = {tenant: [] for tenant in rests}
+        tenants: dict[str, list[ShardWindow]] = {tenant: [] for tenant in suspended}
         for window in windows:
             first, above = window.place(), window.shard.grade - shard.grade
             if first is None:
@@ -56,17 +62,17 @@ class Forecast:
             elif above >= 0 or first < place:
                 tenants.setdefault(window.shard.tenant, []).append(window)
         until, count = shares.after(shard.tenant, own * _mean([*self._calls_us(mine, place)])), 0
-        asked = [Rows([window.shard.id for each in better.values() for window in each], place, MANY)]
+        to_count = [Rows([window.shard.id for each in better.values() for window in each], place, MANY)]
         for tenant, theirs in tenants.items():
             if (shares.counter(tenant), tenant) > (until, shard.tenant):
                 continue
             # Tasks that go first by position use up part of the tenant's share too.
             left_us = shares.behind(tenant, until) - sum(self._calls_us(better.get(tenant, ()), place))
-            here, more = self._turns(theirs, rests.get(tenant, 0), left_us)
+            here, more = self._calls_within(theirs, suspended.get(tenant, 0), left_us)
             count += here
             if more:
-                asked.append(Rows([window.shard.id for window in theirs], LAST, more))
-        return count, [rows for rows in asked if rows.shards]
+                to_count.append(Rows([window.shard.id for window in theirs], LAST, more))
+        return count, [rows for rows in to_count if rows.shards]
 
     def under(self, name: str, options: Effective, handler: str, ahead: tuple[int, int], now_us: int) -> float | None:
         """Estimate the µs until the named limit lets a task start, or return None if that is unknown.
@@ -77,7 +83,7 @@ class Forecast:
         if limiter is None or limiter.never(options) is not None:
             return None
         fit = [limiter.capacities[unit] // amount for unit, amount in options.resources if unit in limiter.capacities]
-        waits = [0.0 if limiter.learner is None else max(0.0, limiter.learner.closed_us - now_us)]
+        waits = [0.0 if limiter.adaptive is None else max(0.0, limiter.adaptive.closed_us - now_us)]
         for unit, rate in limiter.rates.items():
             amount = cost_of(options, unit) * (1 + (calls if unit == REQUESTS else tasks))
             if rate.held and amount > rate.limit - rate.held:
@@ -119,20 +125,20 @@ class Forecast:
             return None
         return ends / (places * _mean([1 / max(each) for each in took]))
 
-    def _turns(self, windows: Sequence[ShardWindow], rests: int, left_us: float) -> tuple[int, int]:
+    def _calls_within(self, windows: Sequence[ShardWindow], suspended: int, left_us: float) -> tuple[int, int]:
         """Estimate how many calls a tenant starts within `left_us` of slot time.
 
         Return the count found in memory, and the most rows that the ledger must count in addition.
         """
         known: list[float] = []
-        for us in chain(repeat(0.0, rests), self._calls_us(windows, LAST)):
+        for us in chain(repeat(0.0, suspended), self._calls_us(windows, LAST)):
             if left_us < 0:
                 return len(known), 0
             known.append(us)
             left_us -= us
         if left_us < 0 or all(window.complete for window in windows):
             return len(known), 0
-        return rests, len(known) - rests + 1 + int(left_us / max(_mean(known[rests:]), 1.0))
+        return suspended, len(known) - suspended + 1 + int(left_us / max(_mean(known[suspended:]), 1.0))
 
     def _calls_us(self, windows: Iterable[ShardWindow], until: Place) -> Iterator[float]:
         """Yield the expected run time of each in-memory task before position `until`, in start order."""

@@ -14,7 +14,7 @@ from wsaios.components.executor.yields import Yields
 from wsaios.kernel.task import Effective, Task
 
 _SLACK: Final = 64
-PATIENCE_US: Final = 100_000
+YIELD_TIMEOUT_US: Final = 100_000
 """How long a preempted coroutine has to reach its next checkpoint before another call is preempted as well."""
 
 
@@ -48,7 +48,7 @@ class Preemption:
         self.preemptible: dict[str, dict[Ref, None]] = {}
         self._again_us: int | None = None
         self._found: list[_Candidate] = []
-        self._coming = self._soonest_us = 0
+        self._pending = self._soonest_us = 0
 
     def inherit(self, old: "Preemption") -> None:
         """Take over the preemptible calls of a previous executor."""
@@ -80,15 +80,15 @@ class Preemption:
 
         If the caller parks a yielded window, the windows behind it are still yielded.
         """
-        if not self._look(lane, now_us):
+        if not self._scan(lane, now_us):
             return
-        line = self._ready_index.lanes[lane]
+        queue = self._ready_index.lanes[lane]
         first: Head | None = None
-        while (head := line.best()) is not None and head != first:
+        while (head := queue.best()) is not None and head != first:
             first = head
             yield self._ready_index.windows[head[2]]
         # Only a class above that of the lowest candidate can preempt anything.
-        for other in sorted(line.above(self._found[0].grade)) if first is not None and self._found else ():
+        for other in sorted(queue.above(self._found[0].grade)) if first is not None and self._found else ():
             if other != first:
                 yield self._ready_index.windows[other[2]]
 
@@ -114,18 +114,18 @@ class Preemption:
             The selected calls, and whether they free enough slots for the window.
         """
         claim = self._yields.claim(lane, window)
-        if claim.goes_on and ahead:
+        if claim.suspended and ahead:
             return [], False
         room = max(0, self._ready_index.slots.room(lane, claim.grade))
-        wanted = ahead + (1 if claim.goes_on else calls) - room - self._coming
+        wanted = ahead + (1 if claim.suspended else calls) - room - self._pending
         chosen = self._choose(claim, wanted)
-        sure = self._ready_index.kinds[lane] != "async"
-        self._coming += len(chosen)
+        certain = self._ready_index.kinds[lane] != "async"
+        self._pending += len(chosen)
         if chosen:
-            self._soonest_us = min(self._soonest_us or now_us + PATIENCE_US, now_us + PATIENCE_US)
-        if not sure and self._soonest_us and any(each.below(claim) for each in self._found):
+            self._soonest_us = min(self._soonest_us or now_us + YIELD_TIMEOUT_US, now_us + YIELD_TIMEOUT_US)
+        if not certain and self._soonest_us and any(each.below(claim) for each in self._found):
             self._again_us = min(self._again_us or self._soonest_us, self._soonest_us)
-        return [each.ref for each in chosen], not claim.goes_on and len(chosen) >= wanted
+        return [each.ref for each in chosen], not claim.suspended and len(chosen) >= wanted
 
     def displaced(self, now_us: int) -> tuple[ShardWindow, list[tuple[str, Ref]]] | None:
         """Find a window that waits for a limit and can start once some lower-class processes are killed.
@@ -142,14 +142,14 @@ class Preemption:
             for limiter in arbiter.limiters.of(reservation.shard, reservation.lane)
         ):
             firsts = [
-                each for line in arbiter.waiting.lines(limiter) for each in islice(filter(arbiter.heeds, line), 1)
+                each for queue in arbiter.waiting.lines(limiter) for each in islice(filter(arbiter.heeds, queue), 1)
             ]
             window = min(firsts, key=lambda each: each.place() or each.bound, default=None)
-            if window is not None and (victims := self._in_the_way(window, reservations, now_us)):
+            if window is not None and (victims := self._blockers(window, reservations, now_us)):
                 return window, [(reservation.lane, reservation.refs[0]) for reservation in victims]
         return None
 
-    def _in_the_way(self, window: ShardWindow, reservations: list[Reservation], now_us: int) -> list[Reservation]:
+    def _blockers(self, window: ShardWindow, reservations: list[Reservation], now_us: int) -> list[Reservation]:
         """Return the calls that must end, besides those already preempted, for the window's head to start.
 
         Calls of higher classes, then older calls, are spared where possible.
@@ -174,12 +174,12 @@ class Preemption:
             below = others if enough(others) else below
         return below
 
-    def _look(self, lane: str, now_us: int) -> bool:
+    def _scan(self, lane: str, now_us: int) -> bool:
         """Collect the lane's candidates and count its pending preemptions; return whether it has preemptible calls."""
         reservations, found, slots = self.preemptible.get(lane, {}), list[_Candidate](), self._ready_index.slots
         # A preempted process is certain to end, but a coroutine may take long to reach its next checkpoint.
-        sure = self._ready_index.kinds[lane] != "async"
-        coming = list[int]()
+        certain = self._ready_index.kinds[lane] != "async"
+        pending = list[int]()
         for ref in list(reservations):
             reservation = slots.reservation(ref)
             if reservation is None:
@@ -188,10 +188,10 @@ class Preemption:
                 continue
             elif turn.asked_us is None:
                 found.append(_Candidate(turn.grade, -reservation.since_us, ref, turn.key))
-            elif sure or turn.asked_us + PATIENCE_US > now_us:
-                coming.append(turn.asked_us + PATIENCE_US)
-        self._found, self._coming = sorted(found), len(coming)
-        self._soonest_us = min(coming, default=0)
+            elif certain or turn.asked_us + YIELD_TIMEOUT_US > now_us:
+                pending.append(turn.asked_us + YIELD_TIMEOUT_US)
+        self._found, self._pending = sorted(found), len(pending)
+        self._soonest_us = min(pending, default=0)
         return bool(reservations)
 
     def _choose(self, claim: SlotClaim, wanted: int) -> "list[_Candidate]":

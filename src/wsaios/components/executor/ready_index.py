@@ -83,19 +83,19 @@ class ReadyIndex:
 
     def choose(self, lane: str) -> ShardWindow | None:
         """Return the window whose head starts next in the lane, or None."""
-        line = self.lanes[lane]
-        if line.sole is not None and lane not in self.slots.reserved:
-            head = line.sole.best()
+        queue = self.lanes[lane]
+        if queue.sole is not None and lane not in self.slots.reserved:
+            head = queue.sole.best()
         else:
-            head = line.best(self.room_of(lane))
+            head = queue.best(self.room_of(lane))
         return None if head is None else self.windows[head[2]]
 
     def span(self, lane: str, handler: str) -> Span:
         """Return how far the window just chosen stays first in its lane; `handler` is that window's handler."""
-        line = self.lanes[lane]
-        if line.sole is not None and lane not in self.slots.reserved:
-            return Span(line.sole.after_best(), None)
-        return line.span(partial(self.timings.expected_us, handler), self.room_of(lane))
+        queue = self.lanes[lane]
+        if queue.sole is not None and lane not in self.slots.reserved:
+            return Span(queue.sole.after_best(), None)
+        return queue.span(partial(self.timings.expected_us, handler), self.room_of(lane))
 
     def room_of(self, lane: str) -> Callable[[int], int] | None:
         """Return a function from priority class to usable slots, or None if the lane reserves no slots."""

@@ -137,14 +137,14 @@ class Slots:
         if bool(was) is bool(now):
             return
         if now:
-            self._rose(reservation, now_us)
+            self._accrue(reservation, now_us)
         reservation.since_us = now_us
         step = -1 if now else 1
         self._taken[reservation.lane] += step
         if reservation.lane in self.reserved:
             self._graded[reservation.lane][reservation.shard.grade] += step
 
-    def _rose(self, reservation: Reservation, now_us: int) -> None:
+    def _accrue(self, reservation: Reservation, now_us: int) -> None:
         """Charge the slot time used so far: a call may release and retake its slot for hours before it finishes."""
         reservation.used_us += max(0, now_us - reservation.since_us)
         more = reservation.used_us - reservation.charged

@@ -14,29 +14,29 @@ class SuspendedCalls:
 
     def __init__(self) -> None:
         self._lanes: dict[str, dict[tuple[int, str], list[SuspendedCall]]] = {}
-        self._inside: dict[Ref, SuspendedCall] = {}
+        self._current: dict[Ref, SuspendedCall] = {}
 
     def __len__(self) -> int:
-        return len(self._inside)
+        return len(self._current)
 
     def __contains__(self, ref: Ref) -> bool:
-        return ref in self._inside
+        return ref in self._current
 
     def lanes(self) -> list[str]:
         """Return the lanes that have suspended calls."""
         return [lane for lane, groups in self._lanes.items() if any(groups.values())]
 
-    def add(self, lane: str, grade: int, tenant: str, rest: SuspendedCall) -> None:
+    def add(self, lane: str, grade: int, tenant: str, call: SuspendedCall) -> None:
         """Add a suspended call, or update its position."""
-        self._inside[rest.ref] = rest
-        heappush(self._lanes.setdefault(lane, {}).setdefault((grade, tenant), []), rest)
+        self._current[call.ref] = call
+        heappush(self._lanes.setdefault(lane, {}).setdefault((grade, tenant), []), call)
 
     def leave(self, ref: Ref) -> bool:
         """Remove a call that resumed or finished; return whether it was suspended."""
-        return self._inside.pop(ref, None) is not None
+        return self._current.pop(ref, None) is not None
 
     def firsts(
-        self, lane: str, room: Callable[[int], int] | None = None, had: Callable[[str], float] | None = None
+        self, lane: str, room: Callable[[int], int] | None = None, served: Callable[[str], float] | None = None
     ) -> dict[int, SuspendedCall]:
         """Return the next call to resume in each priority class.
 
@@ -48,21 +48,21 @@ class SuspendedCalls:
         found: dict[int, tuple[float, SuspendedCall]] = {}
         groups = self._lanes.get(lane, {})
         for (grade, tenant), heap in list(groups.items()):
-            while heap and self._inside.get(heap[0].ref) is not heap[0]:
+            while heap and self._current.get(heap[0].ref) is not heap[0]:
                 heappop(heap)
             if not heap:
                 del groups[grade, tenant]
             elif room is None or room(grade) > 0:
-                each = (0.0 if had is None else had(tenant), heap[0])
+                each = (0.0 if served is None else served(tenant), heap[0])
                 found[grade] = min(each, found.get(grade, each))
-        return {grade: rest for grade, (_, rest) in found.items()}
+        return {grade: call for grade, (_, call) in found.items()}
 
     def best(
-        self, lane: str, room: Callable[[int], int] | None = None, had: Callable[[str], float] | None = None
+        self, lane: str, room: Callable[[int], int] | None = None, served: Callable[[str], float] | None = None
     ) -> SuspendedCall | None:
         """Return the next call to resume, or None. Between priority classes the smallest position wins."""
-        return min(self.firsts(lane, room, had).values(), default=None)
+        return min(self.firsts(lane, room, served).values(), default=None)
 
     def refs(self) -> list[Ref]:
         """Return the refs of all suspended calls."""
-        return list(self._inside)
+        return list(self._current)

@@ -62,9 +62,9 @@ class SuspendedCall(NamedTuple):
 class SlotClaim(NamedTuple):
     """The priority class and sort key of the candidate for a lane's next slot.
 
-    `goes_on` is true for a suspended call and false for a task that has not started.
+    `suspended` is true for a suspended call and false for a task that has not started.
     """
 
     grade: int
     key: int
-    goes_on: bool
+    suspended: bool

@@ -45,7 +45,7 @@ class Yields:
             self.lifted.pop(ref, None)
         turn.asked_us, self.rested = None, True
         self._ready_index.slots.stand(ref, aside=True, now_us=now_us, why=SUSPENDED)
-        self._line_up(ref, turn)
+        self._enqueue(ref, turn)
 
     def goes_on(self, ref: Ref, now_us: int) -> int | None:
         """Give a suspended call a slot again; return its time quantum in µs, or None if it has none."""
@@ -55,15 +55,15 @@ class Yields:
         reservation = slots.reservation(ref)
         if reservation is None:
             return None
-        line = self._ready_index.lanes.get(reservation.lane)
-        if line is not None and line.shares is not None:
-            line.shares.reach(reservation.shard.tenant)
+        queue = self._ready_index.lanes.get(reservation.lane)
+        if queue is not None and queue.shares is not None:
+            queue.shares.mark_served(reservation.shard.tenant)
         return self.quantum_us(0 if reservation.turn is None else reservation.turn.level)
 
     def renew(self, ref: Ref, key: int) -> None:
         """Give a running call a new sort key, and reset it to the top level."""
         self.lifted.pop(ref, None)
-        turn = self._stand(ref, key)
+        turn = self._reposition(ref, key)
         if turn is not None:
             turn.level = 0
 
@@ -72,13 +72,13 @@ class Yields:
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is not None and reservation.turn is not None:
             self.lifted.setdefault(ref, reservation.turn.key)
-            self._stand(ref, key, grade, tenant)
+            self._reposition(ref, key, grade, tenant)
 
     def let_down(self, ref: Ref) -> None:
         """Restore the sort key, priority class and tenant that a call had before `lift`."""
-        self._stand(ref, self.lifted.pop(ref))
+        self._reposition(ref, self.lifted.pop(ref))
 
-    def _stand(self, ref: Ref, key: int, grade: int = 0, tenant: str = "") -> YieldState | None:
+    def _reposition(self, ref: Ref, key: int, grade: int = 0, tenant: str = "") -> YieldState | None:
         """Set a call's sort key, priority class (never below its own) and tenant (its own by default)."""
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is None or reservation.turn is None:
@@ -86,7 +86,7 @@ class Yields:
         turn = reservation.turn
         turn.key, turn.grade, turn.tenant = key, max(grade, reservation.shard.grade), tenant or reservation.shard.tenant
         if ref in self._ready_index.suspended:
-            self._line_up(ref, turn)
+            self._enqueue(ref, turn)
         return turn
 
     def inherit(self, old: "Yields") -> None:
@@ -100,7 +100,7 @@ class Yields:
                 and reservation.away & SUSPENDED
                 and reservation.turn is not None
             ):
-                self._line_up(ref, reservation.turn)
+                self._enqueue(ref, reservation.turn)
 
     def returns(self, lane: str) -> SuspendedCall | None:
         """Return the suspended call that takes the lane's next slot, or None if a ready task or no call does.
@@ -120,42 +120,42 @@ class Yields:
         other = min(firsts.values(), default=None)
         return other if other is not None and other.place < place else None
 
-    def _precedes(self, rest: SuspendedCall, place: tuple[int, int], tenant: str, lane: str) -> bool:
+    def _precedes(self, call: SuspendedCall, place: tuple[int, int], tenant: str, lane: str) -> bool:
         """Return whether a suspended call resumes before a task of the same class at `place` starts."""
-        reservation, shares = self._ready_index.slots.reservation(rest.ref), self._ready_index.lanes[lane].shares
+        reservation, shares = self._ready_index.slots.reservation(call.ref), self._ready_index.lanes[lane].shares
         if shares is not None and reservation is not None and reservation.turn is not None:
-            had, has = shares.counter(reservation.turn.tenant), shares.counter(tenant)
-            if had != has:
-                return had < has
-        return rest.place < place
+            served, other_served = shares.counter(reservation.turn.tenant), shares.counter(tenant)
+            if served != other_served:
+                return served < other_served
+        return call.place < place
 
     def within(self, lane: str, span: Span) -> Span:
         """Shorten a span so that it ends where the lane's first suspended call resumes."""
-        rest = min(self._firsts(lane).values(), default=None)
-        if rest is None:
+        call = min(self._firsts(lane).values(), default=None)
+        if call is None:
             return span
         until, most = span
         # With fair sharing, the next tenant may change after every task.
         most = 1 if self._ready_index.lanes[lane].shares is not None else most
-        return Span(rest.place if until is None else min(until, rest.place), most)
+        return Span(call.place if until is None else min(until, call.place), most)
 
     def claim(self, lane: str, window: ShardWindow) -> SlotClaim:
         """Return the candidate for the lane's next slot: a suspended call, or the window's head."""
-        rest, head = self._next(lane, window, self._firsts(lane, free=False)), window.head()
-        if rest is None:
-            return SlotClaim(window.shard.grade, 0 if head is None else head.key, goes_on=False)
-        reservation = self._ready_index.slots.reservation(rest.ref)
+        call, head = self._next(lane, window, self._firsts(lane, free=False)), window.head()
+        if call is None:
+            return SlotClaim(window.shard.grade, 0 if head is None else head.key, suspended=False)
+        reservation = self._ready_index.slots.reservation(call.ref)
         return SlotClaim(
-            0 if reservation is None or reservation.turn is None else reservation.turn.grade, rest.key, goes_on=True
+            0 if reservation is None or reservation.turn is None else reservation.turn.grade, call.key, suspended=True
         )
 
     def _firsts(self, lane: str, *, free: bool = True) -> dict[int, SuspendedCall]:
         """Return the next call to resume in each class; with `free`, only in classes that have a free slot."""
         shares = self._ready_index.lanes[lane].shares
-        had = None if shares is None else shares.counter
-        return self._ready_index.suspended.firsts(lane, self._ready_index.room_of(lane) if free else None, had)
+        served = None if shares is None else shares.counter
+        return self._ready_index.suspended.firsts(lane, self._ready_index.room_of(lane) if free else None, served)
 
-    def _line_up(self, ref: Ref, turn: YieldState) -> None:
+    def _enqueue(self, ref: Ref, turn: YieldState) -> None:
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is not None:
             tenant = turn.tenant if self._ordering().fair is not None else ""

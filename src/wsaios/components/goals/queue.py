@@ -96,10 +96,10 @@ class GoalQueue:
                 for a task.
         """
         _check(desc, priority, cadence_s, tenant)
-        known_as = goal_id(desc, tenant)
-        self._finish_on_load.pop(known_as, None)
-        self._want(Goal(known_as, desc, priority, cadence_s, tenant, done=False, seq=0))
-        return known_as
+        key = goal_id(desc, tenant)
+        self._finish_on_load.pop(key, None)
+        self._upsert(Goal(key, desc, priority, cadence_s, tenant, done=False, seq=0))
+        return key
 
     def get_next(self) -> NextGoal | None:
         """Return the first open goal without removing it, or None if no goal is open."""
@@ -140,20 +140,20 @@ class GoalQueue:
         Raises:
             UnknownGoal: an earlier `finish` named an id that is not among the stored goals either.
         """
-        said = [] if self._loaded else sorted(self._goals.values(), key=lambda goal: goal.seq)
+        pending = [] if self._loaded else sorted(self._goals.values(), key=lambda goal: goal.seq)
         self._goals = {key: msgspec.convert(value, Goal) for key, value in facts}
         self._next_seq = max((goal.seq + 1 for goal in self._goals.values()), default=0)
         self._compact()
         self._loaded = True
-        for goal in said:
-            self._want(goal, emit=True)
+        for goal in pending:
+            self._upsert(goal, emit=True)
             if goal.done:
                 self.finish(goal.id)
         finish, self._finish_on_load = self._finish_on_load, {}
-        for known_as in finish:
-            self.finish(known_as)
+        for key in finish:
+            self.finish(key)
 
-    def _want(self, wanted: Goal, *, emit: bool = False) -> None:
+    def _upsert(self, wanted: Goal, *, emit: bool = False) -> None:
         found = self._goals.get(wanted.id)
         cadence_s = found.cadence_s if found and wanted.cadence_s is None else wanted.cadence_s
         seq = found.seq if found and not found.done else self._next_seq

@@ -128,11 +128,11 @@ class ParamOptimizer:
         ones, and outcomes are added up. It sends these to the sink again, superseding the changes sent before. Later
         calls replace everything with `facts`.
         """
-        said, outcomes = (None, []) if self._loaded else (self._templates, list(self._measured.values()))
+        pending, outcomes = (None, []) if self._loaded else (self._templates, list(self._measured.values()))
         self._loaded = True
         self._restore(facts)
-        if said is not None:
-            self._take([template for _, template in said])
+        if pending is not None:
+            self._take([template for _, template in pending])
         for outcome in outcomes:
             self._add(outcome)
         self._forget()

@@ -77,8 +77,8 @@ class RelationStore:
         Raises:
             InvalidInput: the id or type is not a non-empty string, or an attribute is not JSON.
         """
-        _text(eid, "entity id")
-        _text(etype, "entity type")
+        _check_string(eid, "entity id")
+        _check_string(etype, "entity type")
         self._put_entity(eid, etype, _object(attrs, f"attributes of entity {eid!r}"))
 
     def add_link(self, src: str, dst: str, ltype: str, props: dict[str, object] | None = None) -> bool:
@@ -89,7 +89,7 @@ class RelationStore:
         Raises:
             InvalidInput: the type is not a non-empty string, or the properties are not a JSON object.
         """
-        _text(ltype, "link type")
+        _check_string(ltype, "link type")
         where = f"properties of link {src!r} → {dst!r}"
         plain = _object({} if props is None else props, where)
         if src not in self._entities or dst not in self._entities:
@@ -183,7 +183,7 @@ class RelationStore:
             self._sink(Change(self.component, key, msgspec.to_builtins(value)))
 
 
-def _text(value: object, what: str) -> None:
+def _check_string(value: object, what: str) -> None:
     if not isinstance(value, str) or not value:
         raise InvalidInput(what, f"{value!r} is not a non-empty string")
     checked(value, what)

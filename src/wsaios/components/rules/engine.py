@@ -51,8 +51,8 @@ class RuleEngine:
         once, in the order of the links. At most 100,000 pairs of links are examined and 10,000 matches returned; if
         either limit is exceeded, the result also has ``"truncated": True``.
 
-        A goal that contains 提升 or 增加 proposes ``analyze``; one that contains 降低 or 减少 proposes ``audit``. The score is
-        0.5 if any action is proposed, plus half the largest match weight: 0, 0.35, 0.5 or 0.85.
+        A goal that contains 提升 or 增加 proposes ``analyze``; one that contains 降低 or 减少 proposes ``audit``.
+        The score is 0.5 if any action is proposed, plus half the largest match weight: 0, 0.35, 0.5 or 0.85.
 
         Args:
             goal: A goal from `GoalQueue.get_next`. The rules read its ``desc``.

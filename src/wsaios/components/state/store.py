@@ -42,7 +42,7 @@ class StateStore:
 
     def __init__(self, *, sink: Sink | None = None, notify: Notify | None = None) -> None:
         self._sink = sink
-        self._notify = notify or self._tell
+        self._notify = notify or self._notify_now
         self._tree = FactTree()
         self._watches: list[Watch] = []
         self._loaded = False
@@ -74,7 +74,7 @@ class StateStore:
         before = {stem: self._tree.read(parts_of(stem)) for stem in above}
         self._emit(self._tree.place(parts, new, bound=True))
         if not unchanged:
-            self._tell_all(StateWrite(key, old, new), before)
+            self._notify_all(StateWrite(key, old, new), before)
 
     def snapshot(self) -> dict[str, JsonValue]:
         """Return a deep copy of the whole state."""
@@ -106,12 +106,12 @@ class StateStore:
         The first call reapplies the values set since construction on top of the stored ones and sends each to the sink
         again, superseding the changes sent before. Later calls replace the whole state with `facts`.
         """
-        said = [] if self._loaded else self._tree.facts()
+        pending = [] if self._loaded else self._tree.facts()
         self._loaded = True
         self._tree = FactTree()
         for key, stored in facts:
             self._tree.place(key.split("."), checked(msgspec.convert(stored, _Stored).value, f"stored state {key!r}"))
-        for key, value in said:
+        for key, value in pending:
             self._emit(self._tree.place(key.split("."), value))
 
     def _emit(self, changes: Iterable[tuple[str, JsonValue | Absent]]) -> None:
@@ -122,17 +122,17 @@ class StateStore:
             stored = None if isinstance(value, Absent) else {"value": value}
             self._sink(Change(self.component, key, stored))
 
-    def _tell_all(self, write: StateWrite, before: dict[str, JsonValue | Absent]) -> None:
+    def _notify_all(self, write: StateWrite, before: dict[str, JsonValue | Absent]) -> None:
         for watch in tuple(self._watches):
             if watch.is_above(write.key):
                 found = self._tree.read(parts_of(watch.stem))
-                told = iter([StateWrite(watch.stem, before.get(watch.stem, ABSENT), found)])
+                events = iter([StateWrite(watch.stem, before.get(watch.stem, ABSENT), found)])
             else:
-                told = watch.concerns(write)
-            for key, old, new in told:
+                events = watch.matches(write)
+            for key, old, new in events:
                 self._notify(watch.callback, key, _shown(old), _shown(new))
 
-    def _tell(self, callback: Callback, key: str, old: JsonValue, new: JsonValue) -> None:
+    def _notify_now(self, callback: Callback, key: str, old: JsonValue, new: JsonValue) -> None:
         try:
             self._call(callback, key, old, new)
         except Exception as error:  # noqa: BLE001 - watchers are user code; one failure must not stop the others

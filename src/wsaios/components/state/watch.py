@@ -40,7 +40,7 @@ class Watch:
         """Return whether this watch is for an exact key that is an ancestor of `key`."""
         return self.exact and key.startswith(f"{self.stem}.")
 
-    def concerns(self, write: StateWrite) -> Iterator[StateWrite]:
+    def matches(self, write: StateWrite) -> Iterator[StateWrite]:
         """Yield the changes to report for a write at or above the watched keys."""
         if write.key == self.stem or (not self.exact and write.key.startswith(self.stem)):
             yield write

@@ -5,7 +5,7 @@ import pytest
 from tests.unit.components.executor.tasks import ready
 from wsaios.components.executor.executor import Executor
 from wsaios.components.executor.ordering.window import ShardWindow
-from wsaios.components.executor.preemption import PATIENCE_US
+from wsaios.components.executor.preemption import YIELD_TIMEOUT_US
 from wsaios.components.executor.values import Span
 from wsaios.kernel.policy import FairShare, Mlfq, Ordering
 from wsaios.kernel.states import State
@@ -204,13 +204,13 @@ def test_a_coroutine_that_does_not_react_keeps_no_other_from_being_asked_and_a_p
     hall.sits(2, 50, BULK, at_us=2)
     hall.waits(3, 10, INTERACTIVE)
     assert hall.asked(1000) == [2]
-    assert hall.executor.preemption.next_us() == (1000 + PATIENCE_US if kind == "async" else None)
+    assert hall.executor.preemption.next_us() == (1000 + YIELD_TIMEOUT_US if kind == "async" else None)
 
-    assert hall.asked(999 + PATIENCE_US) == []
-    assert hall.executor.preemption.next_us() == (1000 + PATIENCE_US if kind == "async" else None)
-    assert hall.asked(1000 + PATIENCE_US) == ([1] if kind == "async" else [])
+    assert hall.asked(999 + YIELD_TIMEOUT_US) == []
+    assert hall.executor.preemption.next_us() == (1000 + YIELD_TIMEOUT_US if kind == "async" else None)
+    assert hall.asked(1000 + YIELD_TIMEOUT_US) == ([1] if kind == "async" else [])
     # There is nobody else to ask.
-    assert hall.asked(1001 + PATIENCE_US) == []
+    assert hall.asked(1001 + YIELD_TIMEOUT_US) == []
     assert hall.executor.preemption.next_us() is None
 
 

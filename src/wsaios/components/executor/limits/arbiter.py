@@ -10,7 +10,7 @@ from typing import Final
 from wsaios.components.executor.limits.backfill import RunUs, enough_for_both_us, given_back, lacked_until_us, shadow
 from wsaios.components.executor.limits.limiter import HOLD_US, Limiter, LimitWait, cost_of, fits_after, gathered
 from wsaios.components.executor.limits.limiters import Limiters
-from wsaios.components.executor.limits.reasons import behind, too_much, words
+from wsaios.components.executor.limits.reasons import behind_reason, blocked_reason, oversized_reason
 from wsaios.components.executor.limits.wait_list import LIMIT, Place, WaitList
 from wsaios.components.executor.ordering.fair_share import passes
 from wsaios.components.executor.ordering.window import ShardWindow
@@ -22,10 +22,10 @@ _UNKNOWN_US: Final = 60_000_000
 """The assumed run time of a handler that has no finished call yet."""
 _SOON_US: Final = 10_000
 _FEW: Final = 20
-_EACH_US: Final = 1000
+_DELAY_PER_WAITER_US: Final = 1000
 """The delay added before a limit is rechecked, for each waiting shard beyond `_FEW`."""
-_LOOKS: Final = 20
-_LOOKS_BEHIND: Final = 3
+_MAX_ROUNDS: Final = 20
+_MAX_ROUNDS_DEFERRING: Final = 3
 
 
 class LimitArbiter:
@@ -73,9 +73,9 @@ class LimitArbiter:
         self._times: list[tuple[int, str]] = []
         self._timed: dict[str, int] = {}
         self._woke: set[int] = set()
-        self._looks = 0
+        self._rounds = 0
         self._again = False
-        self._rest: dict[str, int] = {}
+        self._deferred: dict[str, int] = {}
 
     def rows(self, window: ShardWindow, spec: HandlerSpec, now_us: int) -> int:
         """Return how many tasks at the front of the window the limits allow to start now.
@@ -99,7 +99,7 @@ class LimitArbiter:
             if 0 < rows < together and limiter.lacks(gathered(limiter, options, together), now_us):
                 rows = 0
             if rows > 0 and limiter.queue:
-                rows = self._beside(limiter, window, head, rows, now_us, single=spec.batch_size == 1)
+                rows = self._rows_beside_waiters(limiter, window, head, rows, now_us, single=spec.batch_size == 1)
             if rows <= 0:
                 self._wait(limiter, window, head, together, now_us)
                 return 0
@@ -121,7 +121,7 @@ class LimitArbiter:
             )
         for limiter in limiters:
             if limiter.rows(options, now_us) <= 0:
-                self._look_again(limiter, limiter.when_us(options, now_us))
+                self._recheck_at(limiter, limiter.when_us(options, now_us))
                 return False
         return True
 
@@ -131,7 +131,7 @@ class LimitArbiter:
         self.waiting.remove(number)
         for limiter in self.limiters.of(window.shard, window.lane):
             if limiter.forget(number) and limiter.queue:
-                self.limiters.stirred[limiter.name] = None
+                self.limiters.dirty[limiter.name] = None
                 self.moved, self._again = True, False
 
     def claim(self, window: ShardWindow, now_us: int) -> None:
@@ -155,14 +155,14 @@ class LimitArbiter:
         limiter = self._at.get(number)
         if limiter is not None:
             self.waiting.changed(number)
-            self.limiters.stirred[limiter.name] = None
+            self.limiters.dirty[limiter.name] = None
             return
-        self._pass_on(number, _LOOKS)
+        self._pass_on(number, _MAX_ROUNDS)
         window = self._windows.get(number)
         for each in self.limiters.of(window.shard, window.lane) if window is not None else ():
             if number in each.loose and len(each.queue) > 1:
                 # Other waiters may have deferred to this shard, even if it was not among those woken.
-                self.limiters.stirred[each.name] = None
+                self.limiters.dirty[each.name] = None
                 self.moved = True
 
     def wake(self, now_us: int) -> list[ShardWindow]:
@@ -170,20 +170,20 @@ class LimitArbiter:
 
         If none of them starts, the next call wakes twice as many.
         """
-        self._looks, self._again = self._looks + 1 if self._again else 0, False
-        stirred, times = self.limiters.stirred, self._times
-        if self._rest:
-            self._rouse(now_us)
+        self._rounds, self._again = self._rounds + 1 if self._again else 0, False
+        dirty, times = self.limiters.dirty, self._times
+        if self._deferred:
+            self._resume_checks(now_us)
         while times and times[0][0] <= now_us:
             at_us, name = heappop(times)
             if self._timed.get(name) == at_us:
                 del self._timed[name]
-                stirred[name] = None
+                dirty[name] = None
         found: list[Place] = []
-        for name in list(stirred):
+        for name in list(dirty):
             limiter = self.limiters.limiters.get(name)
             if limiter is None or not limiter.queue:
-                del stirred[name]
+                del dirty[name]
             else:
                 found += self._woken(limiter, now_us)
         for _, number in found:
@@ -193,21 +193,21 @@ class LimitArbiter:
 
     def rest(self, now_us: int) -> None:
         """Defer the pending checks to a later step, because no window could use the free capacity in this one."""
-        if self.limiters.stirred:
-            self._rest.update(dict.fromkeys(self.limiters.stirred, now_us))
-            self.limiters.stirred.clear()
+        if self.limiters.dirty:
+            self._deferred.update(dict.fromkeys(self.limiters.dirty, now_us))
+            self.limiters.dirty.clear()
 
-    def _rouse(self, now_us: int) -> None:
+    def _resume_checks(self, now_us: int) -> None:
         """Resume deferred checks, since the first waiters may have changed. Long queues are rechecked less often."""
-        for name, looked_us in list(self._rest.items()):
+        for name, checked_us in list(self._deferred.items()):
             limiter = self.limiters.limiters.get(name)
-            again_us = looked_us + _EACH_US * max(0, (0 if limiter is None else len(limiter.queue)) - _FEW)
-            if limiter is None or name in self.limiters.stirred or again_us <= now_us:
-                del self._rest[name]
+            again_us = checked_us + _DELAY_PER_WAITER_US * max(0, (0 if limiter is None else len(limiter.queue)) - _FEW)
+            if limiter is None or name in self.limiters.dirty or again_us <= now_us:
+                del self._deferred[name]
                 if limiter is not None:
-                    self.limiters.stirred[name] = None
+                    self.limiters.dirty[name] = None
             else:
-                self._look_again(limiter, again_us)
+                self._recheck_at(limiter, again_us)
 
     def next_us(self) -> int | None:
         """Return when the next timed recheck of a limit is due, or None."""
@@ -216,7 +216,7 @@ class LimitArbiter:
             heappop(times)
         return times[0][0] if times else None
 
-    def let_go(self) -> list[ShardWindow]:
+    def clear_waits(self) -> list[ShardWindow]:
         """Clear all waits after the limits changed, and return the windows that were parked for a limit."""
         for number in list(self._at):
             self.waiting.remove(number)
@@ -233,7 +233,7 @@ class LimitArbiter:
         for limiter in self.limiters.of(shard, lane):
             unit = limiter.never(options)
             if unit is not None and unit != TASKS:
-                return too_much(limiter, options, unit)
+                return oversized_reason(limiter, options, unit)
         return ""
 
     def lacks(self, window: ShardWindow, now_us: int) -> Limiter | None:
@@ -251,7 +251,9 @@ class LimitArbiter:
             return None
         options = self._needs(limiter, window, head)
         refs = [ref for reservation in limiter.reservations for ref in reservation.refs]
-        detail = words(limiter, options, now_us) or behind(limiter, self._lack_of_better(limiter, window, head, now_us))
+        detail = blocked_reason(limiter, options, now_us) or behind_reason(
+            limiter, self._lack_of_better(limiter, window, head, now_us)
+        )
         return LimitBlock(limiter.name, detail, tuple(dict.fromkeys(task for task, _ in refs)))
 
     def _lack_of_better(self, limiter: Limiter, window: ShardWindow, head: Task, now_us: int) -> str:
@@ -267,11 +269,11 @@ class LimitArbiter:
             return ""
         *_, other, best = min(found)
         at = self._at.get(other.shard.id) if other.parked == LIMIT else None
-        lack = "" if at is None else words(at, self._needs(at, other, best), now_us)
+        lack = "" if at is None else blocked_reason(at, self._needs(at, other, best), now_us)
         return lack or f"a slot of lane {other.lane!r}"
 
     def _needs(self, limiter: Limiter, window: ShardWindow, head: Task) -> Effective:
-        """Return the options of the window's next call, with the costs of a whole micro-batch where it waits for one."""
+        """Return the options of the window's next call, with the costs of the micro-batch that it waits for."""
         wait, options = limiter.queue.get(window.shard.id), self._options(head, window.shard.handler)
         return options if wait is None else gathered(limiter, options, _together(window, options, wait.rows))
 
@@ -284,23 +286,23 @@ class LimitArbiter:
         wait.rows = rows
         options = self._needs(limiter, window, head)
         lacks = limiter.lacks(options, now_us)
-        self._pass_on(number, _LOOKS if lacks else _LOOKS_BEHIND)
+        self._pass_on(number, _MAX_ROUNDS if lacks else _MAX_ROUNDS_DEFERRING)
         if lacks and wait.passed:
             # A backfilled call did not finish in time.
             wait.passed, wait.caution = False, 2 * wait.caution
         if not lacks:
-            # The window only defers to an earlier one, which may not start until something else changes: check again.
-            self.limiters.stirred[limiter.name] = None
+            # The window only defers to an earlier one, which may be slow to start, so check the limit again.
+            self.limiters.dirty[limiter.name] = None
         elif wait.promised_us is None and any(limiter.capacity(unit) is not None for unit in lacks):
             wait.promised_us, _ = shadow(limiter, options, self.limiters.run_us)
-        self._look_again(limiter, limiter.when_us(options, now_us))
+        self._recheck_at(limiter, limiter.when_us(options, now_us))
 
-    def _pass_on(self, number: int, looks: int) -> None:
+    def _pass_on(self, number: int, rounds: int) -> None:
         """Offer a woken window's unused capacity to the waiters behind it, for at most `rounds` fruitless rounds."""
-        if number in self._woke and self._looks < looks:
+        if number in self._woke and self._rounds < rounds:
             self.moved = self._again = True
 
-    def _look_again(self, limiter: Limiter, at_us: int | None) -> None:
+    def _recheck_at(self, limiter: Limiter, at_us: int | None) -> None:
         if at_us is not None and at_us < self._timed.get(limiter.name, at_us + 1):
             self._timed[limiter.name] = at_us
             heappush(self._times, (at_us, limiter.name))
@@ -309,15 +311,15 @@ class LimitArbiter:
         """Select the first waiters of each group, as many as fit. One group may be blocked while another can start."""
         if limiter.running >= limiter.most:
             # Nothing can start; the next call to finish marks the limit for a check again.
-            self.limiters.stirred.pop(limiter.name, None)
+            self.limiters.dirty.pop(limiter.name, None)
             return []
-        waiting = self._in_turn(sorted(self._firsts(limiter, now_us)))
-        sorts = self._sorts(number for _, number in waiting)
-        left = set(sorts)
+        waiting = self._fair_order(sorted(self._firsts(limiter, now_us)))
+        groups = self._groups(number for _, number in waiting)
+        left = set(groups)
         counts: Counter[object] = Counter()
         room, woken = False, []
-        for (place, number), sort in zip(waiting, sorts, strict=True):
-            if sort not in left:
+        for (place, number), group_key in zip(waiting, groups, strict=True):
+            if group_key not in left:
                 continue
             window, rows, needs = self._windows[number], 1, None
             head = window.head()
@@ -326,20 +328,20 @@ class LimitArbiter:
                 needs = (options.resources, options.costs) if limiter.varied else None
                 rows = _room(limiter, options, now_us)
                 if rows <= 0:
-                    self._look_again(limiter, limiter.when_us(options, now_us))
+                    self._recheck_at(limiter, limiter.when_us(options, now_us))
             room |= rows > 0
-            if rows << self._looks > counts[sort, needs]:
-                counts[sort, needs] += 1
+            if rows << self._rounds > counts[group_key, needs]:
+                counts[group_key, needs] += 1
                 woken.append((place, number))
             elif rows > 0 and not limiter.varied:
-                left.discard(sort)
+                left.discard(group_key)
                 if not left:
                     break
         if not room:
-            self.limiters.stirred.pop(limiter.name, None)
+            self.limiters.dirty.pop(limiter.name, None)
         return woken
 
-    def _sorts(self, numbers: Iterable[int]) -> list[tuple[str, int, int]]:
+    def _groups(self, numbers: Iterable[int]) -> list[tuple[str, int, int]]:
         """Return each window's group: its lane, its priority class and the magnitude of its handler's run time."""
         windows, took, found = self._windows, dict[str, int](), []
         for number in numbers:
@@ -350,17 +352,17 @@ class LimitArbiter:
             found.append((window.lane, window.shard.grade, took[handler]))
         return found
 
-    def _in_turn(self, waiting: list[Place]) -> list[Place]:
+    def _fair_order(self, waiting: list[Place]) -> list[Place]:
         """Sort the waiters in the order in which repeated calls of `LaneQueue.best` would choose them."""
-        of_lane = self.waiting.had
+        of_lane = self.waiting.served
         if of_lane is None:
             return waiting
         classes: dict[tuple[str, int], list[tuple[float, str, Place]]] = {}
         for place in waiting:
             window = self._windows[place[1]]
             shard = window.shard
-            had = of_lane(window.lane)(shard.tenant)
-            classes.setdefault((window.lane, -shard.grade), []).append((had, shard.tenant, place))
+            served = of_lane(window.lane)(shard.tenant)
+            classes.setdefault((window.lane, -shard.grade), []).append((served, shard.tenant, place))
         for each in classes.values():
             each.sort(reverse=True)
         found: list[Place] = []
@@ -369,8 +371,8 @@ class LimitArbiter:
             while left:
                 first = left[0]
                 for other in left[1:]:
-                    (had, _, (mine, _)), (above_had, _, (above, _)) = other[-1], first[-1]
-                    if passes(mine, had, above, above_had):
+                    (served, _, (mine, _)), (above_served, _, (above, _)) = other[-1], first[-1]
+                    if passes(mine, served, above, above_served):
                         first = other
                 found.append(first.pop()[2])
                 left = [each for each in left if each]
@@ -379,14 +381,14 @@ class LimitArbiter:
     def _goes_first(self, other: ShardWindow, best: Task, window: ShardWindow, head: Task) -> bool:
         """Return whether `best`, the head of `other`, starts before `head`, the head of `window`."""
         theirs, mine = (best.key, best.id), (head.key, head.id)
-        if self.waiting.had is None or other.lane != window.lane:
+        if self.waiting.served is None or other.lane != window.lane:
             return theirs < mine
-        had, own = map(self.waiting.had(window.lane), (other.shard.tenant, window.shard.tenant))
+        served, own = map(self.waiting.served(window.lane), (other.shard.tenant, window.shard.tenant))
         if other.shard.grade == window.shard.grade:
-            return (had, other.shard.tenant, theirs) < (own, window.shard.tenant, mine)
+            return (served, other.shard.tenant, theirs) < (own, window.shard.tenant, mine)
         if other.shard.grade < window.shard.grade:
-            return passes(theirs, had, mine, own)
-        return not passes(mine, own, theirs, had)
+            return passes(theirs, served, mine, own)
+        return not passes(mine, own, theirs, served)
 
     def _firsts(self, limiter: Limiter, now_us: int) -> Iterator[Place]:
         """Yield from each wait group as many windows as fit, or the one window that blocks the group."""
@@ -399,7 +401,7 @@ class LimitArbiter:
                 rows = _room(limiter, options, now_us)
                 # A task that needs less may overtake one that the user holds back.
                 passed = rows <= 0 and limiter.varied and not self.heeds(window)
-                if count >= rows << self._looks and not passed:
+                if count >= rows << self._rounds and not passed:
                     break
 
     def _better(self, limiter: Limiter, window: ShardWindow, head: Task) -> Iterator[tuple[ShardWindow, Task]]:
@@ -410,7 +412,7 @@ class LimitArbiter:
                 best = parked.head()
                 if best is not None and self._goes_first(parked, best, window, head):
                     yield parked, best
-                elif self.waiting.had is None or parked.lane == window.lane:
+                elif self.waiting.served is None or parked.lane == window.lane:
                     break
         for number in limiter.loose:
             other = self._windows.get(number)
@@ -418,7 +420,7 @@ class LimitArbiter:
             if other is not None and best is not None and self._goes_first(other, best, window, head):
                 yield other, best
 
-    def _beside(
+    def _rows_beside_waiters(
         self, limiter: Limiter, window: ShardWindow, head: Task, rows: int, now_us: int, *, single: bool
     ) -> int:
         """Return how many of `rows` may start without taking what earlier waiters need of this limit."""
@@ -443,7 +445,7 @@ class LimitArbiter:
                 back = self._back_in_time(limiter, other, theirs, took_us or _UNKNOWN_US, now_us)
                 rows = min(rows, _left(limiter, mine, theirs, {*(lacks or ()), *back}, now_us, single=single))
                 if rows <= 0:
-                    self._look_again(limiter, enough_for_both_us(limiter, mine, theirs, now_us))
+                    self._recheck_at(limiter, enough_for_both_us(limiter, mine, theirs, now_us))
             if rows <= 0:
                 return 0
         return rows
@@ -463,7 +465,7 @@ class LimitArbiter:
             wait.passed = True
         elif free_us > now_us:
             # The estimated end of a call changes while it runs.
-            self._look_again(limiter, now_us + max(_SOON_US, over_us - free_us))
+            self._recheck_at(limiter, now_us + max(_SOON_US, over_us - free_us))
         return back
 
 

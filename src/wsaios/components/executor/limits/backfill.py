@@ -38,7 +38,7 @@ def shadow(limiter: Limiter, theirs: Effective, run_us: RunUs) -> tuple[int | No
 
 def lacked_until_us(limiter: Limiter, wait: LimitWait, theirs: Effective, now_us: int, run_us: RunUs) -> int:
     """Estimate the earliest time at which this limit can let a waiting task with options `theirs` start."""
-    until_us = now_us if limiter.learner is None else max(now_us, limiter.learner.closed_us)
+    until_us = now_us if limiter.adaptive is None else max(now_us, limiter.adaptive.closed_us)
     for unit in limiter.lacks(theirs, now_us):
         rate = limiter.rates.get(unit)
         if rate is None:

@@ -61,7 +61,7 @@ class Limiter:
         self.running = 0
         self.used: dict[str, int] = {}
         self.rates: dict[str, SlidingWindow | TokenBucket] = {}
-        self.learner: AdaptiveLimit | None = None
+        self.adaptive: AdaptiveLimit | None = None
         self.reservations: dict[Reservation, None] = {}
         self.queue: dict[int, LimitWait] = {}
         self.loose: dict[int, None] = {}
@@ -82,11 +82,11 @@ class Limiter:
         for unit, rate in limit.rates.items():
             used = before[unit].used() if unit in before else stored(unit)
             self.rates[unit] = before[unit] if was.rates.get(unit) == rate else _counter(rate, used)
-        learner = None if limit.learn is None else AdaptiveLimit(limit.learn)
-        if learner is not None and self.learner is not None:
-            learner.inherit(self.learner)
-        self.learner = learner
-        self.returns = self._tasks < MANY or learner is not None or bool(self.capacities)
+        adaptive = None if limit.learn is None else AdaptiveLimit(limit.learn)
+        if adaptive is not None and self.adaptive is not None:
+            adaptive.inherit(self.adaptive)
+        self.adaptive = adaptive
+        self.returns = self._tasks < MANY or adaptive is not None or bool(self.capacities)
 
     def forget(self, number: int) -> bool:
         """Remove a shard from the queue; return whether it was in it."""
@@ -96,7 +96,7 @@ class Limiter:
     @property
     def most(self) -> int:
         """The number of calls that may run at once."""
-        return self._tasks if self.learner is None else min(self._tasks, self.learner.allowed)
+        return self._tasks if self.adaptive is None else min(self._tasks, self.adaptive.allowed)
 
     def capacity(self, unit: str) -> int | None:
         """Return the capacity of a resource, or None if this limit does not restrict it."""
@@ -104,7 +104,7 @@ class Limiter:
 
     def rows(self, options: Effective, now_us: int, *, single: bool = True) -> int:
         """Return how many tasks with these options may start now: one per call if `single`, else all in one call."""
-        if self.learner is not None and self.learner.closed_us > now_us:
+        if self.adaptive is not None and self.adaptive.closed_us > now_us:
             return 0
         calls, rows = self.most - self.running, MANY
         for unit, amount in options.resources:
@@ -142,12 +142,12 @@ class Limiter:
         Return None if they allow it already, or if waiting alone is not enough.
         """
         times = [rate.when_us(max(1, cost_of(options, unit)), now_us) for unit, rate in self.rates.items()]
-        if self.learner is not None:
-            times.append(self.learner.closed_us)
+        if self.adaptive is not None:
+            times.append(self.adaptive.closed_us)
         known = [time for time in times if time is not None]
         return max(known) if known and len(known) == len(times) and max(known) > now_us else None
 
-    def sit(self, reservation: Reservation) -> None:
+    def acquire(self, reservation: Reservation) -> None:
         """Count a call and its resources against the limit."""
         self.reservations[reservation] = None
         self.running += _counted(self, reservation)
@@ -163,7 +163,7 @@ class Limiter:
                 reservation.paid = reservation.paid or {}
                 reservation.paid[self.name, unit] = rate.take(cost, now_us), cost
 
-    def rise(self, reservation: Reservation) -> None:
+    def release(self, reservation: Reservation) -> None:
         """Free a call's count and resources if its last attempt has finished."""
         if reservation.left or reservation not in self.reservations:
             return

@@ -32,7 +32,7 @@ class Limiters:
         self.any = False
         self.learns = False
         self.limiters: dict[str, Limiter] = {}
-        self.stirred: dict[str, None] = {}
+        self.dirty: dict[str, None] = {}
         self._reservations = reservations
         self.run_us = run_us
         self._set: dict[str, Limit] = {}
@@ -84,13 +84,13 @@ class Limiters:
 
     def timed(self, shard: Shard, lane: str) -> bool:
         """Return whether a rate or an adaptive limit applies to the shard, so that the start time of a call matters."""
-        return any(limiter.rates or limiter.learner is not None for limiter in self.of(shard, lane))
+        return any(limiter.rates or limiter.adaptive is not None for limiter in self.of(shard, lane))
 
     def take(self, ref: Ref, now_us: int) -> None:
         """Count the attempt's call against its limits as it starts."""
         reservation = self._reservations[ref]
         for limiter in self.of(reservation.shard, reservation.lane):
-            limiter.sit(reservation)
+            limiter.acquire(reservation)
             if limiter.rates:
                 limiter.pay(reservation, now_us)
                 self.usage.paid[limiter.name] = None
@@ -108,7 +108,7 @@ class Limiters:
                 limiter.settle(reservation, None)
                 _hold(limiter, reservation, 1)
                 if limiter.queue:
-                    self.stirred[limiter.name] = None
+                    self.dirty[limiter.name] = None
             reservation.delayed, reservation.paid = True, None
         if begins_us is not None:
             self._release(reservation, begins_us)
@@ -118,18 +118,18 @@ class Limiters:
         if reservation.delayed and not reservation.left:
             self._release(reservation, None)
         for limiter in self.of(reservation.shard, reservation.lane):
-            limiter.rise(reservation)
+            limiter.release(reservation)
             if limiter.rates and not reservation.left and limiter.settle(reservation, now_us):
                 self.usage.paid[limiter.name] = None
             if limiter.queue and (limiter.returns or now_us is None or reservation.spent):
-                self.stirred[limiter.name] = None
+                self.dirty[limiter.name] = None
 
     def stand(self, reservation: Reservation, *, aside: bool) -> None:
         """Stop counting a call while it awaits other tasks (`aside`), or count it again."""
         for limiter in self.of(reservation.shard, reservation.lane):
             limiter.stand(reservation, aside=aside)
             if aside and limiter.queue and limiter.returns:
-                self.stirred[limiter.name] = None
+                self.dirty[limiter.name] = None
 
     def told(self, ref: Ref, wait_us: int | None, now_us: int) -> None:
         """Report to the adaptive limits that a call succeeded (`wait_us` is None) or was refused with that wait."""
@@ -137,14 +137,14 @@ class Limiters:
         if reservation is None or (wait_us is None and ref != reservation.refs[0]):
             return
         for limiter in self.of(reservation.shard, reservation.lane):
-            if limiter.learner is None:
+            if limiter.adaptive is None:
                 continue
             if wait_us is None:
-                limiter.learner.succeeded(limiter.running)
+                limiter.adaptive.succeeded(limiter.running)
             else:
-                limiter.learner.refused(reservation.since_us, now_us, wait_us)
+                limiter.adaptive.refused(reservation.since_us, now_us, wait_us)
             if limiter.queue:
-                self.stirred[limiter.name] = None
+                self.dirty[limiter.name] = None
 
     def recount(self) -> None:
         """Rebuild all call and resource counts from the reservations."""
@@ -154,7 +154,7 @@ class Limiters:
                 rate.held = 0
         for reservation in dict.fromkeys(self._reservations.values()):
             for limiter in self.of(reservation.shard, reservation.lane):
-                limiter.sit(reservation)
+                limiter.acquire(reservation)
                 if reservation.delayed:
                     _hold(limiter, reservation, 1)
 
@@ -174,8 +174,8 @@ class Limiters:
         self._former = {name: limiter for name, limiter in old.limiters.items() if limiter.reservations}
         for name, limiter in old.limiters.items():
             own = self._limiter(name)
-            if own is not None and own.learner is not None and limiter.learner is not None:
-                own.learner.inherit(limiter.learner)
+            if own is not None and own.adaptive is not None and limiter.adaptive is not None:
+                own.adaptive.inherit(limiter.adaptive)
 
     def _release(self, reservation: Reservation, now_us: int | None) -> None:
         """Charge the cost set aside for a delayed call or, if `now_us` is None, free it."""
@@ -187,7 +187,7 @@ class Limiters:
             if limiter.rates:
                 self.usage.paid[limiter.name] = None
             if limiter.queue:
-                self.stirred[limiter.name] = None
+                self.dirty[limiter.name] = None
 
     def _view(self, name: str, now_us: int) -> LimitView:
         limit, limiter = self._limit(name) or Limit(name), None if name.endswith(f":{EACH}") else self._limiter(name)
@@ -197,9 +197,9 @@ class Limiters:
             unit: limiter.used.get(unit, 0) / MILLION for unit in limit.running if limiter.capacity(unit) is not None
         }
         used = {unit: (rate.limit - rate.room(now_us)) / MILLION for unit, rate in limiter.rates.items()}
-        learner = limiter.learner
-        closed_us = 0 if learner is None else max(0, learner.closed_us - now_us)
-        allowed = None if learner is None else learner.allowed
+        adaptive = limiter.adaptive
+        closed_us = 0 if adaptive is None else max(0, adaptive.closed_us - now_us)
+        allowed = None if adaptive is None else adaptive.allowed
         return LimitView(
             limit, {TASKS: limiter.running, **counted}, used, allowed, closed_us / MILLION, len(limiter.queue)
         )
@@ -232,18 +232,18 @@ class Limiters:
         self._of.clear()
         for name in [name for name in self.limiters if self._limit(name) is None]:
             del self.limiters[name]
-            self.stirred.pop(name, None)
+            self.dirty.pop(name, None)
         limits = (*self._set.values(), *self._own.values())
         self.any = bool(limits)
         self.learns = any(limit.learn is not None for limit in limits)
         self.recount()
-        self.stirred.update(dict.fromkeys(self.limiters))
+        self.dirty.update(dict.fromkeys(self.limiters))
 
     def _prune(self) -> None:
         """Drop the limiters that have no usage and no waiters. They are recreated on demand."""
         self._of.clear()
         for name, limiter in list(self.limiters.items()):
-            idle = not limiter.reservations and not limiter.queue and limiter.learner is None
+            idle = not limiter.reservations and not limiter.queue and limiter.adaptive is None
             if idle and not any(rate.used() for rate in limiter.rates.values()):
                 del self.limiters[name]
 

@@ -7,21 +7,21 @@ from wsaios.kernel.task import Effective
 from wsaios.kernel.views import about
 
 
-def words(limiter: Limiter, options: Effective, now_us: int) -> str:
+def blocked_reason(limiter: Limiter, options: Effective, now_us: int) -> str:
     """Describe why the limit blocks a task with these options now; return "" if it does not."""
-    if limiter.learner is not None and limiter.learner.closed_us > now_us:
-        wait_s = (limiter.learner.closed_us - now_us) / MILLION
+    if limiter.adaptive is not None and limiter.adaptive.closed_us > now_us:
+        wait_s = (limiter.adaptive.closed_us - now_us) / MILLION
         return f"limit {limiter.name!r} is closed for {about(wait_s)} more: the service asked to wait"
     parts = [_lack(limiter, options, unit, now_us) for unit in limiter.lacks(options, now_us)]
     return f"limit {limiter.name!r} {'; '.join(parts)}" if parts else ""
 
 
-def behind(limiter: Limiter, lack: str) -> str:
+def behind_reason(limiter: Limiter, lack: str) -> str:
     """Describe a wait behind an earlier task; `lack` is what that task itself waits for."""
     return f"another task goes first under limit {limiter.name!r}{lack and f', and is itself waiting: {lack}'}"
 
 
-def too_much(limiter: Limiter, options: Effective, unit: str) -> str:
+def oversized_reason(limiter: Limiter, options: Effective, unit: str) -> str:
     """Describe a task that needs more of a unit than the limit's total capacity."""
     capacity = limiter.capacity(unit)
     most = limiter.rates[unit].limit if capacity is None else capacity
@@ -32,7 +32,7 @@ def too_much(limiter: Limiter, options: Effective, unit: str) -> str:
 def _lack(limiter: Limiter, options: Effective, unit: str, now_us: int) -> str:
     capacity = limiter.capacity(unit)
     if unit == TASKS:
-        learned = limiter.learner is not None and limiter.most == limiter.learner.allowed
+        learned = limiter.adaptive is not None and limiter.most == limiter.adaptive.allowed
         return f"allows {limiter.most} at a time{' (learned)' if learned else ''}, with {limiter.running} running"
     if capacity is not None:
         free, asked = capacity - limiter.used.get(unit, 0), dict(options.resources)[unit]

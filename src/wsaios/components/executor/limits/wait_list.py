@@ -13,7 +13,7 @@ from wsaios.kernel.task import Effective, Task
 LIMIT: Final = "limit"
 Place = tuple[tuple[int, int], int]
 """The position of a shard's first task, and the shard id."""
-Had = Callable[[str], Callable[[str], float]]
+Served = Callable[[str], Callable[[str], float]]
 """Maps a lane to a function that returns a tenant's fair-share counter in it."""
 
 
@@ -41,12 +41,12 @@ class WaitList:
         self, limiters: Limiters, windows: Mapping[int, ShardWindow], options: Callable[[Task, str], Effective]
     ) -> None:
         self.at: dict[int, Limiter] = {}
-        self.had: Had | None = None
+        self.served: Served | None = None
         self._limiters = limiters
         self._windows = windows
         self._options = options
         self._lines: dict[Limiter, dict[WaitGroup, dict[str, list[Place]]]] = {}
-        self._filed: dict[int, tuple[WaitGroup, str, Place]] = {}
+        self._indexed: dict[int, tuple[WaitGroup, str, Place]] = {}
         self._stale: dict[Limiter, dict[int, None]] = {}
 
     def add(self, limiter: Limiter, number: int) -> None:
@@ -61,7 +61,7 @@ class WaitList:
         limiter = self.at.pop(number, None)
         if limiter is None:
             return
-        self._unfile(limiter, number)
+        self._unindex(limiter, number)
         stale = self._stale.get(limiter, {})
         stale.pop(number, None)
         if not stale:
@@ -73,17 +73,17 @@ class WaitList:
         """Mark a parked shard for reindexing because its first task may have changed."""
         self._stale.setdefault(self.at[number], {})[number] = None
 
-    def share(self, had: Had | None) -> None:
+    def share(self, served: Served | None) -> None:
         """Turn fair sharing on with these counters, or off with None."""
-        self.had = had
+        self.served = served
         for number in self.at:
             self.changed(number)
 
     def lines(self, limiter: Limiter) -> Iterator[Iterator[ShardWindow]]:
         """Return one iterator per wait group over the windows parked for the limiter, in their lane's start order."""
         for number in self._stale.pop(limiter, ()):
-            self._file(limiter, number)
-        return (self._line(sort.lane, tenants) for sort, tenants in self._lines.get(limiter, {}).items())
+            self._index(limiter, number)
+        return (self._line(group.lane, tenants) for group, tenants in self._lines.get(limiter, {}).items())
 
     def tidy(self, limiter: Limiter) -> None:
         """Remove woken shards that have nothing left to start from the limiter's queue."""
@@ -93,7 +93,7 @@ class WaitList:
                 self._forget(limiter, number)
 
     def _line(self, lane: str, tenants: dict[str, list[Place]]) -> Iterator[ShardWindow]:
-        for tenant in tenants if self.had is None else sorted(sorted(tenants), key=self.had(lane)):
+        for tenant in tenants if self.served is None else sorted(sorted(tenants), key=self.served(lane)):
             for place, number in tenants[tenant]:
                 window = self._windows.get(number)
                 now = window.place() if window is not None and window.parked == LIMIT else None
@@ -102,8 +102,8 @@ class WaitList:
                 if window is not None and now is not None:
                     yield window
 
-    def _file(self, limiter: Limiter, number: int) -> None:
-        self._unfile(limiter, number)
+    def _index(self, limiter: Limiter, number: int) -> None:
+        self._unindex(limiter, number)
         window = self._windows.get(number)
         if window is None or (place := window.place()) is None:
             self._forget(limiter, number)
@@ -118,28 +118,28 @@ class WaitList:
         else:
             options = self._options(head, shard.handler)
             resources = tuple(
-                (unit, _about(amount)) for unit, amount in options.resources if unit in limiter.capacities
+                (unit, _magnitude(amount)) for unit, amount in options.resources if unit in limiter.capacities
             )
             needs = resources, tuple(unit for unit, cost in options.costs if cost), limiter.never(options)
-        sort, tenant = (
+        group, tenant = (
             WaitGroup(window.lane, shard.grade, shard.handler, needs),
-            "" if self.had is None else shard.tenant,
+            "" if self.served is None else shard.tenant,
         )
-        self._filed[number] = sort, tenant, (place, number)
-        insort(self._lines.setdefault(limiter, {}).setdefault(sort, {}).setdefault(tenant, []), (place, number))
+        self._indexed[number] = group, tenant, (place, number)
+        insort(self._lines.setdefault(limiter, {}).setdefault(group, {}).setdefault(tenant, []), (place, number))
 
-    def _unfile(self, limiter: Limiter, number: int) -> None:
-        if number not in self._filed:
+    def _unindex(self, limiter: Limiter, number: int) -> None:
+        if number not in self._indexed:
             return
-        sort, tenant, place = self._filed.pop(number)
-        sorts = self._lines[limiter]
-        places = sorts[sort][tenant]
+        group, tenant, place = self._indexed.pop(number)
+        groups = self._lines[limiter]
+        places = groups[group][tenant]
         del places[bisect_left(places, place)]
         if not places:
-            del sorts[sort][tenant]
-        if not sorts[sort]:
-            del sorts[sort]
-        if not sorts:
+            del groups[group][tenant]
+        if not groups[group]:
+            del groups[group]
+        if not groups:
             del self._lines[limiter]
 
     def _forget(self, limiter: Limiter, number: int) -> None:
@@ -153,6 +153,6 @@ class WaitList:
             window.parked = ""
 
 
-def _about(amount: int) -> int:
+def _magnitude(amount: int) -> int:
     """Return a logarithmic bucket number, to keep groups few. Amounts in one bucket differ by at most a fifth."""
     return int(4 * log2(amount))

@@ -8,13 +8,13 @@ Place = tuple[int, int]
 _SLACK: Final = 64
 
 
-def passes(place: Place, had: float, above: Place, above_had: float) -> bool:
+def passes(place: Place, served: float, above: Place, above_served: float) -> bool:
     """Return whether the head of a lower priority class starts before the head of a higher one.
 
     It does if its position is smaller, unless the higher class's tenant has a smaller fair-share counter. `place` and
     `served` describe the lower class, `above` and `above_served` the higher.
     """
-    return place < above and had <= above_had
+    return place < above and served <= above_served
 
 
 class TenantShares:
@@ -28,20 +28,20 @@ class TenantShares:
     def __init__(self, weights: Mapping[str, float]) -> None:
         self._weights = weights
         self._counters: dict[str, float] = {}
-        self._reached = 0.0
+        self._level = 0.0
 
     def counter(self, tenant: str) -> float:
         """Return the tenant's slot time divided by its weight."""
         return self._counters.get(tenant, 0.0)
 
-    def come(self, tenant: str) -> float:
+    def activate(self, tenant: str) -> float:
         """Raise the counter of a tenant that has work again to the current level, and return it."""
-        counter = self._counters[tenant] = max(self._counters.get(tenant, 0.0), self._reached)
+        counter = self._counters[tenant] = max(self._counters.get(tenant, 0.0), self._level)
         return counter
 
-    def reach(self, tenant: str) -> None:
+    def mark_served(self, tenant: str) -> None:
         """Record that the tenant is served next, so that no returning tenant starts with a smaller counter."""
-        self._reached = max(self._reached, self._counters.get(tenant, 0.0))
+        self._level = max(self._level, self._counters.get(tenant, 0.0))
 
     def charge(self, tenant: str, us: float) -> float:
         """Charge the tenant `us` of slot time (a refund if negative), and return its new counter."""
@@ -69,17 +69,17 @@ class TenantQueue:
         self._shares = shares
         self._waits = waits
         self._heap: list[tuple[float, str]] = []
-        self._inside: dict[str, float] = {}
+        self._queued: dict[str, float] = {}
 
-    def come(self, tenant: str) -> None:
+    def activate(self, tenant: str) -> None:
         """Add a tenant that may have a task to start."""
-        if tenant not in self._inside:
-            self._enter(tenant, self._shares.come(tenant))
+        if tenant not in self._queued:
+            self._enter(tenant, self._shares.activate(tenant))
 
     def changed(self, tenant: str) -> None:
         """Reorder a tenant whose counter decreased. An increase needs no call: `first` detects it."""
         counter = self._shares.counter(tenant)
-        if self._inside.get(tenant, counter) > counter:
+        if self._queued.get(tenant, counter) > counter:
             self._enter(tenant, counter)
 
     def first(self) -> str | None:
@@ -87,13 +87,13 @@ class TenantQueue:
         heap = self._heap
         while heap:
             counter, tenant = heap[0]
-            if self._inside.get(tenant) != counter:
+            if self._queued.get(tenant) != counter:
                 heappop(heap)
             elif not self._waits(tenant):
-                del self._inside[tenant]
+                del self._queued[tenant]
                 heappop(heap)
             elif (now := self._shares.counter(tenant)) != counter:
-                self._inside[tenant] = now
+                self._queued[tenant] = now
                 heapreplace(heap, (now, tenant))
             else:
                 return tenant
@@ -106,7 +106,7 @@ class TenantQueue:
         return min(rest, default=None)
 
     def _enter(self, tenant: str, counter: float) -> None:
-        self._inside[tenant] = counter
+        self._queued[tenant] = counter
         heappush(self._heap, (counter, tenant))
-        if len(self._heap) > _SLACK + 2 * len(self._inside):
-            self._heap = sorted((counter, tenant) for tenant, counter in self._inside.items())
+        if len(self._heap) > _SLACK + 2 * len(self._queued):
+            self._heap = sorted((counter, tenant) for tenant, counter in self._queued.items())

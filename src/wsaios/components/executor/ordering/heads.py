@@ -81,10 +81,10 @@ class Heads:
 
     def _shrink(self) -> None:
         """Drop all stale entries. A window leaves one behind each time its head moves forward."""
-        windows, living = self._windows, {}
+        windows, valid = self._windows, {}
         for head in self._heap:
             window = windows.get(head[2])
             if window is not None and window.queued == head[:2] and window.lane == self._lane:
-                living[head[2]] = head
-        self._heap = list(living.values())
+                valid[head[2]] = head
+        self._heap = list(valid.values())
         heapify(self._heap)

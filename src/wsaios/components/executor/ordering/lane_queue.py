@@ -19,12 +19,12 @@ class ClassQueue:
         self._shares = shares
         self._heads: dict[str, Heads] = {}
         self.all = Heads(windows, lane)
-        self._turns = None if shares is None else TenantQueue(shares, self._waits)
+        self._tenants = None if shares is None else TenantQueue(shares, self._waits)
         self._chosen = ""
 
     def push(self, window: ShardWindow) -> None:
         """Queue a window that was unparked or whose head may have moved forward."""
-        if self._turns is None:
+        if self._tenants is None:
             self.all.push(window)
             return
         tenant = window.shard.tenant
@@ -33,13 +33,13 @@ class ClassQueue:
             heads = self._heads[tenant] = Heads(self._windows, self._lane)
         heads.push(window)
         if heads:
-            self._turns.come(tenant)
+            self._tenants.activate(tenant)
 
     def best(self) -> Head | None:
         """Return the head that starts next, or None."""
-        if self._turns is None:
+        if self._tenants is None:
             return self.all.best()
-        tenant = self._turns.first()
+        tenant = self._tenants.first()
         if tenant is None:
             return None
         self._chosen = tenant
@@ -47,13 +47,13 @@ class ClassQueue:
 
     def span(self, us: Callable[[], float]) -> Span:
         """Return how far the window found by `best` stays first. `us` returns a task's expected run time."""
-        if self._turns is None or self._shares is None:
+        if self._tenants is None or self._shares is None:
             return Span(self.all.after_best(), None)
-        other = self._turns.second()
+        other = self._tenants.second()
         return Span(self._heads[self._chosen].after_best(), None if other is None else self.due(other, us))
 
     @property
-    def had(self) -> float:
+    def served(self) -> float:
         """The fair-share counter of the tenant found by `best`; 0 without fair sharing."""
         return 0.0 if self._shares is None else self._shares.counter(self._chosen)
 
@@ -63,8 +63,8 @@ class ClassQueue:
 
     def changed(self, tenant: str) -> None:
         """Reorder a tenant whose counter decreased."""
-        if self._turns is not None:
-            self._turns.changed(tenant)
+        if self._tenants is not None:
+            self._tenants.changed(tenant)
 
     def heads(self) -> Iterator[Heads]:
         """Yield all heaps of this class."""
@@ -121,8 +121,8 @@ class LaneQueue:
             if room is not None and room(grade) <= 0:
                 continue
             head = group.best()
-            if head is not None and (found is None or passes(head[:2], group.had, self._place, least)):
-                found, least, self._at, self._place = head, group.had, grade, head[:2]
+            if head is not None and (found is None or passes(head[:2], group.served, self._place, least)):
+                found, least, self._at, self._place = head, group.served, grade, head[:2]
         return found
 
     def others(self) -> Iterator[int]:
@@ -149,7 +149,7 @@ class LaneQueue:
                 until = other[:2] if until is None else min(until, other[:2])
             if self.shares is not None and (passed or grade > self._at):
                 # The other class takes over as soon as its tenant has the smaller counter.
-                due = self._groups[self._at].due(group.had, us)
+                due = self._groups[self._at].due(group.served, us)
                 most = due if most is None else min(most, due)
         if room is not None:
             most = room(self._at) if most is None else min(most, room(self._at))

@@ -7,7 +7,7 @@ from wsaios.components.executor.ordering.lane_queue import LaneQueue
 from wsaios.kernel.task import CALLBACK_HANDLER, Shard
 
 _WEIGHT: Final = 0.1
-_PLAIN: Final = 10
+_PLAIN_MEAN_CALLS: Final = 10
 _UNKNOWN_US: Final = 1000.0
 HALF_LIFE_US: Final = 3_600_000_000
 
@@ -36,24 +36,24 @@ class Timings:
         uses: The policy needs each tenant's share of the total slot time, so that is recorded.
     """
 
-    def __init__(self, lines: Callable[[str], LaneQueue | None]) -> None:
+    def __init__(self, queues: Callable[[str], LaneQueue | None]) -> None:
         """Start with no measurements. `queues` returns a lane's queue by name."""
         self.shares = False
         self.uses = False
-        self._lines = lines
+        self._queues = queues
         self._handlers: dict[str, HandlerTiming] = {}
         self._longest = 0.0
         self._used: dict[str, tuple[float, int]] = {}
 
     def run_us(self, handler: str) -> int:
         """Return the handler's recent mean run time, or 0 if none of its calls has finished."""
-        pace = self._handlers.get(handler)
-        return 0 if pace is None else int(pace.mean)
+        timing = self._handlers.get(handler)
+        return 0 if timing is None else int(timing.mean)
 
     def expected_us(self, handler: str) -> float:
         """Return the handler's recent mean run time, or a default of 1 ms if none of its calls has finished."""
-        pace = self._handlers.get(handler)
-        return _UNKNOWN_US if pace is None else pace.mean
+        timing = self._handlers.get(handler)
+        return _UNKNOWN_US if timing is None else timing.mean
 
     def cost(self, handler: str) -> float:
         """Return the handler's run time relative to the longest mean seen for any handler, from 0 to 1."""
@@ -67,9 +67,9 @@ class Timings:
         own = self._handlers.get(handler)
         if own is not None and own.lane == lane:
             return own.held
-        paces = [pace for pace in self._handlers.values() if pace.lane == lane]
-        count = sum(pace.count for pace in paces)
-        return sum(pace.held * pace.count for pace in paces) / count if count else None
+        timings = [timing for timing in self._handlers.values() if timing.lane == lane]
+        count = sum(timing.count for timing in timings)
+        return sum(timing.held * timing.count for timing in timings) / count if count else None
 
     def share(self, tenant: str, now_us: int) -> float:
         """Return the tenant's fraction of recent slot time, excluding callbacks. Usage has a half-life of one hour."""
@@ -80,24 +80,24 @@ class Timings:
 
     def began(self, lane: str, shard: Shard) -> float:
         """Charge the tenant the expected run time of a call that takes a slot, and return that amount."""
-        line = self._lines(lane)
-        if line is None or line.shares is None:
+        queue = self._queues(lane)
+        if queue is None or queue.shares is None:
             return 0.0
         expected = self.expected_us(shard.handler)
-        line.shares.reach(shard.tenant)
-        line.charge(shard.tenant, expected)
+        queue.shares.mark_served(shard.tenant)
+        queue.charge(shard.tenant, expected)
         return expected
 
     def ended(self, lane: str, shard: Shard, held_us: int, used_us: int, charged: float, now_us: int) -> None:
         """Record a finished call that held its slot for `held_us` and ran for `used_us`; correct the advance charge."""
-        pace = self._handlers.get(shard.handler)
-        if pace is None:
-            pace = self._handlers[shard.handler] = HandlerTiming(lane)
-        pace.lane, pace.count = lane, pace.count + 1
-        weight = _WEIGHT if pace.count > _PLAIN else 1.0 / pace.count
-        pace.mean += (used_us - pace.mean) * weight
-        pace.held += (held_us - pace.held) * weight
-        self._longest = max(self._longest, pace.mean)
+        timing = self._handlers.get(shard.handler)
+        if timing is None:
+            timing = self._handlers[shard.handler] = HandlerTiming(lane)
+        timing.lane, timing.count = lane, timing.count + 1
+        weight = _WEIGHT if timing.count > _PLAIN_MEAN_CALLS else 1.0 / timing.count
+        timing.mean += (used_us - timing.mean) * weight
+        timing.held += (held_us - timing.held) * weight
+        self._longest = max(self._longest, timing.mean)
         if charged:
             self.undo(lane, shard, charged - used_us)
         if self.uses and shard.handler != CALLBACK_HANDLER:
@@ -107,13 +107,13 @@ class Timings:
 
     def undo(self, lane: str, shard: Shard, charged: float) -> None:
         """Refund `charged` µs to the shard's tenant; a negative amount is an extra charge."""
-        line = self._lines(lane)
-        if line is not None:
-            line.charge(shard.tenant, -charged)
+        queue = self._queues(lane)
+        if queue is not None:
+            queue.charge(shard.tenant, -charged)
 
     def inherit(self, old: "Timings") -> None:
         """Take over the measurements of a previous executor."""
-        own = {name: getattr(self, name) for name in ("_lines", "shares", "uses")}
+        own = {name: getattr(self, name) for name in ("_queues", "shares", "uses")}
         self.__dict__.update(old.__dict__ | own)
 
 
