@@ -72,12 +72,12 @@ def test_a_call_that_rests_has_no_slot_and_goes_on_from_its_place() -> None:
     hall.rests(task)
     assert hall.executor.slots.free("lane") == 1
     hall.waits(2, 20)
-    rest = hall.yields.returns("lane")
-    assert rest is not None
-    assert (rest.ref, rest.place) == ((1, FENCE), (10, 1))
+    call = hall.yields.returns("lane")
+    assert call is not None
+    assert (call.ref, call.place) == ((1, FENCE), (10, 1))
     assert hall.yields.within("lane", Span((20, 2), None)) == Span((10, 1), None)
 
-    assert hall.yields.goes_on(rest.ref, 5) is None
+    assert hall.yields.goes_on(call.ref, 5) is None
     assert hall.executor.slots.free("lane") == 0
     assert hall.yields.returns("lane") is None
 
@@ -97,9 +97,9 @@ def test_who_used_up_its_time_sinks_and_has_more_of_it_there_and_who_was_asked_d
     assert hall.yields.goes_on((1, FENCE), 200) == 4000
 
     hall.rests(task, 300, used_up=True)
-    rest = hall.yields.returns("lane")
-    assert rest is not None
-    assert rest.key == 1_000_000 + 300
+    call = hall.yields.returns("lane")
+    assert call is not None
+    assert call.key == 1_000_000 + 300
     assert hall.yields.goes_on((1, FENCE), 400) == 8000
     hall.rests(task, 500, used_up=True)
     assert hall.yields.goes_on((1, FENCE), 600) == 8000
@@ -112,14 +112,14 @@ def test_a_call_that_gets_another_place_has_it_also_while_it_rests() -> None:
 
     hall.yields.renew((rests.id, rests.fence), 7)
     hall.yields.renew((runs.id, runs.fence), 3)
-    rest = hall.yields.returns("lane")
-    assert rest is not None
-    assert rest.place == (7, 1)
-    assert hall.yields.goes_on(rest.ref, 0) == 4000
+    call = hall.yields.returns("lane")
+    assert call is not None
+    assert call.place == (7, 1)
+    assert hall.yields.goes_on(call.ref, 0) == 4000
     hall.rests(runs)
-    rest = hall.yields.returns("lane")
-    assert rest is not None
-    assert rest.place == (3, 2)
+    call = hall.yields.returns("lane")
+    assert call is not None
+    assert call.place == (3, 2)
 
 
 def test_of_tenants_that_share_the_one_that_had_the_least_goes_on_first() -> None:
@@ -127,16 +127,16 @@ def test_of_tenants_that_share_the_one_that_had_the_least_goes_on_first() -> Non
     many, one = hall.sits(1, 10, tenant="many"), hall.sits(2, 20, tenant="one")
     hall.rests(one, 1000)
     hall.rests(many, 9000)
-    rest = hall.yields.returns("lane")
-    assert rest is not None
-    assert rest.ref == (2, FENCE)
+    call = hall.yields.returns("lane")
+    assert call is not None
+    assert call.ref == (2, FENCE)
     # As many tasks as one would start whose turn it is now: then it may be the other one's.
     assert hall.yields.within("lane", Span(None, None)) == Span((20, 2), 1)
 
     # What has not begun waits for its tenant's turn too, whatever its place.
     hall.waits(3, 1, tenant="many")
-    assert hall.yields.returns("lane") == rest
-    hall.yields.goes_on(rest.ref, 9000)
+    assert hall.yields.returns("lane") == call
+    hall.yields.goes_on(call.ref, 9000)
     hall.rests(one, 99_000)
     assert hall.yields.returns("lane") is None
 
@@ -148,9 +148,9 @@ def test_a_tenant_that_comes_later_has_no_credit_for_what_a_call_had_before() ->
     hall.yields.goes_on((1, FENCE), 50_000)
     hall.waits(2, 20, tenant="new")
     hall.rests(task, 50_000)
-    rest = hall.yields.returns("lane")
-    assert rest is not None
-    assert rest.ref == (1, FENCE)
+    call = hall.yields.returns("lane")
+    assert call is not None
+    assert call.ref == (1, FENCE)
 
 
 def test_a_call_that_also_awaits_has_no_slot_until_both_are_over() -> None:
@@ -244,10 +244,10 @@ def test_another_executor_takes_over_who_rests_and_who_may_be_asked() -> None:
     after.executor.preemption.inherit(before.executor.preemption)
 
     assert after.executor.slots.free("lane") == 1
-    rest = after.yields.returns("lane")
-    assert rest is not None
-    assert rest.place == (50, 1)
-    after.yields.goes_on(rest.ref, 6)
+    call = after.yields.returns("lane")
+    assert call is not None
+    assert call.place == (50, 1)
+    after.yields.goes_on(call.ref, 6)
     after.waits(3, 55, INTERACTIVE)
     # The other one is better than what waits.
     assert after.asked(7) == [2]
