@@ -223,7 +223,7 @@ class Limited:
             if taken + _needs(after, start, unit, rate) > millionths(rate.burst or rate.amount):
                 return False
         limiter = _limiters(after).limiters.get(scope)
-        learner = None if limiter is None else limiter.learner
+        learner = None if limiter is None else limiter.adaptive
         if limiter is None or learner is None:
             return True
         return learner.closed_us <= after.now_us and limiter.running < limiter.most

@@ -52,7 +52,7 @@ from wsaios.scheduler.core.workflows.runs import Runs
 from wsaios.simulation.ledger import SimLedger
 
 Broken = Callable[[], AbstractContextManager[object]]
-_RISE: Final = Limiter.rise
+_RISE: Final = Limiter.release
 _ROOM: Final = SlidingWindow.room
 _TELL: Final = Callbacks.run
 
@@ -356,8 +356,8 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
         _patched(RunEventListener, "ready", _told_too_early),
     ),
     "what is kept for a run reaches no step": ({Check.STEPS}, "flows", _patched(EventWaits, "look", lambda *_: None)),
-    "a limit leaks a task": ({Check.LIMITS}, "limits", _patched(Limiter, "rise", _rise_in_part)),
-    "a limit counts nothing": ({Check.LIMITS}, "limits", _patched(Limiter, "sit", lambda *_: None)),
+    "a limit leaks a task": ({Check.LIMITS}, "limits", _patched(Limiter, "release", _rise_in_part)),
+    "a limit counts nothing": ({Check.LIMITS}, "limits", _patched(Limiter, "acquire", lambda *_: None)),
     "what was taken of rates is forgotten at a death": (
         {Check.LIMITS},
         "limits",

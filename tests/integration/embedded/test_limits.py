@@ -35,7 +35,7 @@ async def test_a_limit_holds_back_goes_on_at_once_and_why_names_it_and_who_holds
         await seen(gate, 2)
         why = await third.why()
         assert (why.waits_for, why.ahead) == ("limit", 1)
-        assert why.detail == f"limit 'tenant:acme' lets 1 run at a time, and 1 do; held by {first.id}"
+        assert why.detail == f"limit 'tenant:acme' allows 1 at a time, with 1 running; held by {first.id}"
         (view,) = await scheduler.limit(Limit("tenant:acme", {"tasks": 2}))
         assert view.limit.running == {"tasks": 2}
         await seen(gate, 3)
@@ -116,7 +116,7 @@ async def test_limits_of_lanes_and_handlers_come_with_them_and_a_set_one_counts_
         await scheduler.limit(Limit("handler:gate", {"tasks": 9}))
         await seen(gate, 4)
         why = await tasks[8].why()
-        assert why.detail.startswith("limit 'lane:gpu' has 0 of 1 gpu left, and it asks for 0.25; held by ")
+        assert why.detail.startswith("limit 'lane:gpu' has 0 of 1 gpu left, and the task needs 0.25; held by ")
         assert why.detail.endswith(" and 1 other")
         gate.open()
         for task in tasks:

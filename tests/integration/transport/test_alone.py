@@ -223,7 +223,7 @@ async def test_limits_may_be_set_while_nobody_lives_and_hold_for_whoever_comes(
     assert [view.limit for view in await client.limit(wanted)] == [wanted]
     absent.start()
     assert await first.result(timeout_s=20) == 0
-    assert (await second.why()).detail.startswith("limit 'tenant:acme' lets 1 requests start in 3600 s, and 1 did")
+    assert (await second.why()).detail.startswith("limit 'tenant:acme' allows 1 requests per 3600 s, with 1 used")
     assert [view.limit for view in await client.limit()] == [wanted]
 
 

@@ -270,7 +270,7 @@ async def test_limits_are_set_in_the_owner_and_hold_there(owner: Owner, client: 
     tasks = [await client.submit("echo", {"value": place}, tenant="acme", resources={"gpu": 1}) for place in range(3)]
     for task in tasks[:2]:
         await task.result(timeout_s=20)
-    assert (await tasks[2].why()).detail.startswith("limit 'tenant:acme' lets 2 requests start in 3600 s, and 2 did")
+    assert (await tasks[2].why()).detail.startswith("limit 'tenant:acme' allows 2 requests per 3600 s, with 2 used")
     (view,) = await client.limit()
     assert (view.used, view.waiting) == ({"requests": 2.0}, 1)
     with pytest.raises(InvalidInput, match=r"limits\[0\].on: must be one of lane:NAME"):

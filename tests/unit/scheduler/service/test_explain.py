@@ -140,5 +140,5 @@ def test_what_another_one_asks_for_is_said_to_be_its_own() -> None:
         view = TaskView(rig.core.table.shards[task.shard], task)
         told.append((parked(rig.core, view, task, rig.now_us) or ("", ""))[1])
     first = f"{encode(list(rig.core.table.tasks)[1])} goes before it, and waits: "
-    lack = "limit 'lane:default' has 0 of 1 gpu left, and it asks for 0.25"
+    lack = "limit 'lane:default' has 0 of 1 gpu left, and the task needs 0.25"
     assert [said.partition(";")[0] for said in told[1:]] == [lack, lack, f"{first}{lack}"]

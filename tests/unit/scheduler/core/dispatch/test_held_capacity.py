@@ -113,7 +113,7 @@ def test_why_says_what_the_better_one_waits_for_and_one_that_nobody_knows_waits_
     day.until(NOW_US + 2_000_000)
     (new,) = day.submit(task("ask"))
     assert day.why(new) == (
-        "a better one goes first under limit 'tenant:acme', and waits itself: a slot of lane 'narrow'"
+        "another task goes first under limit 'tenant:acme', and is itself waiting: a slot of lane 'narrow'"
     )
     day.until(NOW_US + 58_000_000)
     assert new not in day.began

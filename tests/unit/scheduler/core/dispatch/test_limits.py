@@ -503,10 +503,10 @@ def test_why_names_the_limit_and_what_it_lacks() -> None:
         Limit("key:*", {"gpu": 1}),
     )
     _, waits = made.submit(task(tenant="acme"), task(tenant="acme"))
-    assert why(made, waits) == "limit 'tenant:acme' lets 1 run at a time, and 1 do"
+    assert why(made, waits) == "limit 'tenant:acme' allows 1 at a time, with 1 running"
     _, waits = made.submit(task("far", costs={"tokens": 70}), task("far", costs={"tokens": 70}))
     assert why(made, waits).startswith(
-        "limit 'handler:far' lets 100 tokens start in 60 s, and 70 did; enough is free in 6"
+        "limit 'handler:far' allows 100 tokens per 60 s, with 70 used; enough is free in 6"
     )
 
 
