@@ -1,1 +1,1 @@
-"""Models that run where the scheduler runs, each behind a batched handler."""
+"""Models that run in the scheduler's process, each as a batched handler."""

@@ -1,4 +1,4 @@
-"""A BERT encoder on NumPy whose rows do not depend on each other, not even in the last bit."""
+"""A BERT encoder in NumPy. The result for a row is bit-identical regardless of the other rows in its batch."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from wsaios.inference.gelu import twice_gelu
 
-# Kernels of BLAS take tokens by four: to multiply a remainder costs more than the zeros that complete it.
+# BLAS kernels process four tokens at a time: padding with zeros is cheaper than multiplying a remainder.
 _STEP: Final = 4
 
 Floats: TypeAlias = NDArray[np.float32]
@@ -20,7 +20,7 @@ Ids: TypeAlias = NDArray[np.int64]
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """What the weights do not say of themselves; names as in a BERT `config.json`."""
+    """Hyperparameters that cannot be derived from the weights, named as in a BERT `config.json`."""
 
     num_hidden_layers: int
     num_attention_heads: int
@@ -66,17 +66,17 @@ class _Layer:
 
 @dataclass(frozen=True, slots=True)
 class _Scratch:
-    """Buffers in which rows take turns; a fresh one for every row would cost a page fault per 4 KiB."""
+    """Buffers shared by all rows of a call. Allocating them per row would cost a page fault per 4 KiB."""
 
     projected: Floats  # (n_tokens of the longest row, 3 · dim)
-    context: Floats  # (n_tokens, dim), finite from the start: the zeros behind a row meet it
+    context: Floats  # (n_tokens, dim); must start finite, because padding positions are read without being written
     attended: Floats  # (n_tokens, dim)
     wide: Floats  # (n_tokens, inner)
     gelu: Floats  # (3, n_tokens, inner)
 
 
 class BertEncoder:
-    """Token ids in, one unit vector a row out: the mean over the tokens of the last layer, divided by its length.
+    """Maps token ids to one unit vector per row: the normalised mean over the tokens of the last layer.
 
     tensors: plain BertModel names, float32; linear weights (n_out, n_in) as PyTorch stores them.
     Source: Devlin et al., "BERT", arXiv 1810.04805; Reimers & Gurevych, "Sentence-BERT", arXiv 1908.10084, section 3.
@@ -98,14 +98,14 @@ class BertEncoder:
     def embed(self, rows: Sequence[Ids]) -> Floats:
         """Embed rows of 1 to 512 token ids each; returns (n_rows, dim).
 
-        A row has the same bits whatever rows it comes with: BLAS chooses its steps, and so its rounding, by the shape
-        of a product and the place in it, so each row is multiplied alone, padded to a multiple of four tokens. That
-        takes about a quarter longer than batches padded to their longest row.
+        BLAS picks its algorithm, and therefore its rounding, by the shape of a product and the position in it. To make
+        results independent of the batch, each row is multiplied separately, padded to a multiple of four tokens. This
+        takes about 25 % longer than padding each batch to its longest row.
         """
         lengths = [len(ids) for ids in rows]
         scratch = self._scratch(max(lengths, default=0) + _STEP)
         hidden = [self._embedded(ids) for ids in rows]
-        # Layer by layer: the weights of one fit into a processor's cache beside the rows, those of all do not.
+        # Go layer by layer: one layer's weights fit into the CPU cache together with the rows, but all layers do not.
         for layer in self._layers:
             for x, n_tokens in zip(hidden, lengths, strict=True):
                 self._attend(layer, x, n_tokens, scratch)
@@ -180,7 +180,7 @@ def _layer(tensors: Mapping[str, Floats], name: str, heads: int, eps: np.float32
         [tensors[f"{name}.attention.self.{part}.{kind}"] for kind in ("weight", "bias")]
         for part in ("query", "key", "value")
     )
-    # Scores are divided by the root of a head's width: done here once instead of for every row.
+    # Attention scores are divided by the square root of the head size. Scale the query weights once instead.
     scale = np.float32((query[1].size // heads) ** -0.5)
     return _Layer(
         query_key_value=_dense(
@@ -191,7 +191,7 @@ def _layer(tensors: Mapping[str, Floats], name: str, heads: int, eps: np.float32
         ),
         attention_norm=_norm(tensors, f"{name}.attention.output.LayerNorm", eps),
         widen=_dense(tensors[f"{name}.intermediate.dense.weight"], tensors[f"{name}.intermediate.dense.bias"]),
-        # Halved, and exactly so, because the activation before it leaves its factor of one half to this weight.
+        # `twice_gelu` omits its factor of 1/2, so this weight is halved, which is exact in floating point.
         narrow=_dense(tensors[f"{name}.output.dense.weight"] * np.float32(0.5), tensors[f"{name}.output.dense.bias"]),
         norm=_norm(tensors, f"{name}.output.LayerNorm", eps),
     )

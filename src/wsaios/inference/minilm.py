@@ -1,4 +1,4 @@
-"""The sentence-embedding model all-MiniLM-L6-v2 on NumPy.
+"""The sentence-embedding model all-MiniLM-L6-v2 in NumPy.
 
 Source: Wang et al., "MiniLM", arXiv 2002.10957; trained for sentences by the sentence-transformers project.
 """
@@ -22,19 +22,19 @@ from tokenizers import Tokenizer
 from wsaios.inference.encoder import BertEncoder, Floats, Ids, Shape
 from wsaios.kernel.errors import InvalidInput
 
-MAX_TOKENS: Final = 256  # what it was trained with: max_seq_length in its sentence_bert_config.json
+MAX_TOKENS: Final = 256  # the training length: max_seq_length in the model's sentence_bert_config.json
 DECIMALS: Final = 6
 _ROWS_A_SHARE: Final = 4
 _MISSING: Final = object()
 
 
 class MiniLm:
-    """Texts in, vectors out; reads its weights (90 MB) from `folder` at the first call.
+    """Embeds texts. Loads its weights (90 MB) from `folder` on `load` or on the first call.
 
-    A text has the same vector, bit for bit, in whatever batch, place and number of threads it is computed, as long as
-    processor and libraries stay the same. Threads that call it take turns; the one whose turn it is has all cores.
+    On the same processor and library versions, a text gets a bit-identical vector regardless of its batch, its position
+    and the number of threads. Concurrent calls run one at a time, and each uses all cores.
 
-    max_tokens: what a longer text is cut to, 3 to 512, the marks of beginning and end included.
+    max_tokens: the length at which a text is truncated, 3 to 512, including the start and end tokens.
     """
 
     def __init__(self, folder: Path, max_tokens: int = MAX_TOKENS) -> None:
@@ -43,10 +43,10 @@ class MiniLm:
         self._turn = threading.Lock()
 
     def __call__(self, rows: list[dict[str, object]]) -> list[list[float]]:
-        """Embed the `text` of every row: 384 numbers of 6 decimals for each, in order.
+        """Embed the `text` of every row. Returns 384 numbers per row, rounded to 6 decimals, in the order of the rows.
 
         Raises:
-            InvalidInput: a row has no `text`, or one that is no string.
+            InvalidInput: a row's `text` is missing or not a string.
         """
         vectors = np.round(self.embed([_text(row) for row in rows]).astype(np.float64), DECIMALS)
         vectors += 0.0  # −0.0 becomes 0.0
@@ -54,7 +54,7 @@ class MiniLm:
         return numbers
 
     def embed(self, texts: Sequence[str]) -> Floats:
-        """Embed texts; returns (n_texts, 384), every row of length 1. The empty text has a vector too."""
+        """Embed texts. Returns unit vectors of shape (n_texts, 384). The empty string also has a vector."""
         ids = [self.token_ids(text) for text in texts]
         longest_first = sorted(range(len(ids)), key=lambda row: len(ids[row]), reverse=True)
         shares = [longest_first[at : at + _ROWS_A_SHARE] for at in range(0, len(ids), _ROWS_A_SHARE)]
@@ -64,13 +64,13 @@ class MiniLm:
             def fill(share: list[int]) -> None:
                 vectors[share] = self._encoder.embed([ids[row] for row in share])
 
-            # The products of one row are too small to be split over cores: several rows at once take half the time.
+            # One row's matrix products are too small to split across cores; running rows in parallel halves the time.
             with self._blas.limit(limits=1, user_api="blas"), ThreadPoolExecutor(_n_cores()) as pool:
                 list(pool.map(fill, shares))
         return vectors
 
     def token_ids(self, text: str) -> Ids:
-        """Return what the model sees of a text, (n_tokens,), 2 ≤ n_tokens ≤ max_tokens."""
+        """Return the token ids of a text, shape (n_tokens,) with 2 ≤ n_tokens ≤ max_tokens."""
         return np.array(self._tokenizer.encode(text).ids, np.int64)
 
     @cached_property
@@ -92,7 +92,7 @@ class MiniLm:
 
 
 def _text(row: object) -> str:
-    """The text of a row of a file, or of what a handler before the model returned."""
+    """Return the text of an input row, or of the result of the preceding handler."""
     text = row.get("text", _MISSING) if isinstance(row, dict) else row
     if isinstance(text, str):
         return text

@@ -1,4 +1,4 @@
-"""Which models can be asked for by name."""
+"""The catalog of built-in models, looked up by name."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ BatchedFunction = Callable[[list[dict[str, object]]], list[list[float]]]
 class ModelHandler(msgspec.Struct, frozen=True):
     """A model as a batched handler.
 
-    function: takes one dict of arguments a row, returns one result a row, in order; may be called from several threads.
-    argument: the one argument that every row must have.
-    batch_size: rows a call, unless someone says otherwise.
-    lane: where its calls belong.
+    function: takes one dict of arguments per row and returns one result per row, in order; thread-safe.
+    argument: the name of the argument that every row must have.
+    batch_size: the default number of rows per call.
+    lane: the default lane for its calls.
     """
 
     name: str
@@ -30,17 +30,17 @@ class ModelHandler(msgspec.Struct, frozen=True):
 
 
 class ModelCatalog:
-    """Builds the model that is asked for, and only that one."""
+    """Builds models by name, on demand."""
 
     def __init__(self, builders: Mapping[str, Callable[[], ModelHandler]]) -> None:
         self._builders = dict(builders)
 
     def resolve(self, name: str) -> ModelHandler:
-        """Return the model of this name, ready to be called; its weights are loaded at the first call.
+        """Load the named model and return its handler.
 
         Raises:
-            UnknownModel: none has this name; the message lists those there are.
-            MissingExtra, ModelUnavailable: what it needs is not here; the message says how to get it.
+            UnknownModel: no model has this name; the message lists the known names.
+            MissingExtra, ModelUnavailable: the model is not installed or cannot be loaded; the message has the remedy.
         """
         builder = self._builders.get(name)
         if builder is None:
@@ -49,25 +49,25 @@ class ModelCatalog:
 
 
 def resolve(name: str) -> ModelHandler:
-    """Return one of the models that WSAIOS knows; what it raises is said at `ModelCatalog.resolve`."""
+    """Load a built-in model and return its handler. Raises the same errors as `ModelCatalog.resolve`."""
     return ModelCatalog({MINILM: _minilm}).resolve(name)
 
 
 def check_model(name: str) -> None:
-    """Raise `UnknownModel` unless a model has this name; it need not be on this machine."""
+    """Raise `UnknownModel` unless a built-in model has this name. The model need not be installed."""
     if name != MINILM:
         raise UnknownModel(name, [MINILM])
 
 
 def pull(name: str) -> Path:
-    """Download what is missing of a model, and return its folder; raises as `resolve`."""
+    """Download the missing files of a model and return its folder. Raises the same errors as `resolve`."""
     check_model(name)
     return minilm_folder(pull=True)
 
 
 def _minilm() -> ModelHandler:
     try:
-        from wsaios.inference.minilm import MiniLm  # noqa: PLC0415  # an extra, needed only by who asks for this model
+        from wsaios.inference.minilm import MiniLm  # noqa: PLC0415  # needs an optional extra
     except ModuleNotFoundError as error:
         what = f"{error.name}, which the model {MINILM} needs,"
         raise MissingExtra(what, MINILM_EXTRA, MINILM_WEIGHTS) from error

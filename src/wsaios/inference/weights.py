@@ -1,4 +1,4 @@
-"""Where the weights of the model all-MiniLM-L6-v2 lie on this machine, and how they get there."""
+"""Locate and download the files of the model all-MiniLM-L6-v2."""
 
 import os
 from pathlib import Path
@@ -10,20 +10,20 @@ MINILM: Final = "all-MiniLM-L6-v2"
 MINILM_EXTRA: Final = "embeddings"
 MINILM_WEIGHTS: Final = f"wsaios model pull {MINILM}"
 MODELS: Final = "WSAIOS_MODELS"
-"""The environment variable that names a folder with a folder for each model."""
+"""The environment variable that names a folder with one subfolder per model."""
 _REPOSITORY: Final = f"sentence-transformers/{MINILM}"
 _REVISION: Final = "1110a243fdf4706b3f48f1d95db1a4f5529b4d41"
 _FILES: Final = ("config.json", "tokenizer.json", "model.safetensors")
 
 
 def minilm_folder(*, pull: bool = False) -> Path:
-    """Return the folder with weights and tokenizer: below WSAIOS_MODELS, else in the cache of the Hugging Face Hub.
+    """Return the folder with the weights and tokenizer: in WSAIOS_MODELS if set, else in the Hugging Face Hub cache.
 
-    Only with `pull` is the network used, for what is missing (90 MB).
+    With `pull`, download any missing files (90 MB in total). Without it, the network is not used.
 
     Raises:
-        ModelUnavailable: a file is not there, or could not be downloaded.
-        MissingExtra: the client of the hub is not installed.
+        ModelUnavailable: a file is missing or could not be downloaded.
+        MissingExtra: huggingface_hub is not installed.
     """
     own = Path(os.environ[MODELS]).expanduser() / MINILM if os.environ.get(MODELS) else None
     files = [_file(name, own, pull=pull) for name in _FILES]
