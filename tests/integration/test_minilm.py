@@ -142,7 +142,7 @@ def test_a_row_without_a_text_is_refused_with_the_reason(model: MiniLm, row: dic
 @pytest.mark.parametrize("result, found", [({"x": "a"}, "is missing"), (["a"], "is list")])
 def test_behind_a_handler_it_says_what_that_must_return(tmp_path: Path, result: object, found: str) -> None:
     rows: Any = [result]
-    with pytest.raises(InvalidInput, match=f"text: {found}.*must return a text or an object with `text`"):
+    with pytest.raises(InvalidInput, match=f"text: {found}.*must return a string or an object with `text`"):
         MiniLm(tmp_path)(rows)
 
 

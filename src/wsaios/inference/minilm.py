@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 import numpy as np
@@ -20,11 +21,13 @@ from threadpoolctl import ThreadpoolController  # type: ignore[import-untyped]  
 from tokenizers import Tokenizer
 
 from wsaios.inference.encoder import BertEncoder, Floats, Ids, Shape
-from wsaios.kernel.errors import InvalidInput
+from wsaios.inference.weights import MINILM, load_failure
+from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 
 MAX_TOKENS: Final = 256  # the training length: max_seq_length in the model's sentence_bert_config.json
 DECIMALS: Final = 6
 _ROWS_A_SHARE: Final = 4
+_TEST_SENTENCE: Final = "The weather is lovely today."
 _MISSING: Final = object()
 
 
@@ -40,7 +43,7 @@ class MiniLm:
     def __init__(self, folder: Path, max_tokens: int = MAX_TOKENS) -> None:
         self._folder = folder
         self._max_tokens = max_tokens
-        self._turn = threading.Lock()
+        self._lock = threading.Lock()
 
     def __call__(self, rows: list[dict[str, object]]) -> list[list[float]]:
         """Embed the `text` of every row. Returns 384 numbers per row, rounded to 6 decimals, in the order of the rows.
@@ -53,12 +56,22 @@ class MiniLm:
         numbers: list[list[float]] = vectors.tolist()
         return numbers
 
+    def load(self) -> None:
+        """Read the model's files and embed one sentence, so that a broken installation fails before any row does.
+
+        Raises:
+            ModelUnavailable: the model cannot be loaded or run; the message gives the cause.
+        """
+        with self._loading():
+            if not np.isclose(np.linalg.norm(self.embed([_TEST_SENTENCE])), 1):
+                raise ValueError(f"the weights of {MINILM} do not produce a unit vector")
+
     def embed(self, texts: Sequence[str]) -> Floats:
         """Embed texts. Returns unit vectors of shape (n_texts, 384). The empty string also has a vector."""
         ids = [self.token_ids(text) for text in texts]
         longest_first = sorted(range(len(ids)), key=lambda row: len(ids[row]), reverse=True)
         shares = [longest_first[at : at + _ROWS_A_SHARE] for at in range(0, len(ids), _ROWS_A_SHARE)]
-        with self._turn:
+        with self._lock:
             vectors = np.empty((len(ids), self._encoder.dim), np.float32)
 
             def fill(share: list[int]) -> None:
@@ -74,21 +87,42 @@ class MiniLm:
         return np.array(self._tokenizer.encode(text).ids, np.int64)
 
     @cached_property
-    def _tokenizer(self) -> Tokenizer:
-        tokenizer = Tokenizer.from_file(str(self._folder / "tokenizer.json"))
-        # The file itself asks to cut at 128 tokens and to fill every text up to 128.
-        tokenizer.no_padding()
-        tokenizer.enable_truncation(self._max_tokens)
-        return tokenizer
+    def _tokenizer(self) -> Any:
+        with self._loading("tokenizer.json"):
+            spec = msgspec.json.decode((self._folder / "tokenizer.json").read_bytes(), type=dict[str, Any])
+            # The file truncates and pads every text to 128 tokens. Override that in the JSON, whose format is the same
+            # in tokenizers 0.x and 1.x; the methods that set these options are not.
+            spec["padding"] = None
+            spec["truncation"] = {
+                "max_length": self._max_tokens,
+                "direction": "Right",
+                "strategy": "LongestFirst",
+                "stride": 0,
+            }
+            tokenizer: Any = Tokenizer.from_str(msgspec.json.encode(spec).decode())
+            # In 1.x, only a compiled tokenizer can encode.
+            return tokenizer.compile() if hasattr(tokenizer, "compile") else tokenizer
 
     @cached_property
     def _encoder(self) -> BertEncoder:
-        shape = msgspec.json.decode((self._folder / "config.json").read_bytes(), type=Shape)
-        return BertEncoder(load_file(self._folder / "model.safetensors"), shape)
+        with self._loading("config.json"):
+            shape = msgspec.json.decode((self._folder / "config.json").read_bytes(), type=Shape)
+        with self._loading("model.safetensors"):
+            return BertEncoder(load_file(self._folder / "model.safetensors"), shape)
 
     @cached_property
     def _blas(self) -> ThreadpoolController:
         return ThreadpoolController()
+
+    @contextmanager
+    def _loading(self, file: str = "") -> Iterator[None]:
+        """Turn any error into `ModelUnavailable`. The libraries raise plain `Exception` for a damaged file."""
+        try:
+            yield
+        except ModelUnavailable:
+            raise
+        except Exception as error:
+            raise load_failure(self._folder, file, error) from error
 
 
 def _text(row: object) -> str:
@@ -97,8 +131,8 @@ def _text(row: object) -> str:
     if isinstance(text, str):
         return text
     found = "is missing" if text is _MISSING else f"is {type(text).__name__}, not a string"
-    how = "a handler before the model must return a text or an object with `text`"
-    raise InvalidInput("text", f"{found}; {how}; --map text=COLUMN names the column of a file")
+    how = "a handler before the model must return a string or an object with `text`"
+    raise InvalidInput("text", f"{found}; {how}; for an input file, choose the column with --map text=COLUMN")
 
 
 def _n_cores() -> int:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 
 from wsaios.inference.weights import MINILM, MINILM_EXTRA, MINILM_WEIGHTS, minilm_folder
-from wsaios.kernel.errors import MissingExtra, UnknownModel
+from wsaios.kernel.errors import MissingExtra, ModelUnavailable, UnknownModel
 
 BatchedFunction = Callable[[list[dict[str, object]]], list[list[float]]]
 
@@ -60,9 +61,24 @@ def check_model(name: str) -> None:
 
 
 def pull(name: str) -> Path:
-    """Download the missing files of a model and return its folder. Raises the same errors as `resolve`."""
+    """Download the missing files of a model, check that it loads, and return its folder.
+
+    Raises the same errors as `resolve`. The check is skipped if the libraries that run the model are not installed.
+    """
     check_model(name)
-    return minilm_folder(pull=True)
+    folder = minilm_folder(pull=True)
+    with suppress(MissingExtra):
+        resolve(name)
+    return folder
+
+
+def downloaded() -> list[str]:
+    """Return the names of the built-in models whose files are all present. Loads nothing and uses no network."""
+    try:
+        minilm_folder()
+    except (MissingExtra, ModelUnavailable):
+        return []
+    return [MINILM]
 
 
 def _minilm() -> ModelHandler:
@@ -71,4 +87,9 @@ def _minilm() -> ModelHandler:
     except ModuleNotFoundError as error:
         what = f"{error.name}, which the model {MINILM} needs,"
         raise MissingExtra(what, MINILM_EXTRA, MINILM_WEIGHTS) from error
-    return ModelHandler(name=MINILM, function=MiniLm(minilm_folder()), argument="text", batch_size=32, lane="thread")
+    except Exception as error:  # an installed library can fail in any way, e.g. if it was built for another NumPy
+        cause = f"a library that it needs cannot be imported ({type(error).__name__}: {error})"
+        raise ModelUnavailable(MINILM, f"{cause}; reinstall the packages of the `{MINILM_EXTRA}` extra") from error
+    model = MiniLm(minilm_folder())
+    model.load()
+    return ModelHandler(name=MINILM, function=model, argument="text", batch_size=32, lane="thread")

@@ -1,6 +1,7 @@
 """Locate and download the files of the model all-MiniLM-L6-v2."""
 
 import os
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +15,7 @@ MODELS: Final = "WSAIOS_MODELS"
 _REPOSITORY: Final = f"sentence-transformers/{MINILM}"
 _REVISION: Final = "1110a243fdf4706b3f48f1d95db1a4f5529b4d41"
 _FILES: Final = ("config.json", "tokenizer.json", "model.safetensors")
+_LFS_POINTER: Final = b"version https://git-lfs.github.com/spec/"
 
 
 def minilm_folder(*, pull: bool = False) -> Path:
@@ -30,19 +32,32 @@ def minilm_folder(*, pull: bool = False) -> Path:
     return files[0].parent
 
 
+def load_failure(folder: Path, file: str, error: Exception) -> ModelUnavailable:
+    """Build the error for a model in `folder` that failed to load. `file` is the file being read, or empty."""
+    for name in _FILES:
+        with suppress(OSError), (folder / name).open("rb") as content:
+            if content.read(len(_LFS_POINTER)) == _LFS_POINTER:
+                remedy = f"run `git lfs pull` in that folder, or delete the file and run: {MINILM_WEIGHTS}"
+                return ModelUnavailable(MINILM, f"{folder / name} is only a Git LFS pointer; {remedy}")
+    # A snapshot in the hub's cache holds only links, so deleting it would keep the damaged content.
+    download = folder.parents[1] if folder.parent.name == "snapshots" else folder / file
+    remedy = f"if the download is damaged, delete {download} and run: {MINILM_WEIGHTS}"
+    return ModelUnavailable(MINILM, f"cannot load {folder / file} ({type(error).__name__}: {error}); {remedy}")
+
+
 def _file(name: str, own: Path | None, *, pull: bool) -> Path:
     if own is not None and (own / name).is_file():
         return own / name
     try:
-        from huggingface_hub import hf_hub_download, try_to_load_from_cache  # noqa: PLC0415  # an extra
+        from huggingface_hub import hf_hub_download, try_to_load_from_cache  # noqa: PLC0415  # needs an optional extra
     except ModuleNotFoundError as error:
-        raise MissingExtra("huggingface_hub, which finds models,", MINILM_EXTRA, MINILM_WEIGHTS) from error
+        raise MissingExtra("huggingface_hub, which downloads models,", MINILM_EXTRA, MINILM_WEIGHTS) from error
     if own is None and isinstance(cached := try_to_load_from_cache(_REPOSITORY, name, revision=_REVISION), str):
         return Path(cached)
     if not pull:
-        raise ModelUnavailable(MINILM, f"{name} is not in {own or 'the cache of this user'}; run: {MINILM_WEIGHTS}")
+        raise ModelUnavailable(MINILM, f"{name} is not in {own or 'the Hugging Face cache'}; run: {MINILM_WEIGHTS}")
     try:
         return Path(hf_hub_download(_REPOSITORY, name, revision=_REVISION, local_dir=own))
     except Exception as error:
-        by_hand = f"put {', '.join(_FILES)} of {_REPOSITORY} into FOLDER/{MINILM} and set {MODELS}=FOLDER"
+        by_hand = f"put {', '.join(_FILES)} from {_REPOSITORY} into FOLDER/{MINILM} and set {MODELS}=FOLDER"
         raise ModelUnavailable(MINILM, f"{name} could not be downloaded ({error}); try again, or {by_hand}") from error

@@ -69,3 +69,12 @@ def test_a_pull_that_cannot_be_done_says_what_to_do(tmp_path: Path, name: str, a
     done = subprocess.run(command, env=offline, capture_output=True, text=True, check=False, timeout=60)
     assert done.returncode == 2
     assert advice in done.stderr
+
+
+def test_a_library_that_fails_on_import_is_reported_with_its_error(tmp_path: Path) -> None:
+    (tmp_path / "tokenizers.py").write_text("raise RuntimeError('built for another machine')")
+    (tmp_path / "in.csv").write_text("text\nhello\n")
+    command = [sys.executable, "-m", "wsaios", "batch", "run", "in.csv", "--model", MINILM, "--out", "r.jsonl"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False, timeout=60)
+    assert done.returncode == 2
+    assert "cannot be imported (RuntimeError: built for another machine)" in done.stderr
