@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import bisect
 import contextlib
 import csv
 import importlib
@@ -17,8 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from types import ModuleType
 
-from tokenizers import Tokenizer
-
+from wsaios.inference.minilm import MiniLm
 from wsaios.inference.weights import minilm_folder
 
 MAX_TOKENS = 64  # model tokens, including the start and end markers
@@ -72,15 +72,18 @@ def first_prose(docstring: str) -> str:
 
 
 def model_clip(max_tokens: int) -> Callable[[str], str]:
-    """Return a function that truncates a text at a token boundary to at most `max_tokens` model tokens."""
-    tokenizer = Tokenizer.from_file(str(minilm_folder() / "tokenizer.json"))
-    tokenizer.no_padding()
-    tokenizer.no_truncation()
+    """Return a function that truncates a text at a word boundary to at most `max_tokens` model tokens."""
+    model = MiniLm(minilm_folder(), max_tokens + 1)
+
+    def too_long(text: str) -> bool:
+        return len(model.token_ids(text)) > max_tokens
 
     def clip(text: str) -> str:
-        ends = [end for _, end in tokenizer.encode(text, add_special_tokens=False).offsets]
-        n_room = max_tokens - tokenizer.num_special_tokens_to_add(is_pair=False)
-        return text if len(ends) <= n_room else text[: ends[n_room - 1]]
+        if not too_long(text):
+            return text
+        ends = [0, *(word.end() for word in re.finditer(r"\S+", text))]
+        first_too_long = bisect.bisect_left(ends, True, key=lambda end: too_long(text[:end]))  # noqa: FBT003  # a value
+        return text[: ends[first_too_long - 1]]
 
     return clip
 
