@@ -48,6 +48,10 @@ test: setup ## run every test
 	@$(PY) -m compileall -q src tests
 	$(PY) -m pytest tests --numprocesses auto --dist loadfile
 
+.PHONY: test-install
+test-install: $(READY) ## install the package outside the checkout, with the newest and the lowest dependencies, and run it
+	$(PY) -m tools.install_check
+
 lint: $(READY) ## ruff: rules and format
 	$(PY) -m ruff check $(CODE)
 	$(PY) -m ruff format --check $(CODE)

@@ -40,12 +40,13 @@ class Outcome(NamedTuple):
     status: int
 
 
-def follow(blocks: Sequence[Block], folder: Path) -> Iterator[Outcome]:
+def follow(blocks: Sequence[Block], folder: Path, environment: dict[str, str] | None = None) -> Iterator[Outcome]:
     """Write the files and run what is runnable, in order; every block begins in `folder`.
 
     An id that a block printed is known from then on, so that later commands of the document can name it.
+    The PATH of `environment` selects `python` and `wsaios`; the default runs this checkout.
     """
-    environment = _environment(folder)
+    environment = environment or _environment(folder)
     work = folder / "work"
     work.mkdir()
     ids: dict[str, str] = {}
@@ -57,7 +58,7 @@ def follow(blocks: Sequence[Block], folder: Path) -> Iterator[Outcome]:
             continue
         if block.language == "python":
             said = after.text if after is not None and "output" in after.marks else ""
-            outcome = _outcome(block, [sys.executable, "-c", block.text], work, environment, said)
+            outcome = _outcome(block, ["python", "-c", block.text], work, environment, said)
         else:
             assert block.language == "console", f"{block.place}: {block.language} cannot be run"
             outcome = _console(block._replace(text=_with_known(block.text, ids)), work, environment)

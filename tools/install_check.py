@@ -1,0 +1,227 @@
+"""Install the package outside the checkout, as a user would, and run it.
+
+Three installations are checked, none with the pinned constraints:
+
+- core: the wheel without extras;
+- newest: the wheel with the `all` extra and the newest dependencies;
+- lowest: a git URL with the `all` extra and the lowest versions that pyproject.toml allows.
+
+Needs git, a package index and the Hugging Face Hub. Everything is installed into a temporary folder.
+
+Usage: ``python -m tools.install_check [newest | lowest]`` (`newest` includes `core`)
+"""
+
+import difflib
+import json
+import math
+import os
+import shlex
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Final
+from urllib.parse import quote
+
+from tests.acceptance.docs.documents import ENGLISH, ROOT, Block, blocks
+from tests.acceptance.docs.following import follow, normalised
+from tests.acceptance.model_service import model_service
+
+MODEL: Final = "all-MiniLM-L6-v2"
+TIMEOUT_S: Final = 600
+DIMENSIONS: Final = 384
+# Source of the sentences and their cosine similarities: the usage example at sbert.net.
+SENTENCES: Final = ("The weather is lovely today.", "It's so sunny outside!", "He drove to the stadium.")
+SIMILARITIES: Final = {(0, 1): 0.6660, (0, 2): 0.1046, (1, 2): 0.1411}
+# The model reads 256 tokens, two of which mark the start and the end.
+LONG_TEXTS: Final = ("word " * 253, "word " * 254, "word " * 254 + "ignored " * 50)
+WORKFLOW: Final = f"""\
+name: embed
+input:
+  texts: {{type: array, default: {json.dumps(SENTENCES)}}}
+steps:
+  - {{id: embed, model: {MODEL}, foreach: input.texts, args: {{text: "${{item}}"}}}}
+output: ${{steps.embed.result}}
+"""
+
+
+class CheckFailed(Exception):
+    """An installation does not behave as documented."""
+
+
+class Installation:
+    """A new virtual environment with an empty working folder and an empty model cache."""
+
+    def __init__(self, folder: Path, inherited: dict[str, str]) -> None:
+        self.folder = folder
+        self.work = folder / "work"
+        self.work.mkdir(parents=True)
+        self.environment = {
+            name: value
+            for name, value in inherited.items()
+            if not name.startswith(("WSAIOS_", "PYTHON", "GIT_DIR", "GIT_INDEX_FILE", "GIT_WORK_TREE", "FORCE_COLOR"))
+        } | {
+            "PATH": f"{folder / 'venv' / 'bin'}{os.pathsep}{inherited.get('PATH', os.defpath)}",
+            "VIRTUAL_ENV": str(folder / "venv"),
+            "HF_HUB_CACHE": str(folder / "models"),
+            "UV_CACHE_DIR": str(folder / "uv"),
+            "NO_COLOR": "1",
+            "COLUMNS": "100",
+        }
+        (self.work / "texts.csv").write_text("\n".join(("text", *SENTENCES, *LONG_TEXTS, "")), encoding="utf-8")
+        (self.work / "embed.yaml").write_text(WORKFLOW, encoding="utf-8")
+        self.run(sys.executable, "-m", "venv", folder / "venv")
+
+    def run(self, *command: str | Path, status: int = 0, prints: str = "") -> str:
+        """Run a command and return its standard output. It must exit with `status` and print `prints`."""
+        words = [str(word) for word in command]
+        done = subprocess.run(
+            words,
+            cwd=self.work,
+            env=self.environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=TIMEOUT_S,
+            check=False,
+        )
+        output = done.stdout + done.stderr
+        problem = f"`{shlex.join(words)}` exited with {done.returncode}"
+        require(done.returncode == status, f"{problem}, expected {status}:\n{output}")
+        require(prints in output, f"{problem} but did not print {prints!r}:\n{output}")
+        require("Traceback" not in output, f"{problem} and printed a traceback:\n{output}")
+        return done.stdout
+
+
+def require(condition: object, problem: str) -> None:
+    """Raise `CheckFailed` unless the condition is true."""
+    if not condition:
+        raise CheckFailed(problem)
+
+
+def check_newest(installation: Installation) -> str:
+    """Build the wheel, check it without extras, then with all of them. Returns the installed versions."""
+    dist = installation.folder / "dist"
+    installation.run("pip", "wheel", "--no-deps", "--wheel-dir", dist, ROOT)
+    (wheel,) = dist.glob("*.whl")
+    installation.run("pip", "install", wheel)
+    check_core(installation)
+    installation.run("pip", "install", f"{wheel}[all]")
+    return check_all_extras(installation)
+
+
+def check_lowest(installation: Installation) -> str:
+    """Install from a git URL with the lowest direct dependencies and check it. Returns the installed versions."""
+    # Commit the working tree to a new repository, so that uncommitted changes are tested too.
+    repository = installation.folder / "wsaios.git"
+    installation.run("git", "init", "--bare", repository)
+    git = ("git", "-C", ROOT, f"--git-dir={repository}", f"--work-tree={ROOT}")
+    installation.run(*git, "add", "--all")
+    identity = ("-c", "user.name=install-check", "-c", "user.email=install-check@example.invalid")
+    installation.run(*git, *identity, "commit", "--no-gpg-sign", "--no-verify", "--message", "Snapshot")
+    # pip has no option for the lowest versions. --only-binary skips releases that have no wheel for this Python.
+    installation.run("pip", "install", "uv")
+    lowest = ("--resolution", "lowest-direct", "--only-binary", ":all:")
+    installation.run("uv", "pip", "install", *lowest, "--requirements", ROOT / "pyproject.toml", "--extra", "all")
+    before = set(installation.run("pip", "freeze").splitlines())
+    # Older versions of pip reject a URL without a host here.
+    installation.run("pip", "install", f"wsaios[all] @ git+file://localhost{quote(str(repository))}")
+    replaced = before - set(installation.run("pip", "freeze").splitlines())
+    require(not replaced, f"installing the package replaced {sorted(replaced)}")
+    return check_all_extras(installation)
+
+
+def check_core(installation: Installation) -> None:
+    """Check that the README's first example needs no extra, and that a missing extra is named."""
+    readme = blocks(ENGLISH)
+    first = next(index for index, block in enumerate(readme) if "runnable" in block.marks)
+    output = [block for block in readme[first + 1 : first + 2] if "output" in block.marks]
+    check_examples(installation, [*readme[: first + 1], *output])
+    check_command_line(installation)
+    batch = ("batch", "run", "texts.csv", "--model", MODEL, "--out", "vectors.jsonl")
+    installation.run("wsaios", *batch, status=2, prints="[embeddings]")
+    installation.run("wsaios", "workflow", "run", "embed.yaml", status=2, prints="[workflows]")
+
+
+def check_all_extras(installation: Installation) -> str:
+    """Check the command line, the model and every runnable example of the README. Returns the installed versions."""
+    installation.run("wsaios", "model", "pull", MODEL)
+    check_command_line(installation)
+    health = json.loads(installation.run("wsaios", "doctor", "--json"))
+    require(health["models"] == {MODEL: "works"}, f"doctor did not run the model: {health}")
+    check_model(installation)
+    check_examples(installation, blocks(ENGLISH))
+    installation.run("python", "-c", "import asyncpg, uvloop, watchfiles")
+    return " ".join(installation.run("pip", "list", "--format", "freeze").split())
+
+
+def check_command_line(installation: Installation) -> None:
+    """Check help, usage errors and `doctor`."""
+    installation.run("wsaios", "--help", prints="doctor")
+    installation.run("wsaios", "batch", "run", "--help", prints="--handler")
+    installation.run("wsaios", "batch", "run", status=2, prints="Missing")
+    installation.run("wsaios", "doctor", "--no-such-option", status=2, prints="No such option")
+    installation.run("wsaios", "doctor", prints="SQLite")
+
+
+def check_model(installation: Installation) -> None:
+    """Embed a CSV file in a batch and in a workflow, and compare the vectors with published values."""
+    installation.run("wsaios", "batch", "run", "texts.csv", "--model", MODEL, "--out", "vectors.jsonl")
+    lines = (installation.work / "vectors.jsonl").read_text(encoding="utf-8").splitlines()
+    vectors = [json.loads(line)["result"] for line in lines]
+    require(len(vectors) == len(SENTENCES) + len(LONG_TEXTS), f"the batch wrote {len(vectors)} vectors")
+    for vector in vectors:
+        length = math.hypot(*vector)
+        require(len(vector) == DIMENSIONS, f"a vector has {len(vector)} numbers")
+        require(math.isclose(length, 1, abs_tol=1e-4), f"a vector has length {length}")
+    for (row, other), expected in SIMILARITIES.items():
+        found = sum(a * b for a, b in zip(vectors[row], vectors[other], strict=True))
+        require(math.isclose(found, expected, abs_tol=1e-4), f"a similarity is {found:.4f}, expected {expected}")
+    below_limit, at_limit, above_limit = vectors[len(SENTENCES) :]
+    require(below_limit != at_limit == above_limit, "texts are not truncated at 256 tokens")
+    run = json.loads(installation.run("wsaios", "workflow", "run", "embed.yaml", "--json"))
+    require(run["result"] == vectors[: len(SENTENCES)], "the workflow and the batch gave different vectors")
+
+
+def check_examples(installation: Installation, examples: Sequence[Block]) -> None:
+    """Run the runnable blocks and compare their output with the document's."""
+    folder = Path(tempfile.mkdtemp(dir=installation.folder))
+    outcomes = list(follow(examples, folder, installation.environment))
+    require(outcomes, "the README has no runnable example")
+    for outcome in outcomes:
+        require(outcome.status == 0, f"{outcome.place} exited with {outcome.status}:\n{outcome.found}")
+        difference = "\n".join(difflib.unified_diff(normalised(outcome.said), normalised(outcome.found), lineterm=""))
+        require(not difference, f"{outcome.place} printed something else:\n{difference}")
+
+
+CHECKS: Final[dict[str, Callable[[Installation], str]]] = {"newest": check_newest, "lowest": check_lowest}
+
+
+def passes(name: str, environment: dict[str, str]) -> bool:
+    """Run one check in a temporary folder and print its result."""
+    began = time.monotonic()
+    with tempfile.TemporaryDirectory(prefix=f"wsaios-{name}-") as folder:
+        try:
+            versions = CHECKS[name](Installation(Path(folder), environment))
+        except (CheckFailed, subprocess.TimeoutExpired) as error:
+            print(f"{name}: FAILED: {error}", flush=True)
+            return False
+    print(f"{name}: passed in {time.monotonic() - began:.0f} s with {versions}", flush=True)
+    return True
+
+
+def main(arguments: list[str]) -> int:
+    """Run the named checks, or all of them, in parallel. Returns the exit status."""
+    if not set(arguments) <= CHECKS.keys():
+        sys.exit(f"usage: python -m tools.install_check [{' | '.join(CHECKS)}]")
+    with model_service(refuses=3) as service, ThreadPoolExecutor() as pool:
+        environment = os.environ | service.environment
+        results = list(pool.map(lambda name: passes(name, environment), arguments or CHECKS))
+    return 0 if all(results) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
