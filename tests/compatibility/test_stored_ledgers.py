@@ -1,0 +1,166 @@
+"""Ledgers written by earlier releases open, read back and finish their work. workload.py shows what they hold."""
+
+import gzip
+import json
+import subprocess
+import sys
+import uuid
+from datetime import UTC, datetime
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from wsaios import Client, Context, FairShare, Limit, Rate, Scheduler, errors, policies
+
+LEDGERS = Path(__file__).parent / "ledgers"
+FAR_FUTURE = datetime(2080, 1, 1, tzinfo=UTC)
+WAIT_S = 60
+
+
+@pytest.fixture(params=sorted(path.name for path in LEDGERS.iterdir()))
+def release(request):
+    return LEDGERS / request.param
+
+
+@pytest.fixture(params=["sqlite", "postgres"])
+def database(request):
+    return request.param
+
+
+@pytest.fixture
+def ids(release, database):
+    return json.loads((release / f"{database}.json").read_text(encoding="utf-8"))
+
+
+@pytest.fixture
+def url(release, database, request, tmp_path):
+    """The URL of a fresh copy of the stored ledger."""
+    if database == "sqlite":
+        (tmp_path / "work.db").write_bytes(gzip.decompress((release / "sqlite.bin.gz").read_bytes()))
+        return f"sqlite:///{tmp_path}/work.db"
+    server, name = request.getfixturevalue("postgres"), f"stored_{uuid.uuid4().hex}"
+    with psycopg.connect(server.url(), autocommit=True) as connection:
+        connection.execute(f"CREATE DATABASE {name}")
+    with psycopg.connect(server.url(name)) as connection:
+        connection.execute(gzip.decompress((release / "postgres.sql.gz").read_bytes()))
+    return f"{server.url(name)}?schema=stored"
+
+
+@pytest.fixture
+def scheduler(url):
+    """A scheduler with the handlers that the unfinished work needs; not started."""
+
+    def interrupted(n, context: Context):
+        return {"n": n, "saved": context.saved}
+
+    made = Scheduler(url)
+    made.add_handler("double", lambda n: n * 2)
+    made.add_handler("refuse", lambda n: f"{n} is accepted")
+    made.add_handler("interrupted", interrupted)
+    return made
+
+
+def assert_consistent(url):
+    command = [sys.executable, "-m", "wsaios", "ledger", "check", "--ledger", url]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=WAIT_S, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_a_client_reads_tasks_and_batches_without_a_scheduler(url, ids):
+    states = {
+        "succeeded": "succeeded",
+        "failed": "failed",
+        "cancelled": "cancelled",
+        "in_flight": "running",
+        "dependent": "pending",
+        "paused": "paused",
+        "delayed": "pending",
+        "far_future": "pending",
+    }
+    with Client(url) as client:
+        assert {name: client.status(ids[name]).state for name in states} == states
+        status = client.status(ids["succeeded"])
+        assert (status.handler, status.tenant, status.priority) == ("double", "acme", 7)
+        assert client.result(ids["succeeded"]) == 42
+        assert [line.to_state for line in client.history(ids["succeeded"])] == ["ready", "running", "succeeded"]
+        with pytest.raises(errors.TaskFailed, match="5 is not wanted"):
+            client.result(ids["failed"])
+        assert client.history(ids["cancelled"])[-1].reason == "no longer needed"
+        assert client.status(ids["far_future"]).due_at == FAR_FUTURE
+
+        assert client.batch_status(ids["finished_batch"]).ended == {"succeeded": 2, "failed": 1}
+        first, failed, last = ids["finished_batch_rows"]
+        assert (client.result(first), client.result(last)) == (3, 2)
+        with pytest.raises(errors.TaskFailed, match="ZeroDivisionError"):
+            client.result(failed)
+        assert client.batch_status(ids["batch"]).ended == {"succeeded": 1}
+    assert_consistent(url)
+
+
+async def test_unfinished_tasks_and_batches_finish(scheduler, url, ids):
+    async with scheduler:
+        assert await scheduler.result(ids["in_flight"], timeout_s=WAIT_S) == {"n": 1, "saved": {"reached": 1}}
+        for name, result in {"dependent": 8, "delayed": 14, "from_client": 16}.items():
+            assert await scheduler.result(ids[name], timeout_s=WAIT_S) == result
+        assert (await scheduler.status(ids["at_most_once"])).state == "lost"
+        assert (await scheduler.status(ids["far_future"])).state == "pending"
+
+        assert (await scheduler.wait(ids["batch"], timeout_s=WAIT_S)).ended == {"succeeded": 2}
+        results = [await scheduler.result(row) for row in ids["batch_rows"]]
+        assert results == ["before the crash", {"n": 3, "saved": {"reached": 3}}]
+
+        assert (await scheduler.status(ids["paused"])).state == "paused"
+        await scheduler.resume(ids["paused"])
+        assert await scheduler.result(ids["paused"], timeout_s=WAIT_S) == 12
+        await scheduler.replay(ids["failed"])
+        assert await scheduler.result(ids["failed"], timeout_s=WAIT_S) == "5 is accepted"
+    assert_consistent(url)
+
+
+async def test_a_waiting_run_finishes_with_its_version_and_published_versions_still_run(scheduler, ids):
+    async with scheduler:
+        assert [step.state for step in await scheduler.run_steps(ids["run"])] == ["succeeded", "waiting", "pending"]
+        await scheduler.signal("approval", 100, run=ids["run"])
+        assert await scheduler.run_result(ids["run"], timeout_s=WAIT_S) == (2 + 4 + 100) * 2
+
+        published = await scheduler.published("review")
+        assert [(each.number, each.note) for each in published.versions] == [(1, "first"), (2, "second")]
+        assert published.route == {1: 25, 2: 75}
+        await scheduler.route("review", {2: 100})
+        run = await scheduler.run_workflow("review", input={"numbers": [1, 2]})
+        await run.signal("approval", 100)
+        assert await run.result(timeout_s=WAIT_S) == (2 + 4 + 100) * 10 * 2
+
+
+async def test_triggers_keep_their_settings_and_fire(scheduler):
+    async with scheduler:
+        triggers = {each.name: each for each in await scheduler.triggers.list()}
+        assert triggers.keys() == {"nightly", "once", "uploads", "ranks"}
+        nightly = triggers["nightly"]
+        assert (nightly.state, nightly.spec.when.expression) == ("paused", "0 3 * * *")
+        assert nightly.spec.when.tz == "Europe/Berlin"
+        assert triggers["once"].next_at == FAR_FUTURE
+
+        await scheduler.emit("upload", {"n": 10})
+        await scheduler.emit("upload", {"n": 11})
+        scheduler.state.set("site.rank", 3)
+        await scheduler.flush()
+        for name, result in {"uploads": 22, "ranks": 6}.items():
+            trigger = await scheduler.triggers.get(name)
+            assert trigger.fired == 1
+            assert await scheduler.result(trigger.last_started, timeout_s=WAIT_S) == result
+
+
+async def test_limits_policy_goals_state_and_relations_read_back(scheduler):
+    async with scheduler:
+        limit = Limit("tenant:acme", running={"tasks": 2}, rates={"requests": Rate(100, 60)})
+        assert [view.limit for view in await scheduler.limit()] == [limit]
+        ordering = await scheduler.order_by()
+        assert (ordering.policy, ordering.fair) == (policies.Deadline(), FairShare(weights={"acme": 3}))
+        (goal,) = scheduler.goals.open()
+        assert (goal.desc, goal.priority, goal.cadence_s) == ("提升排名", 8, 3600)
+        assert scheduler.optimizer.optimize({}, {}, {})["params"] == {"actions": ["write", "publish"]}
+        assert scheduler.state.get("site") == {"rank": 5, "tags": ["ä", None, 1.5]}
+        link = {"src": "blog", "dst": "shop", "type": "links_to", "props": {"weight": 2}}
+        assert scheduler.relations.query("blog")["links"] == [link]
