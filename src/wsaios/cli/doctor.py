@@ -1,4 +1,4 @@
-"""``wsaios doctor``: what is there, what is wrong with it, and what to do."""
+"""``wsaios doctor``: report the state of the installation and the ledger, with a remedy for each problem."""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def doctor(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Say what is there, what is wrong with it, and what to do; exit status 1 if something is wrong."""
+    """Check the ledger, its disk and the installed models, and suggest remedies. Exits with 1 if there is a problem."""
     with told(as_json=as_json):
         from wsaios.sdk.admin.health import examine
 
@@ -28,15 +28,16 @@ def doctor(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
 
 
 def health_lines(health: "Health") -> Iterator[str]:
-    """The report for people."""
+    """Format the report as text."""
     counts = [f"{count:,} {word}" for word, count in (*health.live.items(), *health.ended.items())]
     sync_ms = None if health.fdatasync_ms is None else f"{health.fdatasync_ms:.2f} ms"
     yield from fields(
         [
             *health.versions.items(),
+            *(("model", f"{name} {verdict}") for name, verdict in health.models.items()),
             ("ledger", health.ledger),
             ("size", None if health.size_bytes is None else f"{health.size_bytes / (1 << 20):,.1f} MiB"),
-            ("scheduler", health.owner or "none runs"),
+            ("scheduler", health.owner or "not running"),
             ("tasks", ", ".join(counts) or "none"),
             ("fdatasync", sync_ms),
         ]

@@ -1,4 +1,4 @@
-"""``wsaios model``: the weights of built-in models."""
+"""``wsaios model``: download built-in models."""
 
 from typing import Annotated
 
@@ -8,16 +8,19 @@ from wsaios.cli.errors import told
 from wsaios.cli.options import JsonOption
 from wsaios.cli.terminal.output import print_json, print_lines
 
-model = typer.Typer(name="model", help="Get the weights of built-in models.", no_args_is_help=True)
+model = typer.Typer(name="model", help="Download built-in models.", no_args_is_help=True)
 
 
 @model.command()
 def pull(
-    name: Annotated[str, typer.Argument(metavar="NAME", help="Such as all-MiniLM-L6-v2.")],
+    name: Annotated[str, typer.Argument(metavar="NAME", help="The model's name, such as all-MiniLM-L6-v2.")],
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Download a model from the Hugging Face Hub unless it is there: into its cache, or the folder WSAIOS_MODELS."""
+    """Download a model's missing files from the Hugging Face Hub and check that it loads.
+
+    The files go into the folder named by WSAIOS_MODELS if it is set, otherwise into the Hugging Face cache.
+    """
     with told(as_json=as_json):
         from wsaios.inference import models
 

@@ -325,7 +325,7 @@ def test_doctor_finds_nothing_wrong_with_a_finished_batch(finished: tuple[Folder
     assert health["fdatasync_ms"] > 0
     assert {"wsaios", "Python", "SQLite"} <= health["versions"].keys()
     text = finished[0].run("doctor").out
-    assert [part for part in ("nothing is wrong", "none runs", "12 succeeded", "fdatasync") if part not in text] == []
+    assert [part for part in ("nothing is wrong", "not running", "12 succeeded", "fdatasync") if part not in text] == []
 
 
 def test_doctor_says_what_waits_for_a_scheduler_and_what_to_do(folder: Folder) -> None:
@@ -335,7 +335,7 @@ def test_doctor_says_what_waits_for_a_scheduler_and_what_to_do(folder: Folder) -
     done = folder.run("doctor")
     assert done.status == 1
     assert "5 tasks have not ended and no scheduler runs" in done.out
-    assert "was in flight at several deaths of its owner" in done.out
+    assert "was running during several scheduler crashes" in done.out
     assert "do: " in done.out
 
 
@@ -399,7 +399,7 @@ async def test_doctor_names_work_that_a_live_scheduler_will_not_do(owned: tuple[
     await scheduler.pause("lane:thread")
     health = await asyncio.to_thread(folder.run, "doctor")
     assert health.status == 1
-    assert "wrong: tasks wait in vain: no handler 'nobody' is registered in the scheduler's process" in health.out
+    assert "wrong: tasks cannot start: no handler 'nobody' is registered in the scheduler's process" in health.out
     await scheduler.cancel(stranger.id)
     health = await asyncio.to_thread(folder.run, "doctor")
     hints = [line for line in health.out.splitlines() if line.startswith(" hint: ")]

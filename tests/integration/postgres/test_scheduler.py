@@ -185,7 +185,7 @@ async def test_doctor_names_work_that_a_live_scheduler_on_a_server_will_not_do(p
             await asyncio.sleep(0.01)
         health = await asyncio.to_thread(examine, url)
         assert [trouble.what for trouble in health.wrong] == [
-            "tasks wait in vain: no handler 'nobody' is registered in the scheduler's process"
+            "tasks cannot start: no handler 'nobody' is registered in the scheduler's process"
         ]
         assert [hint.what for hint in health.hints] == ["lane 'thread' is paused"]
         await scheduler.cancel(stranger.id)

@@ -1,4 +1,4 @@
-"""Looks at a ledger and the machine under it, without owning it."""
+"""Health checks of a ledger, its machine and the installed models. None of them takes ownership of the ledger."""
 
 import os
 import platform
@@ -16,7 +16,8 @@ import msgspec
 
 from wsaios.bootstrap.ledgers import ledger_of, ledger_url
 from wsaios.bootstrap.settings import Settings
-from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, WsaiosError
+from wsaios.inference.models import downloaded, resolve
+from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, MissingExtra, ModelUnavailable, WsaiosError
 from wsaios.kernel.version import __version__
 from wsaios.kernel.views import Overview, amount
 from wsaios.ledger.location import locate
@@ -32,17 +33,17 @@ _SYNCS: Final = 15
 _PACKAGES: Final = ("apsw", "msgspec", "uvloop", "numpy", "tokenizers")
 
 
-class Trouble(msgspec.Struct, frozen=True):
-    """Something that is wrong, or may be, and what to do about it."""
+class Problem(msgspec.Struct, frozen=True):
+    """A problem, or a possible one, and its remedy."""
 
     what: str
     remedy: str
 
 
 class Health(msgspec.Struct, frozen=True):
-    """What `examine` found; `owner` is empty when no scheduler lives, figures are None where nothing was measured.
+    """The result of `examine`. `owner` is empty if no scheduler is running; a figure is None if it was not measured.
 
-    `hints` are about what stands still because somebody may want it so.
+    `hints` lists paused work, which may be intended. `models` maps each installed model to "works" or "fails".
     """
 
     versions: dict[str, str]
@@ -52,15 +53,16 @@ class Health(msgspec.Struct, frozen=True):
     ended: dict[str, int]
     size_bytes: int | None
     fdatasync_ms: float | None
-    wrong: list[Trouble]
-    hints: list[Trouble] = []
+    wrong: list[Problem]
+    hints: list[Problem] = []
+    models: dict[str, str] = {}
 
 
 def contradictions(ledger: str | None) -> list[str]:
-    """What is wrong inside a ledger; empty when nothing is. Reads everything, beside a live owner too.
+    """Read the whole ledger and return its inconsistencies. Safe while a scheduler is running.
 
     Raises:
-        LedgerBroken, LedgerTooNew, LedgerUnavailable: it cannot be read at all.
+        LedgerBroken, LedgerTooNew, LedgerUnavailable: the ledger cannot be read at all.
     """
     url = ledger_url(ledger)
     if locate(url).remote:
@@ -71,24 +73,24 @@ def contradictions(ledger: str | None) -> list[str]:
 
 
 def examine(ledger: str | None) -> Health:
-    """Look at everything that can be looked at.
+    """Check the ledger, its disk and its unfinished work, and run each installed model on one sentence.
 
     Raises:
-        InvalidInput: the address names no ledger.
+        InvalidInput: the URL does not name a ledger file or server.
     """
     url = ledger_url(ledger)
     place = locate(url)
     if place.remote:
         return _examine_remote(url, place.name)
     if place.path is None:
-        raise InvalidInput("ledger", "one in memory is inside its process; name a file")
-    wrong: list[Trouble] = []
+        raise InvalidInput("ledger", "an in-memory ledger is visible only to its own process; name a file")
+    wrong: list[Problem] = []
     holder = holder_of(place.lock)
     overview = _overview(url, place.path, wrong)
     sync_ms = _fdatasync_ms(place.path.parent, wrong)
-    _judge_machine(place.path.parent, wrong)
+    _check_machine(place.path.parent, wrong)
     if overview is not None:
-        _judge_work(overview, holder, wrong)
+        _check_work(overview, holder, wrong)
     return Health(
         versions=_versions(),
         ledger=str(place.path) if place.path.exists() else f"{place.path} (not there yet)",
@@ -97,18 +99,19 @@ def examine(ledger: str | None) -> Health:
         ended={} if overview is None else overview.ended,
         size_bytes=None if overview is None else overview.size_bytes,
         fdatasync_ms=sync_ms,
+        models=_try_models(wrong),
         wrong=wrong,
         hints=_paused(overview),
     )
 
 
 def _examine_remote(url: str, name: str) -> Health:
-    """The same of a ledger on a server, whose disk nobody sees from here."""
-    wrong: list[Trouble] = []
-    overview, holder = _asked(url, wrong), None
+    """Examine a PostgreSQL ledger. The server's disk cannot be checked from here."""
+    wrong: list[Problem] = []
+    overview, holder = _read_overview(url, wrong), None
     if overview is not None:
         holder = remote_holder(url)
-        _judge_work(overview, holder, wrong)
+        _check_work(overview, holder, wrong)
     return Health(
         versions=_versions(),
         ledger=name if overview is not None or wrong else f"{name} (not there yet)",
@@ -117,6 +120,7 @@ def _examine_remote(url: str, name: str) -> Health:
         ended={} if overview is None else overview.ended,
         size_bytes=None if overview is None else overview.size_bytes,
         fdatasync_ms=None,
+        models=_try_models(wrong),
         wrong=wrong,
         hints=_paused(overview),
     )
@@ -129,66 +133,89 @@ def _file_of(url: str) -> Path:
     return place.path
 
 
-def _overview(url: str, path: Path, wrong: list[Trouble]) -> Overview | None:
-    return _asked(url, wrong) if path.exists() else None
+def _overview(url: str, path: Path, wrong: list[Problem]) -> Overview | None:
+    return _read_overview(url, wrong) if path.exists() else None
 
 
-def _asked(url: str, wrong: list[Trouble]) -> Overview | None:
+def _read_overview(url: str, wrong: list[Problem]) -> Overview | None:
     try:
         with Client(url) as client:
             return client.overview()
     except WsaiosError as error:
         if isinstance(error, LedgerUnavailable) and error.unmade and not error.schema:
             return None
-        what, _, remedy = str(error).rpartition("; ")
-        wrong.append(Trouble(what or remedy, remedy if what else "look at the file and its folder"))
+        wrong.append(_problem_of(error))
         return None
 
 
-def _judge_work(overview: Overview, holder: Holder | None, wrong: list[Trouble]) -> None:
+def _problem_of(error: WsaiosError) -> Problem:
+    """Split an error message of the form "problem; remedy"."""
+    what, _, remedy = str(error).rpartition("; ")
+    return Problem(what or remedy, remedy if what else "check the file and its folder")
+
+
+def _try_models(wrong: list[Problem]) -> dict[str, str]:
+    """Run each installed model on one sentence. A model without its files or its extra is left out: it is optional."""
+    verdicts = {}
+    for name in downloaded():
+        try:
+            resolve(name)
+        except MissingExtra:
+            continue
+        except ModelUnavailable as error:
+            verdicts[name] = "fails"
+            wrong.append(_problem_of(error))
+        else:
+            verdicts[name] = "works"
+    return verdicts
+
+
+def _check_work(overview: Overview, holder: Holder | None, wrong: list[Problem]) -> None:
     tasks, runs = sum(overview.live.values()), sum(overview.runs.values())
     if holder is None and tasks + runs:
         waiting = " and ".join(amount(count, noun) for count, noun in ((tasks, "task"), (runs, "run")) if count)
         what = f"{waiting} {'has' if tasks + runs == 1 else 'have'} not ended and no scheduler runs"
-        wrong.append(Trouble(what, "start the program that has their handlers, or the `batch run` they belong to"))
-    remedy = "add it to the scheduler's program, or cancel them"
-    wrong.extend(Trouble(f"tasks wait in vain: {lack}", remedy) for lack in overview.lacking)
+        wrong.append(Problem(what, "start the program that has their handlers, or the `batch run` they belong to"))
+    remedy = "add what is missing to the scheduler's program, or cancel the tasks"
+    wrong.extend(Problem(f"tasks cannot start: {lack}", remedy) for lack in overview.lacking)
     for each in overview.suspects:
-        what = f"{each.id} ({each.handler}) was in flight at several deaths of its owner"
-        wrong.append(Trouble(what, f"it runs alone first; see `wsaios task history {each.id}`, or cancel it"))
+        what = f"{each.id} ({each.handler}) was running during several scheduler crashes"
+        wrong.append(
+            Problem(what, f"it will run in isolation first; see `wsaios task history {each.id}`, or cancel it")
+        )
 
 
-def _paused(overview: Overview | None) -> list[Trouble]:
-    """What nobody does until somebody resumes it."""
+def _paused(overview: Overview | None) -> list[Problem]:
+    """Return a hint for everything that is paused."""
     if overview is None:
         return []
-    found = [Trouble(f"{each} is paused", "resume it when it may go on") for each in overview.paused]
+    found = [Problem(f"{each} is paused", "resume it when it should continue") for each in overview.paused]
     listed = (overview.live, "task", "wsaios task"), (overview.runs, "run", "wsaios workflow")
     for counts, noun, command in listed:
         count = counts.get("paused", 0)
         if count:
             what = f"{amount(count, noun)} {'is' if count == 1 else 'are'} paused"
             found.append(
-                Trouble(what, f"`{command} list --state paused` names them, `{command} resume ID` lets them go on")
+                Problem(what, f"`{command} list --state paused` lists them, `{command} resume ID` resumes one")
             )
     return found
 
 
-def _judge_machine(folder: Path, wrong: list[Trouble]) -> None:
+def _check_machine(folder: Path, wrong: list[Problem]) -> None:
     sqlite = tuple(int(part) for part in apsw.sqlite_lib_version().split("."))
     if sqlite < SAFE_SQLITE:
-        what = f"SQLite {apsw.sqlite_lib_version()} can damage a ledger when its log is reset"
-        wrong.append(Trouble(what, "install apsw 3.51.3 or newer"))
+        what = f"SQLite {apsw.sqlite_lib_version()} can corrupt a ledger when its write-ahead log is reset"
+        wrong.append(Problem(what, "install apsw 3.51.3 or newer"))
     with suppress(OSError):
         free = shutil.disk_usage(folder).free
         if free < LITTLE_SPACE_BYTES:
             wrong.append(
-                Trouble(f"{free >> 20} MiB are free in {folder}", "make room: a full disk stops the scheduler")
+                Problem(f"{free >> 20} MiB are free in {folder}", "free some space: a full disk stops the scheduler")
             )
 
 
-def _fdatasync_ms(folder: Path, wrong: list[Trouble]) -> float | None:
-    """The median time until a small write is durable."""
+def _fdatasync_ms(folder: Path, wrong: list[Problem]) -> float | None:
+    """Measure the median time in milliseconds until a small write is durable."""
     times_ms = []
     try:
         with tempfile.TemporaryFile(dir=folder) as file:
@@ -199,14 +226,14 @@ def _fdatasync_ms(folder: Path, wrong: list[Trouble]) -> float | None:
                 os.fdatasync(file.fileno())
                 times_ms.append((time.perf_counter() - began) * 1000)
     except OSError as error:
-        reason = f"nothing can be written in {folder}: {error.strerror}"
-        wrong.append(Trouble(reason, "check that the folder exists and its permissions"))
+        reason = f"cannot write to {folder}: {error.strerror}"
+        wrong.append(Problem(reason, "check that the folder exists and is writable"))
         return None
-    middle = median(times_ms)
-    if middle > SLOW_SYNC_MS:
-        what = f"a durable write takes {middle:.0f} ms in {folder}"
-        wrong.append(Trouble(what, "put the ledger on a faster local disk: every commit waits that long"))
-    return middle
+    median_ms = median(times_ms)
+    if median_ms > SLOW_SYNC_MS:
+        what = f"a durable write takes {median_ms:.0f} ms in {folder}"
+        wrong.append(Problem(what, "put the ledger on a faster local disk: every commit waits that long"))
+    return median_ms
 
 
 def _versions() -> dict[str, str]:

@@ -23,7 +23,7 @@ def test_a_ledger_in_memory_cannot_be_looked_at_from_outside() -> None:
 def test_a_folder_that_is_not_there_is_wrong(tmp_path: Path) -> None:
     health = examine(f"sqlite:///{tmp_path}/none/work.db")
     assert (health.fdatasync_ms, health.size_bytes) == (None, None)
-    assert [each.remedy for each in health.wrong] == ["check that the folder exists and its permissions"]
+    assert [each.remedy for each in health.wrong] == ["check that the folder exists and is writable"]
 
 
 def test_looking_leaves_nothing_behind(tmp_path: Path) -> None:
