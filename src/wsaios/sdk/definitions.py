@@ -73,7 +73,7 @@ def make_ready(scheduler: HasHandlers, known: Collection[str], plan: WorkflowPla
 
 
 def make_known(scheduler: HasHandlers, known: Collection[str], names: Iterable[str]) -> None:
-    """Make handlers known: MODULE:FUNCTION is imported, a model is loaded when it is first called.
+    """Make handlers known: MODULE:FUNCTION is imported, a model is loaded.
 
     Raises:
         UnknownHandler: names all that nobody has.

@@ -59,9 +59,12 @@ def _run(asked: RunOptions) -> None:
     Exit status: 0, 1 (it failed or was cancelled), 2 (bad usage or input), 130 (stopped by SIGINT).
     """
     from wsaios.cli.workflow.follow import carried, going_on
+    from wsaios.sdk.admin.find_run import require_models
 
     with told(as_json=asked.as_json), only_json() if asked.as_json else nullcontext():
         origin = Path.cwd()
+        if RUN_ID.fullmatch(asked.file) and not asked.detach:
+            require_models(asked.ledger, asked.file)
         begin = going_on(asked.file) if RUN_ID.fullmatch(asked.file) else _beginning(asked, origin)
     carried(asked.ledger, origin, begin, limit=_SHOWN, as_json=asked.as_json, detach=asked.detach)
 
@@ -163,6 +166,11 @@ def retry(
 ) -> None:
     """Run again what failed of a run that has ended, with all that depends on it; what succeeded before stays."""
     from wsaios.cli.workflow.follow import carried, handle
+    from wsaios.sdk.admin.find_run import require_models
+
+    if not detach:
+        with told(as_json=as_json):
+            require_models(ledger, run_id, retrying=True)
 
     async def begin(verbs: Any) -> "Run":
         await verbs.retry(run_id, from_step=start)
@@ -205,7 +213,7 @@ def signal(
 
 def _beginning(asked: RunOptions, origin: Path) -> Any:
     from wsaios.cli.workflow.follow import going_on
-    from wsaios.sdk.admin.find_run import unfinished_run
+    from wsaios.sdk.admin.find_run import require_models, unfinished_run
     from wsaios.sdk.definitions import look_up, name_in
     from wsaios.sdk.remote.owner_lookup import live_owner
     from wsaios.sdk.workflows import read_plan
@@ -218,6 +226,7 @@ def _beginning(asked: RunOptions, origin: Path) -> Any:
     options = {"priority": asked.priority, "tenant": asked.tenant, "callback": asked.callback}
     ledger = ledger_from(origin, asked.ledger)
     if here and not asked.fresh and (left := unfinished_run(ledger, plan or asked.file, values, asked.tenant)):
+        require_models(ledger, left)
         complain(f"{left} was left unfinished, and goes on as it was begun; --fresh begins another one beside it")
         return going_on(left)
 

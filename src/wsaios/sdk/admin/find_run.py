@@ -4,11 +4,14 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
-from wsaios.kernel.errors import InvalidInput, LedgerUnavailable
-from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.inference.models import resolve
+from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, UnknownRun
+from wsaios.kernel.task import DEFAULT_TENANT, MODEL
+from wsaios.planning.workflow.definition import handler_of
 from wsaios.planning.workflow.inputs import bound
 from wsaios.planning.workflow.plan import WorkflowPlan, plan_of
 from wsaios.sdk.remote.client import Client
+from wsaios.sdk.remote.owner_lookup import live_owner
 
 _LATEST: Final = 1000
 
@@ -31,3 +34,21 @@ def unfinished_run(ledger: str | None, of: WorkflowPlan | str, given: Mapping[st
                     if view.input == bound(plan.definition, given):
                         return view.id
     return ""
+
+
+def require_models(ledger: str | None, run_id: str, *, retrying: bool = False) -> None:
+    """Check that a stored run's models load, if this process is about to continue the run.
+
+    A scheduler only logs such a failure and lets the steps wait, so a command that follows the run would never return.
+
+    Raises:
+        MissingExtra, ModelUnavailable: a model is not installed or cannot be loaded.
+    """
+    # The caller reports an unknown run or an unreachable ledger when it opens the run.
+    with suppress(UnknownRun, LedgerUnavailable), Client(ledger) as client:
+        view = client.run_status(run_id)
+        if (view.ended and not retrying) or live_owner(ledger) is not None:
+            return
+        steps = plan_of(client.run_definition(view.version)).steps
+        for name in {name for step in steps for name in (handler_of(step), *step.then) if name.startswith(MODEL)}:
+            resolve(name.removeprefix(MODEL))
