@@ -153,6 +153,8 @@ def check_all_extras(installation: Installation) -> str:
     health = json.loads(installation.run("wsaios", "doctor", "--json"))
     require(health["models"] == {MODEL: "works"}, f"doctor did not run the model: {health}")
     check_model(installation)
+    (installation.work / "invalid.yaml").write_text(WORKFLOW.replace("foreach:", "for_each:"), encoding="utf-8")
+    installation.run("wsaios", "workflow", "check", "invalid.yaml", status=2, prints="for_each")
     check_examples(installation, blocks(ENGLISH))
     installation.run("python", "-c", "import asyncpg, uvloop, watchfiles")
     return " ".join(installation.run("pip", "list", "--format", "freeze").split())
