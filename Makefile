@@ -1,4 +1,4 @@
-# One target per gate: people, hooks and continuous integration call these and nothing else. All of them can be repeated.
+# Every check has a target here, and continuous integration calls nothing else. Each target can be run again.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
 
@@ -9,6 +9,7 @@ PINS := pyproject.toml constraints/versions.txt tools/setup.sh
 DEMO_READY := $(VENV)/.demo-ready
 READY := $(VENV)/.ready
 PULL := $(PY) -m wsaios model pull all-MiniLM-L6-v2 >/dev/null
+PYTEST := $(PY) -m pytest tests --numprocesses auto --dist loadfile
 ROUNDS ?= 200
 SEEDS ?= 2000
 RUNS ?= 3
@@ -16,12 +17,13 @@ ONLY ?=
 
 export PYTHON
 
-.PHONY: help setup demo test lint types arch pins reference check format crash chaos simulate bench soak growth docs clean FORCE
+.PHONY: help setup demo test test-slow test-install test-setup lint types arch pins reference check format
+.PHONY: crash chaos simulate bench soak growth docs clean FORCE
 
 help: ## show this list
-	@sed -n 's/^\([a-z]*\):.*## /\1	/p' $(MAKEFILE_LIST) | expand -t 12
+	@sed -n 's/^\([a-z-]*\):.*## /\1	/p' $(MAKEFILE_LIST) | expand -t 14
 
-# An environment that moved with its checkout is made anew (tools/setup.sh sees to it).
+# tools/setup.sh recreates an environment whose checkout has moved.
 ifneq ($(shell cat $(VENV)/.place 2>/dev/null),$(CURDIR))
 $(DEMO_READY): FORCE
 endif
@@ -34,67 +36,71 @@ $(READY): $(DEMO_READY)
 	@tools/setup.sh $(VENV) dev
 	@touch $@
 
-setup: $(READY) ## make .venv with everything for tests, and wsaios in it
-# Without the model its tests are skipped, and fail with CI=true.
+setup: $(READY) ## create .venv with wsaios, every extra and the test tools
+# Without the model its tests are skipped, or fail if CI=true.
 	-@$(PULL)
 
 demo: $(DEMO_READY) ## index Python's standard library and answer three questions
 	@$(PULL)
 	@$(PY) demo/run.py
 
-test: setup ## run every test
+test-setup: setup
 	@tools/postgres.sh
-# Tests start many processes, and each would compile all of it where Python may write no bytecode.
-	@$(PY) -m compileall -q src tests
-	$(PY) -m pytest tests --numprocesses auto --dist loadfile
+# Tests start many processes. If Python may not write bytecode, each would compile the package again.
+	@$(PY) -m compileall -q src tests benchmarks
 
-.PHONY: test-install
-test-install: $(READY) ## install the package outside the checkout, with the newest and the lowest dependencies, and run it
+test: test-setup ## run the tests of every subsystem, except the slow ones
+	$(PYTEST) -m "not slow"
+
+test-slow: test-setup ## run the slow tests: crash rounds, real timeouts and server outages
+	$(PYTEST) -m slow
+
+test-install: $(READY) ## install outside the checkout, with the newest and the lowest dependencies, and run it
 	$(PY) -m tools.install_check
 
-lint: $(READY) ## ruff: rules and format
+lint: $(READY) ## check rules and formatting with ruff
 	$(PY) -m ruff check $(CODE)
 	$(PY) -m ruff format --check $(CODE)
 
-types: $(READY) ## mypy --strict
+types: $(READY) ## check the types in src with mypy
 	$(PY) -m mypy
 
-arch: $(READY) ## import-linter: who may import whom
+arch: $(READY) ## check the import contracts
 	$(VENV)/bin/lint-imports --no-logo
 
-pins: $(READY) ## constraints name exactly what is installed
+pins: $(READY) ## check that the constraints match what is installed
 	$(PY) -m tools.pins
 
-reference: $(READY) ## docs/reference agrees with the docstrings
+reference: $(READY) ## check that docs/reference matches the docstrings
 	$(PY) -m tools.reference --check
 
-check: lint types arch pins reference ## every gate
+check: lint types arch pins reference ## run all static checks
 
-format: $(READY) ## let ruff mend what it can
+format: $(READY) ## apply ruff's fixes and formatting
 	$(PY) -m ruff check --fix-only $(CODE)
 	$(PY) -m ruff format $(CODE)
 
-crash: $(READY) ## kill a real process ROUNDS times and look for anything lost or done twice; LEDGER=postgres for the other ledger
+crash: $(READY) ## kill a scheduler ROUNDS times and look for lost or repeated work; LEDGER=sqlite or postgres
 	$(PY) -m tests.acceptance.crash --rounds $(ROUNDS) --ledger $(or $(LEDGER),sqlite)
 
-chaos: $(READY) ## faults of servers, networks and processes for MINUTES; LEDGER=sqlite or postgres for one ledger alone
+chaos: $(READY) ## inject server, network and process faults for MINUTES; LEDGER=sqlite, postgres or both
 	$(PY) -m tests.acceptance.chaos --minutes $(or $(MINUTES),10) --ledger $(or $(LEDGER),both)
 
-simulate: $(READY) ## run SEEDS seeded histories with faults through the scheduler's core
+simulate: $(READY) ## run SEEDS seeded histories with faults through the scheduler core
 	$(PY) -m tests.simulation --seeds $(SEEDS)
 
-bench: $(READY) ## measure beside the peers and against the floors, RUNS times; ONLY=wsaios or ONLY=huey-redis,celery: some
+bench: $(READY) ## measure speed against peers and baselines, RUNS times; ONLY=headline, peers or names to select
 	$(PY) benchmarks/run.py --runs $(RUNS) $(addprefix --only ,$(ONLY))
 
-soak: $(READY) ## watch a steady load for MINUTES and say whether anything goes on growing; LEDGER=postgres for the other ledger
+soak: $(READY) ## run a steady load for MINUTES and report any resource that keeps growing; LEDGER=sqlite or postgres
 	$(PY) -m benchmarks.soak --minutes $(or $(MINUTES),30) --ledger $(or $(LEDGER),sqlite)
 
-growth: $(READY) ## measure how a task's cost changes with what waits, lanes, tenants, handlers; SIZES=10000,…,10000000
+growth: $(READY) ## measure the cost per task as the backlog, lanes, tenants and handlers grow; SIZES=10000,…
 	$(PY) -m benchmarks.growth --ledger $(or $(LEDGER),sqlite) $(addprefix --sizes ,$(SIZES))
 
-docs: $(READY) ## write the reference from docstrings
+docs: $(READY) ## generate docs/reference from the docstrings
 	$(PY) -m tools.reference
 
-clean: ## remove what building, checking and the demo left; .venv stays
+clean: ## remove build output, caches and the demo's files, but not .venv
 	rm -rf build dist .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis demo/work benchmarks/results
 	find src tests tools $(wildcard demo benchmarks) -name __pycache__ -type d -prune -exec rm -rf {} +
