@@ -1,1 +1,1 @@
-"""Turns what comes in into tasks: rows of a batch, read and checked before anything runs."""
+"""Validation of user input (calls, batch files, workflows, triggers) and its conversion into tasks."""

@@ -1,4 +1,4 @@
-"""The message that is sent when a task, a batch or a run has ended, as a task of its own."""
+"""Build the task that sends a callback when a task, batch or run finishes."""
 
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -15,7 +15,7 @@ from wsaios.ports.events import Closed
 
 Ended = Closed | Batch | Run
 MOST_RESULT_BYTES: Final = 16 << 10
-"""A result that is larger is not sent along."""
+"""Larger results are omitted from the callback."""
 HOW_TO_SIGN: Final = """make one with  echo "whsec_$(openssl rand -base64 32)"  and set it as WSAIOS_CALLBACK_SECRET"""
 _MOST_CHARS: Final = 2000
 _KEY_CHARS: Final = 200
@@ -23,36 +23,39 @@ _encode: Final = msgspec.json.Encoder().encode
 
 
 def address(field: str, value: object) -> str:
-    """An address that can be called when something ends.
+    """Validate and return a callback URL.
 
     Raises:
-        InvalidInput: it is none; does not repeat it, for parts of it may be secret.
+        InvalidInput: the URL is invalid. The message omits it because it may contain secrets.
     """
     if not isinstance(value, str) or not _host(value) or len(value) > _MOST_CHARS:
-        reason = f"must be an http:// or https:// address with a host, of at most {_MOST_CHARS:,} plain characters"
+        reason = f"must be an http:// or https:// URL with a host, of at most {_MOST_CHARS:,} plain ASCII characters"
         raise InvalidInput(field, reason)
     return value
 
 
 def refuse_unsigned(callback: str, *, signs: bool) -> None:
-    """Refuse a callback where nobody could sign it.
+    """Reject a callback if the scheduler has no signing secret.
 
     Raises:
-        InvalidInput: says how to make a secret.
+        InvalidInput: there is no secret. The message explains how to create one.
     """
     if callback and not signs:
-        raise InvalidInput("callback", f"this scheduler has no secret to sign it with; {HOW_TO_SIGN}")
+        raise InvalidInput("callback", f"this scheduler has no secret to sign callbacks with; {HOW_TO_SIGN}")
 
 
 def for_the_whole(template: NewTask, meta: dict[str, Any]) -> dict[str, Any]:
-    """What a batch keeps of itself: it calls back once, and not for each of its rows, which are like `template`."""
+    """Return a batch's metadata with the callback moved into it from the row `template`.
+
+    This clears `template.callback`, so that the batch calls back once instead of once per row.
+    """
     kept = {name: value for name, value in meta.items() if name != "callback"}
     url, template.callback = template.callback, ""
     return {**kept, "callback": url} if url else kept
 
 
 def call_back(ended: Ended, tenant: str, now_us: int) -> NewTask:
-    """The task that tells whoever wants to know how something ended."""
+    """Return the task that posts the outcome of a finished task, batch or run to its callback URL."""
     if isinstance(ended, Closed):
         url, kind, about = ended.outcome.body.callback, "task", _task(ended)
     elif isinstance(ended, Run):
@@ -61,10 +64,10 @@ def call_back(ended: Ended, tenant: str, now_us: int) -> NewTask:
         url, kind, about = str(ended.meta["callback"]), "batch", _batch(ended)
     at = moment(now_us).isoformat()
     message = {"type": f"{kind}.ended", "timestamp": at, "data": {**about, "tenant": tenant, "ended_at": at}}
-    # As a text: what is signed must be the same bytes at each attempt.
+    # The body is stored as a string so that every attempt signs the same bytes.
     arguments = {"url": url, "body": _encode(message).decode(), "ended_s": now_us / 1e6}
     new = NewTask(CALLBACK_HANDLER, _encode(arguments), tenant=tenant)
-    # However many calls wait for one host, those to others go past them.
+    # One concurrency key per host, so that a backlog for one host does not delay the others.
     new.concurrency_key = f"callback {_host(url)}"[:_KEY_CHARS]
     return new
 
@@ -88,13 +91,13 @@ def _batch(batch: Batch) -> dict[str, Any]:
 
 
 def _how(failure: Failure | None, result: bytes) -> dict[str, Any]:
-    """Without the traceback, which is nobody else's business."""
+    """Return the failure and result fields of the message. The traceback is private and never sent."""
     why = None if failure is None else {"kind": failure.kind, "message": failure.message}
     return {"failure": why, "result": msgspec.Raw(result)} if 0 < len(result) <= MOST_RESULT_BYTES else {"failure": why}
 
 
 def _host(url: str) -> str:
-    """The host of an address that can be called; nothing where it has none."""
+    """Return the host of a valid callback URL, or an empty string if the URL is invalid."""
     try:
         parts = urlsplit(url)
         _ = parts.port

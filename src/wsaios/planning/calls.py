@@ -1,4 +1,4 @@
-"""Turns one call of a handler, as users write it, into a checked and encoded NewTask."""
+"""Validate a handler call and its options, and encode it as a `NewTask`."""
 
 import re
 from collections.abc import Callable, Iterable, Mapping
@@ -39,7 +39,7 @@ TRIES: Final = (
     "concurrency_limit",
 )
 ASKS: Final = ("resources", "costs")
-"""Options of what a task asks of limits."""
+"""Options that say how much of a limit a task uses."""
 CALLS: Final = (
     "priority",
     "delay_s",
@@ -65,7 +65,7 @@ _SORTED: Final = msgspec.json.Encoder(order="sorted")
 
 
 class TaskBuilder:
-    """Builds tasks; `max_payload_bytes` bounds the arguments as JSON."""
+    """Builds validated tasks. `max_payload_bytes` limits the size of the JSON-encoded arguments."""
 
     def __init__(self, max_payload_bytes: int, idempotency_window_s: float = IDEMPOTENCY_WINDOW_S) -> None:
         self._writer = JsonWriter(max_payload_bytes)
@@ -79,13 +79,13 @@ class TaskBuilder:
         spec: HandlerSpec | None,
         now_us: int,
     ) -> NewTask:
-        """A new task; nothing is changed anywhere.
+        """Return a new task for one call, without side effects.
 
-        Times in `options` are seconds (`delay_s`) or UTC datetimes or epoch seconds (`run_at`, `deadline`,
-        `expires_at`).
+        In `options`, `delay_s` is in seconds. `run_at`, `deadline` and `expires_at` are timezone-aware datetimes or
+        Unix timestamps in seconds.
 
         Raises:
-            InvalidInput: names the option or argument and what is wrong with it.
+            InvalidInput: an option or argument is invalid.
         """
         new = NewTask(name("handler", handler), self.encode(arguments, spec, keyed="idempotency_key" in options))
         options = with_defaults(options, spec)
@@ -94,11 +94,13 @@ class TaskBuilder:
         return new
 
     def encode(self, arguments: Mapping[str, object] | None, spec: HandlerSpec | None, *, keyed: bool = False) -> bytes:
-        """The arguments as JSON; with an idempotency key (`keyed`) the same ones are the same in every process.
+        """Encode the arguments as JSON.
+
+        With `keyed` (the call has an idempotency key), equal arguments encode identically in every process.
 
         Raises:
-            InvalidInput: not a mapping with string keys, not JSON, too large, or one that the handler requires is
-            missing or that it does not take is given.
+            InvalidInput: the arguments are not a mapping with string keys, are not JSON-serializable, are too large,
+                or do not match the handler's parameters.
         """
         given: Mapping[str, object] = {} if arguments is None else arguments
         if type(given) is not dict:
@@ -115,10 +117,10 @@ class TaskBuilder:
         return data
 
     def plain(self, what: str, value: dict[str, Any]) -> dict[str, Any]:
-        """A value as JSON carries it.
+        """Return `value` as it is after a round trip through JSON. `what` names it in errors.
 
         Raises:
-            InvalidInput: it is not JSON.
+            InvalidInput: the value is not JSON-serializable.
         """
         data = self._writer.write(value, what)
         if isinstance(data, Failure):
@@ -127,10 +129,10 @@ class TaskBuilder:
         return found
 
     def choose(self, new: NewTask, options: Mapping[str, Any], now_us: int) -> None:
-        """Set options of a call; times as in `build`.
+        """Validate call options and set them on `new`. Times have the same units as in `build`.
 
         Raises:
-            InvalidInput: names the option and what is wrong with it.
+            InvalidInput: an option is unknown or invalid.
         """
         tries: dict[str, Any] = {}
         for key, value in options.items():
@@ -141,13 +143,13 @@ class TaskBuilder:
             elif key in _SET:
                 _SET[key](new, value, now_us)
             else:
-                raise InvalidInput(key, f"no such option; there are {', '.join(sorted((*CALLS, *TRIES, *ASKS)))}")
+                raise InvalidInput(key, f"unknown option; valid options: {', '.join(sorted((*CALLS, *TRIES, *ASKS)))}")
         if "delay_s" in options and "run_at" in options and None not in (options["delay_s"], options["run_at"]):
             raise InvalidInput("delay_s", "give either delay_s or run_at, not both")
         if tries:
             new.options = retries(tries)
         if new.idempotency_key:
-            # The order in which arguments were written is no difference between them.
+            # Sort the keys so that argument order does not affect the digest.
             sorted_payload = _SORTED.encode(msgspec.json.decode(new.payload))
             way = "\0".join((new.handler, *(stage.handler for stage in new.then)))
             if new.callback:
@@ -157,7 +159,7 @@ class TaskBuilder:
 
 
 def with_defaults(options: Mapping[str, Any], spec: HandlerSpec | None) -> Mapping[str, Any]:
-    """The options of a call, and what its handler says wherever the caller chose nothing."""
+    """Return the call's options with the handler's defaults filled in."""
     if spec is None or not spec.calls:
         return options
     found = {**spec.calls, **options}
@@ -167,19 +169,19 @@ def with_defaults(options: Mapping[str, Any], spec: HandlerSpec | None) -> Mappi
 
 
 def choose(new: NewTask, option: str, value: object, now_us: int) -> None:
-    """Set one option of a call that is not one of trying.
+    """Validate one of the options in `CALLS` and set it on `new`.
 
     Raises:
-        InvalidInput: names the option and its range.
+        InvalidInput: the value is invalid.
     """
     _SET[option](new, value, now_us)
 
 
 def retries(given: Mapping[str, Any]) -> Options:
-    """Checked options of trying, and of what is asked of limits.
+    """Validate the attempt options (`TRIES`), resources and costs, and return them as `Options`.
 
     Raises:
-        InvalidInput: names the option and its range.
+        InvalidInput: a value is invalid.
     """
     found = dict(given)
     for key, value in given.items():
@@ -194,46 +196,46 @@ def retries(given: Mapping[str, Any]) -> Options:
 
 
 def name(field: str, value: object) -> str:
-    """A name of 1…200 printable characters.
+    """Validate and return a name of 1 to 200 printable characters.
 
     Raises:
-        InvalidInput: it is not one.
+        InvalidInput: the value is not such a string.
     """
     if not isinstance(value, str) or not value or len(value) > NAME_LENGTH or not value.isprintable():
         raise InvalidInput(field, f"must be 1 to {NAME_LENGTH} printable characters, not {value!r:.80}")
-    # No ledger can write a subclass, such as the texts of numpy.
+    # Convert to a plain str: the ledgers cannot store subclasses such as numpy's strings.
     return str.__str__(value)
 
 
 def reason_of(value: object) -> str:
-    """Why something is cancelled or paused, as every ledger can keep it.
+    """Validate the reason for a cancellation or pause and return it in a form that every ledger can store.
 
     Raises:
-        InvalidInput: it is no text, or has a NUL character.
+        InvalidInput: the value is not a string, or contains a NUL character.
     """
     if not isinstance(value, str) or "\0" in value:
-        raise InvalidInput("reason", f"must be text without a NUL character, not {value!r:.80}")
+        raise InvalidInput("reason", f"must be a string without NUL characters, not {value!r:.80}")
     return storable(str.__str__(value))
 
 
 def whole(field: str, value: object, low: int, high: int) -> int:
-    """A whole number within a range.
+    """Validate and return an integer from `low` to `high`, inclusive.
 
     Raises:
-        InvalidInput: it is not one.
+        InvalidInput: the value is not an integer, or is out of range.
     """
     if isinstance(value, bool) or not isinstance(value, int) or not low <= value <= high:
-        raise InvalidInput(field, f"must be a whole number from {low} to {high}, not {value!r:.80}")
+        raise InvalidInput(field, f"must be an integer from {low} to {high}, not {value!r:.80}")
     return int(value)
 
 
 def seconds(
     field: str, value: object, low: float = 0.0, high: float = LONGEST_WAIT_S, *, what: str = "number of seconds"
 ) -> float:
-    """A finite number of seconds (or of what `what` says) within a range.
+    """Validate and return a finite number from `low` to `high`, inclusive. `what` describes it in errors.
 
     Raises:
-        InvalidInput: it is not one.
+        InvalidInput: the value is not a finite number, or is out of range.
     """
     if isinstance(value, bool) or not isinstance(value, int | float) or not isfinite(value) or not low <= value <= high:
         raise InvalidInput(field, f"must be a {what} from {low:g} to {high:g}, not {value!r:.80}")
@@ -241,26 +243,28 @@ def seconds(
 
 
 def amounts_of(field: str, given: object, counted: str = TASKS) -> Amounts:
-    """What is asked for, by unit; `counted` is one that nobody may name.
+    """Validate a mapping of units to amounts and return its non-zero entries.
+
+    `counted` is the unit that the scheduler counts automatically, which the mapping must not contain.
 
     Raises:
-        InvalidInput: it is no mapping of units to numbers from 0; or names a unit that is counted by itself.
+        InvalidInput: the value is not a mapping of units to non-negative numbers, or contains `counted`.
     """
     found: dict[str, float] = {}
     for unit, amount in mapping_of(field, given).items():
         where = f"{field}[{unit!r}]"
         if unit_of(where, unit) == counted:
-            raise InvalidInput(where, f"{counted} are counted by themselves; leave it away")
+            raise InvalidInput(where, f"{counted} are counted automatically; remove this entry")
         if seconds(where, amount, 0.0, MOST_AMOUNT, what="number"):
             found[str.__str__(unit)] = float(amount)
     return amounts(found)
 
 
 def mapping_of(field: str, value: object) -> Mapping[Any, Any]:
-    """A mapping of units to something.
+    """Return `value`, which must be a mapping keyed by unit. Its entries are not checked.
 
     Raises:
-        InvalidInput: it is not one.
+        InvalidInput: the value is not a mapping.
     """
     if not isinstance(value, Mapping):
         raise InvalidInput(field, f"must be a mapping of units to numbers, not {value!r:.80}")
@@ -268,31 +272,33 @@ def mapping_of(field: str, value: object) -> Mapping[Any, Any]:
 
 
 def unit_of(field: str, unit: object) -> str:
-    """The name of a unit.
+    """Validate and return the name of a unit.
 
     Raises:
-        InvalidInput: it is not one.
+        InvalidInput: the name is invalid.
     """
     if not isinstance(unit, str) or not _UNIT.fullmatch(unit):
-        raise InvalidInput(field, "a unit is called by letters, digits and _, such as tokens, gpu or memory_mb")
+        raise InvalidInput(field, "a unit name consists of letters, digits and _, such as tokens, gpu or memory_mb")
     return unit
 
 
 def stages_of(handler: str, given: object, field: str = "then") -> tuple[Stage, ...]:
-    """The handlers that each result goes through after `handler`: names, `Stage`s, or mappings with what those have.
+    """Parse the stages that each result passes through after `handler`.
+
+    Each stage is given as a handler name, a `Stage`, or a mapping with the fields of `Stage`.
 
     Raises:
-        InvalidInput: it is no such list, or one of them stands in it twice.
+        InvalidInput: a stage is invalid, there are too many stages, or a handler appears twice.
     """
     if isinstance(given, str | Mapping) or not isinstance(given, Iterable):
         given = [given]
     found = tuple(_stage(f"{field}[{place}]", each) for place, each in enumerate(given))
     names = [handler, *(stage.handler for stage in found)]
     if len(names) > MOST_STAGES:
-        raise InvalidInput(field, f"a result goes through {MOST_STAGES} handlers at most, not {len(names)}")
+        raise InvalidInput(field, f"a result can pass through at most {MOST_STAGES} handlers, not {len(names)}")
     twice = next((each for place, each in enumerate(names) if each in names[:place]), None)
     if twice is not None:
-        raise InvalidInput(field, f"{twice} stands in it twice; register the function under another name as well")
+        raise InvalidInput(field, f"{twice} appears twice; register the function under a second name to use it again")
     return found
 
 
@@ -300,7 +306,7 @@ def _stage(field: str, given: object) -> Stage:
     try:
         stage = Stage(given) if isinstance(given, str) else msgspec.convert(given, Stage, from_attributes=True)
     except msgspec.ValidationError as error:
-        raise InvalidInput(field, f"must be the name of a handler, or a Stage: {error}") from None
+        raise InvalidInput(field, f"must be a handler name or a Stage: {error}") from None
     handler = name(f"{field}.handler", stage.handler)
     if stage.overflow not in OVERFLOWS:
         raise InvalidInput(f"{field}.overflow", f"must be one of {', '.join(OVERFLOWS)}, not {stage.overflow!r:.80}")
@@ -309,20 +315,20 @@ def _stage(field: str, given: object) -> Stage:
 
 
 def patience(field: str, value: object) -> None:
-    """Check how long somebody waits: seconds, None for ever; below 0 is no time at all.
+    """Validate a timeout in seconds. None means no timeout, and a negative value means do not wait.
 
     Raises:
-        InvalidInput: it is neither.
+        InvalidInput: the value is neither None nor a number within range.
     """
     if value is not None:
         seconds(field, value, -LONGEST_WAIT_S)
 
 
 def instant_us(field: str, value: object) -> int:
-    """A point in time, µs UTC: from a datetime with a time zone, or seconds since 1970.
+    """Convert a timezone-aware datetime or a Unix timestamp in seconds to microseconds since the epoch.
 
     Raises:
-        InvalidInput: it is neither, a datetime without a time zone, or not from 1970 to the year 5138.
+        InvalidInput: the value has another type, is a naive datetime, or is outside the years 1970 to 5138.
     """
     stamp = getattr(value, "timestamp", None)
     if stamp is None:
@@ -388,7 +394,7 @@ def _set_depends_on(new: NewTask, value: object, _: int) -> None:
         except ValueError as error:
             raise InvalidInput("depends_on", str(error)) from error
     if len(numbers) > _MOST_DEPENDENCIES:
-        raise InvalidInput("depends_on", f"at most {_MOST_DEPENDENCIES} tasks, not {len(numbers)}")
+        raise InvalidInput("depends_on", f"must list at most {_MOST_DEPENDENCIES} tasks, not {len(numbers)}")
     new.depends_on = tuple(numbers)
 
 

@@ -1,4 +1,7 @@
-"""Calls that are left for a scheduler to take in: checked on both sides, by each with what it knows."""
+"""Convert calls to and from intake records, which clients enqueue in the ledger for a scheduler to admit.
+
+The client validates the options. The scheduler then checks the call against its handler and its size limit.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -17,44 +20,49 @@ _NAMES: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
 def leave(calls: TaskBuilder, handler: str, arguments: bytes, options: Mapping[str, Any]) -> IntakeTask:
-    """A call as it is left, checked as far as that can be without its handler; `arguments` are encoded.
+    """Build the intake record for a call, validating all that does not depend on the handler.
+
+    `arguments` is already encoded as JSON.
 
     Raises:
-        InvalidInput: names the option and what is wrong with it.
+        InvalidInput: the handler name or an option is invalid.
     """
     new = NewTask(name("handler", handler), arguments)
-    # Delays count by the clock of the server, which may not be the one here.
+    # Keep delays relative: they are measured on the server's clock, which may differ from this one.
     calls.choose(new, options, 0)
     return IntakeTask(new, tuple(option for option in _CHOSEN if options.get(option) is not None))
 
 
 def leave_built(new: NewTask) -> IntakeTask:
-    """A task that was built by who knows its handler, as it is left: nothing in it is to be chosen again."""
+    """Build the intake record for a task that already has its handler's defaults, so they are not applied again."""
     return IntakeTask(new, tuple(option for option in _CHOSEN if option != "delay_s"))
 
 
 def leave_rows(calls: TaskBuilder, handler: str, options: Mapping[str, Any]) -> IntakeTask:
-    """What every row of a batch is like, without its arguments.
+    """Build the template that all rows of a batch share. It has no arguments.
 
     Raises:
-        InvalidInput: as `leave`, or an option that only single tasks have.
+        InvalidInput: the handler name or an option is invalid, or an option applies only to single tasks.
     """
     for option in _ROW_FINAL:
         if options.get(option):
-            raise InvalidInput(option, f"a batch takes no {option}; give it to single tasks")
+            raise InvalidInput(option, f"a batch does not support {option}; use it on single tasks")
     return leave(calls, handler, b"{}", options)
 
 
 def arrive(left: IntakeTask, spec: HandlerSpec | None, max_payload_bytes: int, at_us: int) -> NewTask:
-    """The task, with what its handler says wherever the caller chose nothing; `at_us` is when it was left.
+    """Return the task of an intake record, with the handler's defaults for options that the caller did not set.
+
+    `at_us` is the time at which the record was enqueued.
 
     Raises:
-        InvalidInput: it does not fit its handler or the limits of this scheduler.
+        InvalidInput: the arguments do not match the handler, or exceed `max_payload_bytes`.
     """
     new = left.task
     new.due_us = left.due_us(at_us)
     if len(new.payload) > max_payload_bytes:
-        raise InvalidInput("arguments", f"{len(new.payload)} bytes as JSON; this scheduler takes {max_payload_bytes}")
+        reason = f"{len(new.payload)} bytes as JSON; this scheduler accepts at most {max_payload_bytes}"
+        raise InvalidInput("arguments", reason)
     if spec is None:
         return new
     for option, value in spec.calls.items():

@@ -1,4 +1,4 @@
-"""Says what is wrong with a piece of JSON that was refused, and where."""
+"""Explain why a JSON document failed to decode, and where."""
 
 import json
 import re
@@ -7,22 +7,23 @@ from typing import Final, NamedTuple
 import msgspec
 
 REFUSALS: Final = (msgspec.DecodeError, ValueError, RecursionError)
-"""What decoding raises for JSON that cannot be used."""
+"""The exceptions that decoding raises for invalid JSON."""
 
 _REFUSAL: Final = re.compile(r"(?:JSON is malformed: )?(.*?)(?: \(byte (\d+)\))?(?: - at `.*)?", re.DOTALL)
 
 
 class JsonFault(NamedTuple):
-    """Why, and after how many characters of the text; None where nobody knows."""
+    """A JSON error: its reason and its character offset, or None if the offset is unknown."""
 
     reason: str
     position: int | None
 
 
 def fault_of(text: str, refusal: Exception | None = None) -> JsonFault | None:
-    """The first fault of `text`, which a stricter and faster decoder refused with `refusal`; None if there is none.
+    """Return the first error in `text`, or None if there is none.
 
-    The standard library's decoder explains better; where it accepts more than JSON allows, the refusal speaks.
+    `refusal` is the exception that a faster, stricter decoder raised. The standard library's decoder gives better
+    messages, so `refusal` is used only for invalid JSON that the standard library accepts.
     """
     try:
         json.loads(text, parse_constant=_refuse_constant)
@@ -39,23 +40,23 @@ def fault_of(text: str, refusal: Exception | None = None) -> JsonFault | None:
 
 
 def name_of(value: object) -> str:
-    """What JSON calls this value, with its article."""
+    """Return the value's JSON type for use in a message, such as "a number" or "null"."""
     if value is None or isinstance(value, bool):
         return {None: "null", True: "true", False: "false"}[value]
     if isinstance(value, int | float):
         return "a number"
     if isinstance(value, str):
-        return "a text"
+        return "a string"
     return "an array" if isinstance(value, list) else "an object"
 
 
 def _refuse_constant(name: str) -> object:
-    raise ValueError(f"{name} is not a JSON number; write null or leave the field out")
+    raise ValueError(f"{name} is not a JSON number; use null or omit the field")
 
 
 def _reason(refusal: Exception) -> str:
     if "surrogate" in str(refusal) or "truncated" in str(refusal):
-        return r"an escape such as \ud800 is half a character; write both halves or the character itself"
+        return r"an escape such as \ud800 is an unpaired surrogate; write the full pair or the character itself"
     found = _REFUSAL.fullmatch(str(refusal))
     reason = found[1] if found else str(refusal)
     return reason[:1].lower() + reason[1:]

@@ -1,4 +1,4 @@
-"""Turns what users say of limits into checked values."""
+"""Parse and validate limits from the Python API and the command line."""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -29,10 +29,10 @@ _LEAST: Final = 1 / MILLION
 
 
 def limits_of(given: object) -> list[Limit]:
-    """The limits, each checked.
+    """Validate and return a list of limits.
 
     Raises:
-        InvalidInput: one of them is no limit that could hold, or two are for the same; names it.
+        InvalidInput: a limit is invalid, or two limits have the same scope.
     """
     if isinstance(given, str | Mapping) or not isinstance(given, Iterable):
         raise InvalidInput("limits", f"must be a list of Limit(…), not {given!r:.80}")
@@ -40,34 +40,35 @@ def limits_of(given: object) -> list[Limit]:
     for place, each in enumerate(given):
         limit = limit_of(f"limits[{place}]", each)
         if limit.on in found:
-            raise InvalidInput(f"limits[{place}]", f"there are two for {limit.on!r}; say everything in one")
+            raise InvalidInput(f"limits[{place}]", f"there are two limits for {limit.on!r}; merge them into one")
         found[limit.on] = limit
     return list(found.values())
 
 
 def kept_slots(field: str, reserved: object, slots: int) -> None:
-    """Check which of a lane's slots are kept for classes of work.
+    """Validate the slots of a lane that are reserved for priority classes.
 
     Raises:
-        InvalidInput: there is no such class, or none of the slots is left.
+        InvalidInput: a class is unknown, a count is out of range, or no slot remains unreserved.
     """
     if not isinstance(reserved, Mapping):
-        raise InvalidInput(field, f"must be a mapping of classes to slots, not {reserved!r:.80}")
+        raise InvalidInput(field, f"must be a mapping of priority classes to slots, not {reserved!r:.80}")
     for grade, count in reserved.items():
         if grade not in GRADES[1:]:
             close = get_close_matches(str(grade), GRADES[1:], 1)
             hint = f"; did you mean {close[0]!r}?" if close else ""
-            raise InvalidInput(field, f"slots are kept for {' or '.join(GRADES[1:])}, not for {grade!r:.80}{hint}")
+            classes = " or ".join(GRADES[1:])
+            raise InvalidInput(field, f"slots can be reserved for {classes}, not for {grade!r:.80}{hint}")
         whole(f"{field}[{grade!r}]", count, 0, slots)
     if sum(reserved.values()) >= slots:
-        raise InvalidInput(field, f"keeps all {slots} slots, so that bulk work would never start; leave one")
+        raise InvalidInput(field, f"reserves all {slots} slots, so bulk work could never start; leave at least one")
 
 
 def limit_of(field: str, limit: object) -> Limit:
-    """The same limit, checked; `field` is what errors call it.
+    """Validate and return one limit. `field` names it in errors.
 
     Raises:
-        InvalidInput: names the value and its range.
+        InvalidInput: a value has the wrong type or is out of range.
     """
     if not isinstance(limit, Limit):
         raise InvalidInput(field, f"must be Limit(…), not {limit!r:.80}")
@@ -87,7 +88,7 @@ def limit_of(field: str, limit: object) -> Limit:
         seconds(f"{where}.amount", rate.amount, least if rate.burst is None else _LEAST, MOST_AMOUNT, what="number")
         seconds(f"{where}.per_s", rate.per_s, _SHORTEST_S, _LONGEST_S)
         if rate.burst is not None:
-            # An empty bucket is full again within the time of the longest window.
+            # An empty bucket must refill within the longest allowed window.
             most = min(MOST_AMOUNT, rate.amount * _LONGEST_S / rate.per_s)
             seconds(f"{where}.burst", rate.burst, least, most, what="number")
     _check_learn(f"{field}.learn", limit.learn)
@@ -95,10 +96,10 @@ def limit_of(field: str, limit: object) -> Limit:
 
 
 def of_handler(handler: str, running: object, rates: object, learn: object) -> Limit | None:
-    """What the options of a handler say of a limit of its own; None: nothing.
+    """Build a handler's own limit from its options, or return None if they set no limit.
 
     Raises:
-        InvalidInput: names the option and its range.
+        InvalidInput: an option has the wrong type or is out of range.
     """
     if running is None and rates is None and learn in (None, False):
         return None
@@ -107,14 +108,14 @@ def of_handler(handler: str, running: object, rates: object, learn: object) -> L
     for unit, rate in mapping_of("rates", rates or {}).items():
         found[unit] = rate_of(f"rates[{unit!r}]", rate) if isinstance(rate, str) else rate
     how = Learn() if learn is True else learn or None
-    return limit_of("limit", Limit(f"handler:{handler}", tasks, found, how))  # type: ignore[arg-type]  # checked there
+    return limit_of("limit", Limit(f"handler:{handler}", tasks, found, how))  # type: ignore[arg-type]  # validated
 
 
 def rate_of(field: str, text: str) -> Rate:
-    """A rate such as ``60/m``, ``100000/30s`` or ``5/d``; a token bucket is ``60/m,burst=10``.
+    """Parse a rate such as ``60/m``, ``100000/30s`` or ``5/d``, or a token bucket such as ``60/m,burst=10``.
 
     Raises:
-        InvalidInput: it is not one.
+        InvalidInput: the string is not a rate.
     """
     found = _RATE.fullmatch(text.strip())
     try:
@@ -127,12 +128,16 @@ def rate_of(field: str, text: str) -> Rate:
 
 
 def given(on: str, running: list[str], rates: list[str], learn: list[str] | None) -> Limit:
-    """The limit of a command line: `running` as ``5`` or ``gpu=0.5``, `rates` as ``60/m`` or ``tokens=100000/m``.
+    """Build a limit from command-line values.
 
-    `learn` as ``start=10``; None: it does not learn.
+    Args:
+        on: the scope, such as ``handler:embed``.
+        running: concurrency limits, such as ``5`` or ``gpu=0.5``.
+        rates: rate limits, such as ``60/m`` or ``tokens=100000/m``.
+        learn: settings of an adaptive limit, such as ``start=10``, or None for a fixed limit.
 
     Raises:
-        InvalidInput: one of them is not that, or is set twice.
+        InvalidInput: a value is malformed or is set twice.
     """
     found: dict[str, float] = {}
     for text in running:
@@ -150,7 +155,8 @@ def _learn(values: list[str]) -> Learn:
     for text in values:
         field, value = _pair("learn", text, "start", found)
         if field not in Learn.__struct_fields__:
-            raise InvalidInput("learn", f"has no value {field!r}; there are {', '.join(Learn.__struct_fields__)}")
+            known = ", ".join(Learn.__struct_fields__)
+            raise InvalidInput("learn", f"unknown setting {field!r}; valid settings: {known}")
         number = _number(f"learn {field}", value)
         found[field] = number if field == "cut" else int(number) if number.is_integer() else number
     return Learn(**found)
@@ -160,7 +166,7 @@ def _pair(field: str, text: str, unit: str, found: Mapping[str, object]) -> tupl
     key, mark, value = text.partition("=")
     key, value = (key, value) if mark and "/" not in key else (unit, text)
     if key in found:
-        raise InvalidInput(f"{field} {key}", "is set twice; leave one of them away")
+        raise InvalidInput(f"{field} {key}", "is set twice; remove one of them")
     return key, value
 
 
@@ -178,7 +184,7 @@ def _check_on(field: str, on: object) -> None:
         hint = f"; did you mean {close[0]!r}?" if close else ""
         kinds = ", ".join(f"{each}:NAME" for each in SCOPES)
         raise InvalidInput(
-            field, f"must be one of {kinds} (or {SCOPES[2]}:{EACH} for each of them), not {on!r:.80}{hint}"
+            field, f"must be one of {kinds} (or {SCOPES[2]}:{EACH} for every {SCOPES[2]}), not {on!r:.80}{hint}"
         )
     name(field, which)
 

@@ -1,4 +1,4 @@
-"""Turns what users say of the order into a checked Ordering."""
+"""Parse and validate the scheduling policy and the fair-share settings."""
 
 from collections.abc import Mapping
 from difflib import get_close_matches
@@ -19,10 +19,10 @@ _POSITIVE: Final = frozenset({"point_s", "age", "age_s", "slack_s", "max_depth",
 def ordering_of(
     now: Ordering, policy: str | AnyPolicy | None = None, *, fair_share: bool | FairShare | None = None
 ) -> Ordering:
-    """The ordering wanted; what is None stays as it is in `now`.
+    """Return the current ordering `now` with the given changes. None leaves a setting unchanged.
 
     Raises:
-        InvalidInput: there is no such policy, or it has a value that no policy could work with.
+        InvalidInput: the policy is unknown, or a setting is invalid.
     """
     chosen = now.policy if policy is None else _policy(policy)
     fair = now.fair
@@ -41,10 +41,10 @@ def _policy(given: object) -> AnyPolicy:
         if found is None:
             close = get_close_matches(given, PROFILES, 1)
             hint = f"; did you mean {close[0]!r}?" if close else ""
-            raise InvalidInput("policy", f"there is none called {given!r:.80}, only {', '.join(PROFILES)}{hint}")
+            raise InvalidInput("policy", f"unknown policy {given!r:.80}; valid policies: {', '.join(PROFILES)}{hint}")
         return found
     if not isinstance(given, get_args(AnyPolicy)):
-        raise InvalidInput("policy", f"must be one of {', '.join(PROFILES)}, or a policy, not {given!r:.80}")
+        raise InvalidInput("policy", f"must be one of {', '.join(PROFILES)}, or a policy object, not {given!r:.80}")
     policy: AnyPolicy = given
     for field in msgspec.structs.fields(policy):
         value = getattr(policy, field.name)
@@ -54,7 +54,7 @@ def _policy(given: object) -> AnyPolicy:
         low = 0.001 if field.name in _POSITIVE else 0.0
         seconds(f"policy.{field.name}", value, low, 1e9, what="number")
     if policy.longest_wait_us() > _LONGEST_US:
-        raise InvalidInput("policy", "its weights let a task overtake for more than 30,000 years; make them smaller")
+        raise InvalidInput("policy", "its weights could delay a task by more than 30,000 years; reduce them")
     return policy
 
 
@@ -65,7 +65,7 @@ def _quanta(quanta: object) -> None:
     for place, quantum in enumerate(quanta):
         field = f"policy.quanta_ms[{place}]"
         if seconds(field, quantum, 0.001, 1e9, what="number of ms") < before:
-            raise InvalidInput(field, f"is shorter than the one above it, {before:g} ms; lower levels run longer")
+            raise InvalidInput(field, f"must be at least the previous quantum, {before:g} ms; lower levels run longer")
         before = quantum
 
 
@@ -80,14 +80,14 @@ def _fair(given: FairShare) -> FairShare:
 
 
 def given(policy: str | None, values: list[str]) -> AnyPolicy | None:
-    """The policy of a name with some of its values set, each as ``name=value``.
+    """Return the named policy with its ``name=value`` settings applied, or None if no policy is named.
 
     Raises:
-        InvalidInput: there is no such policy or value, or one that takes a number gets none, or several.
+        InvalidInput: the policy or a setting is unknown, or a value is invalid or is set twice.
     """
     if policy is None:
         if values:
-            raise InvalidInput("set", "name the policy whose values these are")
+            raise InvalidInput("set", "name the policy that these settings apply to")
         return None
     chosen = _policy(policy)
     known = {field.name: field.type for field in msgspec.structs.fields(chosen)}
@@ -98,9 +98,9 @@ def given(policy: str | None, values: list[str]) -> AnyPolicy | None:
             close = get_close_matches(field, known, 1)
             hint = f"; did you mean {close[0]!r}?" if close else ""
             there = ", ".join(known) or "none"
-            raise InvalidInput("set", f"policy {policy!r} has no value {field!r}; there are {there}{hint}")
+            raise InvalidInput("set", f"policy {policy!r} has no setting {field!r}; valid settings: {there}{hint}")
         if field in changes:
-            raise InvalidInput(f"set {field}", "is set twice; leave one of them away")
+            raise InvalidInput(f"set {field}", "is set twice; remove one of them")
         changes[field] = _value(field, value)
     return _policy(msgspec.structs.replace(chosen, **changes))
 
@@ -110,28 +110,28 @@ def _value(field: str, text: str) -> float | tuple[float, ...]:
     try:
         return tuple(float(part) for part in text.split(",")) if many else float(text)
     except ValueError:
-        wanted, such = ("numbers with commas between", "8,32,128") if many else ("one number", "60")
+        wanted, such = ("comma-separated numbers", "8,32,128") if many else ("one number", "60")
         reason = f"must be {wanted}, such as {field}={such}, not {text!r:.80}"
         raise InvalidInput(f"set {field}", reason) from None
 
 
 def shares(weights: list[str], *, fair_share: bool | None) -> bool | FairShare | None:
-    """Whether tenants share, with weights as ``tenant=number``.
+    """Return the fair-share setting for ``tenant=number`` weights, or `fair_share` if there are none.
 
     Raises:
-        InvalidInput: a weight is no number, or there are some although tenants shall not share.
+        InvalidInput: a weight is invalid, or weights are given while fair share is off.
     """
     if not weights:
         return fair_share
     if fair_share is False:
-        raise InvalidInput("weight", "tenants have weights only when they share; leave --no-fair-share away")
+        raise InvalidInput("weight", "tenant weights require fair share; remove --no-fair-share")
     found: dict[str, float] = {}
     for text in weights:
         tenant, value = _pair("weight", text)
         try:
             found[tenant] = float(value)
         except ValueError:
-            raise InvalidInput("weight", f"of tenant {tenant!r} must be a number, not {value!r:.80}") from None
+            raise InvalidInput("weight", f"must be a number for tenant {tenant!r}, not {value!r:.80}") from None
     return _fair(FairShare(found))
 
 

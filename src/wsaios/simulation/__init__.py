@@ -1,1 +1,1 @@
-"""The test kit: a clock, a ledger and an engine that live in memory and obey a seed."""
+"""Deterministic in-memory clock, ledger and engine for tests, and the trace replay behind `wsaios simulate`."""

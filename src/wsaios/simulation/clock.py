@@ -1,4 +1,4 @@
-"""Time that moves only when it is told to."""
+"""A virtual clock that advances only on request."""
 
 from typing import Final
 
@@ -7,27 +7,27 @@ START_US: Final = 1_767_225_600_000_000
 
 
 class SimClock:
-    """Microseconds UTC, moved by hand."""
+    """A manually advanced clock, in microseconds since the epoch."""
 
     def __init__(self, now_us: int = START_US) -> None:
         self._now_us = now_us
 
     def now_us(self) -> int:
-        """The present."""
+        """Return the current time."""
         return self._now_us
 
     def advance(self, by_us: int) -> int:
-        """Move on by `by_us` and return the new present.
+        """Advance by `by_us` and return the new time.
 
         Raises:
             ValueError: `by_us` is negative.
         """
         if by_us < 0:
-            raise ValueError(f"{by_us} µs would step back; a clock of this project never does")
+            raise ValueError(f"cannot advance by {by_us} µs; the clock never moves backwards")
         self._now_us += by_us
         return self._now_us
 
     def reach(self, at_us: int) -> int:
-        """Move on to `at_us`, unless that is past already, and return the present."""
+        """Advance to `at_us`, unless that time has passed, and return the current time."""
         self._now_us = max(self._now_us, at_us)
         return self._now_us

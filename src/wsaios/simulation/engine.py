@@ -1,4 +1,7 @@
-"""An engine without threads and loop: it runs nothing, and tells by seed and fault plan what its workers would."""
+"""A simulated engine that runs no code and needs no threads or event loop.
+
+It generates the reports of its workers from a seed and a fault plan.
+"""
 
 from collections import Counter, deque
 from collections.abc import Callable, Container, Mapping, Sequence
@@ -38,7 +41,7 @@ _LENT: Final = 6
 
 
 class Phase(IntEnum):
-    """How far a call has come; TOLD means that its end is reported but its slot is still taken."""
+    """The stage that a call has reached. TOLD means that its outcome is reported but it still holds its slot."""
 
     WAITING = 0
     RUNNING = 1
@@ -47,9 +50,10 @@ class Phase(IntEnum):
 
 
 class SimCall(msgspec.Struct, eq=False):
-    """A work that a simulated worker has, with what will come of each attempt.
+    """A work item on a simulated worker, with the scripted outcome of each attempt.
 
-    In every `turn` between two rests it goes on `since_us` for what is left of its span and its time limit.
+    A call runs in turns, separated by suspensions. The current turn started at `since_us`, with `span_us` of run time
+    and `limit_us` of its timeout remaining.
     """
 
     work: Work
@@ -69,28 +73,28 @@ class SimCall(msgspec.Struct, eq=False):
 
     @property
     def thread(self) -> bool:
-        """Whether nothing can end it before its time."""
+        """Whether the call runs in a thread, and so cannot be interrupted."""
         return self.kind == "thread"
 
     @property
     def refs(self) -> list[AttemptRef]:
-        """The attempts by reference."""
+        """References to the call's attempts."""
         return [AttemptRef(attempt.task, attempt.fence) for attempt in self.attempts]
 
     @property
     def takes_us(self) -> int | None:
-        """How long it would go on by itself; None: until it is released."""
+        """How long the call runs if uninterrupted, or None if it runs until it is released."""
         spans = [answer.takes_us for answer in self.answers]
         known = [span for span in spans if span is not None]
         return max(known) if len(known) == len(spans) and not self.hung else None
 
 
 class SimEngine:
-    """Workers that a seed makes lose, duplicate, reorder, delay, die, hang and fail.
+    """Simulated workers that lose, duplicate, reorder and delay messages, and that die, hang and fail.
 
-    The driver hands over works with `take` and asks for what has come with `reports`; `next_us` says when that can be.
-    `now_us` must never step back. `lanes` bound how many threads and processes begin at once (None: any lane, and all
-    at once); `handlers` are the known ones (None: all).
+    The driver submits work with `take`, collects reports with `reports`, and reads the time of the next event from
+    `next_us`. `now_us` must never decrease. `lanes` limits how many thread and process calls run at once; None accepts
+    any lane, without a limit. `handlers` holds the known handlers; None accepts any.
     """
 
     def __init__(
@@ -121,27 +125,27 @@ class SimEngine:
 
     @property
     def counts(self) -> Mapping[Fault, int]:
-        """How often each fault has happened."""
+        """The number of times each fault has occurred."""
         return self._injector.counts
 
     def take(self, works: Sequence[Work], now_us: int) -> list[Receipt]:
-        """Take works, one receipt each; what was taken before is accepted and not run twice."""
+        """Accept work items and return one receipt each. A resubmitted item is accepted but does not run again."""
         return [self._take(work, now_us) for work in works]
 
     def reports(self, now_us: int) -> list[Report]:
-        """What has come by `now_us` since the last call."""
+        """Return the new reports that have arrived by `now_us`."""
         while self._agenda and self._agenda[0][0] <= now_us:
             at_us, _, step, call = heappop(self._agenda)
             step(call, at_us)
         return self._pipe.receive(now_us)
 
     def next_us(self) -> int | None:
-        """When something happens next, or None when nothing will by itself."""
+        """Return the time of the next event, or None if none is scheduled."""
         times = [self._agenda[0][0] if self._agenda else None, self._pipe.next_us()]
         return min((at_us for at_us in times if at_us is not None), default=None)
 
     def cancel(self, refs: Sequence[AttemptRef], now_us: int) -> None:
-        """Ask to end these; threads and stubborn calls that have begun end by themselves."""
+        """Request cancellation. A thread call or stubborn call that has already started runs to completion."""
         for ref in refs:
             call = self._calls.get(ref)
             if call is None or call.phase > Phase.RUNNING:
@@ -150,11 +154,11 @@ class SimEngine:
             if len(call.named) < len(call.attempts) or self._injector.roll(Fault.LOSE_CANCEL):
                 continue
             if call.phase == Phase.WAITING or not (call.thread or call.stubborn):
-                self._end_all(call, now_us, Verdict.CANCELLED, Failure("Cancelled", "its end was asked for"))
+                self._end_all(call, now_us, Verdict.CANCELLED, Failure("Cancelled", "cancellation was requested"))
                 self._leave(call, now_us)
 
     def preempt(self, refs: Sequence[AttemptRef], now_us: int) -> None:
-        """Ask calls of coroutines to yield; those that have not begun do so at once when they do."""
+        """Ask coroutine calls to yield. A call that has not started yields as soon as it starts."""
         for ref in refs:
             call = self._calls.get(ref)
             if call is not None and call.kind == "async" and not call.rests and call.phase <= Phase.RUNNING:
@@ -163,7 +167,7 @@ class SimEngine:
                     self._plan(now_us, partial(self._rest, call.turn), call)
 
     def resume(self, resumed: Sequence[Resumed], now_us: int) -> None:
-        """Let calls that yielded go on."""
+        """Resume suspended calls."""
         for ref, quantum_us in resumed:
             call = self._calls.get(ref)
             if call is not None and call.rests:
@@ -173,11 +177,11 @@ class SimEngine:
                 self._go(call, now_us)
 
     def bereft(self, now_us: int) -> None:
-        """The owner is gone: what waits to be resumed goes on to its end."""
+        """Simulate the loss of the ledger's owner: resume every suspended call and let it run to completion."""
         self.resume([Resumed(call.refs[0], None) for call in self._running if call.rests], now_us)
 
     def release(self, now_us: int) -> None:
-        """Let end what waits for its release, now and from now on."""
+        """Let all current and future calls that wait for a release finish."""
         self._released = True
         for call in set(self._calls.values()):
             if call.phase != Phase.WAITING and call.takes_us is None and not call.hung:
@@ -186,7 +190,7 @@ class SimEngine:
                     self._plan(now_us, self._free if call.phase == Phase.TOLD else self._end, call)
 
     def calm(self, now_us: int) -> None:
-        """No more faults: what was lost or withheld is reported after all, and everything once."""
+        """Stop injecting faults. Lost submissions and withheld reports are now reported, without duplicates."""
         self._injector.plan = FaultPlan()
         self._pipe.calm(now_us)
         lost, self._lost = self._lost, []
@@ -202,7 +206,7 @@ class SimEngine:
                 self._pipe.send(WorkerLost(held, "the submission was lost"), now_us)
 
     def stop(self) -> None:
-        """Forget everything; nothing is reported of what was taken before."""
+        """Discard all state. Work that was already accepted is never reported."""
         self._pipe = FaultyChannel(self._injector)
         self._agenda.clear()
         self._lost.clear()
@@ -210,7 +214,7 @@ class SimEngine:
             part.clear()
 
     def running(self) -> list[AttemptRef]:
-        """The attempts that workers have, in the order in which they came."""
+        """Return the attempts that workers hold, in order of arrival."""
         return list(self._calls)
 
     @property
@@ -220,7 +224,7 @@ class SimEngine:
 
     @property
     def idle(self) -> bool:
-        """Whether nothing runs, is under way, or was lost."""
+        """Whether no call is active, no report is in flight and no submission is lost."""
         return not self._calls and not self._lost and self._pipe.empty
 
     def _take(self, work: Work, now_us: int) -> Receipt:
@@ -290,7 +294,7 @@ class SimEngine:
             self._give_back(call.work.lane, now_us)
 
     def _go(self, call: SimCall, now_us: int) -> None:
-        """Begin a turn: it ends with the call, its time limit or its quantum."""
+        """Start a turn, which lasts until the call finishes, times out or uses up its quantum."""
         call.turn += 1
         call.since_us = now_us
         span_us, limit_us, quantum_us = call.span_us, call.limit_us, call.quantum_us
@@ -303,7 +307,7 @@ class SimEngine:
             self._plan(now_us + span_us, partial(self._in_turn, call.turn, self._end), call)
 
     def _in_turn(self, turn: int, step: Callable[[SimCall, int], None], call: SimCall, now_us: int) -> None:
-        """Take a step unless the turn for which it was planned is over."""
+        """Run `step`, unless the turn for which it was scheduled is over."""
         if call.turn == turn and not call.rests:
             step(call, now_us)
 
@@ -320,7 +324,7 @@ class SimEngine:
         self._pipe.send(Yielded(*call.refs[0], used_up), now_us)
 
     def recall(self, now_us: int) -> None:
-        """Give back what waits beyond the slots."""
+        """Return the prefetched calls, which wait in excess of a lane's slots, to the scheduler."""
         for lane in sorted(self._queues):
             self._shed(lane, now_us)
 
@@ -339,13 +343,11 @@ class SimEngine:
     def _answer(self, work: Work, attempt: Attempt) -> ScriptedOutcome:
         usual = self._script(work, attempt)
         if self._injector.roll(Fault.FAIL):
-            return ScriptedOutcome(
-                usual.takes_us, Verdict.FAILED, failure=Failure("SimulatedError", "as the dice said")
-            )
+            return ScriptedOutcome(usual.takes_us, Verdict.FAILED, failure=Failure("SimulatedError", "injected fault"))
         if self._injector.roll(Fault.RETRY_AFTER):
             return ScriptedOutcome(usual.takes_us, Verdict.RETRY_AFTER, retry_after_s=self._injector.rng.random() * 2)
         if self._injector.roll(Fault.GIVE_UP):
-            return ScriptedOutcome(usual.takes_us, Verdict.GIVEN_UP, failure=Failure("GiveUp", "as the dice said"))
+            return ScriptedOutcome(usual.takes_us, Verdict.GIVEN_UP, failure=Failure("GiveUp", "injected fault"))
         return usual
 
     def _end(self, call: SimCall, now_us: int) -> None:
@@ -375,7 +377,7 @@ class SimEngine:
         if call.phase != Phase.RUNNING:
             return
         stuck = call.thread or call.stubborn
-        failure = Failure("TimedOut", f"it did not end within {call.work.timeout_s or 0.0:g} s")
+        failure = Failure("TimedOut", f"did not finish within {call.work.timeout_s or 0.0:g} s")
         self._end_all(call, now_us, Verdict.TIMED_OUT, failure, freed=not stuck)
         if not stuck:
             self._leave(call, now_us)

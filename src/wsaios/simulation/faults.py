@@ -1,4 +1,4 @@
-"""What may go wrong between the scheduler and its workers, and how often."""
+"""The faults that can be injected between the scheduler and its workers, and their probabilities."""
 
 from collections import Counter
 from enum import StrEnum
@@ -32,14 +32,28 @@ class Fault(StrEnum):
 
 
 class FaultPlan(msgspec.Struct, frozen=True):
-    """How likely each fault is where it can happen, 0…1; the plan without arguments has none.
+    """The probability, from 0 to 1, of each fault at each point where it can occur. All default to 0.
 
-    Pipe: `reject` and `unknown` are receipts (what is unknown did arrive); `lose_submit`, `lose_cancel`, `lose_report`
-    swallow; `duplicate` and `delay` meet single reports, `reorder` the order of those due together, `stale` adds an end
-    under an earlier fence. Worker: `die` takes one work, `die_group` several at once, `crash_batch` a micro-batch.
-    Handler: `time_out` hangs a work that has a time limit, `stuck` lets such a one outlive it; `fail`, `retry_after`,
-    `give_up` are answers of one attempt. Lanes of processes: `lend` says that some calls may wait beyond the slots,
-    `give_back` takes that back with the calls that do.
+    Attributes:
+        reject: a submission is rejected.
+        unknown: a submission arrives, but its receipt is UNKNOWN.
+        lose_submit: a submission is lost.
+        lose_cancel: a cancellation is lost.
+        lose_report: a report is lost.
+        duplicate: a report is delivered twice.
+        delay: a report is delayed.
+        reorder: reports that are due together are shuffled.
+        stale: an extra outcome is reported under an earlier fence.
+        die: a worker dies with one work item.
+        die_group: a worker dies with several work items.
+        crash_batch: a worker dies with a micro-batch.
+        time_out: a call that has a timeout hangs.
+        stuck: a hung call keeps running after its timeout.
+        fail: an attempt fails.
+        retry_after: an attempt asks to be retried later.
+        give_up: an attempt gives up.
+        lend: a process lane allows calls to be prefetched.
+        give_back: a process lane withdraws that allowance and returns the prefetched calls.
     """
 
     reject: float = 0.0
@@ -84,11 +98,11 @@ WILD = FaultPlan(
     lend=0.3,
     give_back=0.1,
 )
-"""A bad day: every fault happens within a few hundred attempts."""
+"""A plan under which every fault occurs within a few hundred attempts."""
 
 
 class FaultInjector:
-    """Decides by seed and plan whether a fault happens, and counts those that do."""
+    """Decides from a seeded generator and a plan whether each fault occurs, and counts those that do."""
 
     def __init__(self, rng: Random, plan: FaultPlan) -> None:
         self.rng = rng
@@ -96,7 +110,7 @@ class FaultInjector:
         self.counts: Counter[Fault] = Counter()
 
     def roll(self, fault: Fault) -> bool:
-        """Whether `fault` happens now."""
+        """Return whether `fault` occurs this time."""
         likely: float = getattr(self.plan, fault)
         happens = self.rng.random() < likely
         if happens:
@@ -104,5 +118,5 @@ class FaultInjector:
         return happens
 
     def span_us(self, least_us: int, most_us: int) -> int:
-        """Some time between the two."""
+        """Return a random duration between the two bounds, inclusive."""
         return self.rng.randint(least_us, most_us)

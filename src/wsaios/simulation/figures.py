@@ -1,4 +1,4 @@
-"""What a replay is worth: waits, completions, deadlines and fairness, by class of work."""
+"""Statistics of a replay: waits, completion times, deadlines and fairness, per class of work."""
 
 from collections.abc import Iterable, Sequence
 from math import ceil
@@ -13,7 +13,7 @@ ALL: Final = "all"
 
 
 class Spread(msgspec.Struct, frozen=True):
-    """Of a list of numbers; percentiles are the smallest value that so many percent do not exceed."""
+    """Summary statistics of a list of numbers. Percentiles use the nearest-rank method."""
 
     mean: float
     p50: float
@@ -23,7 +23,10 @@ class Spread(msgspec.Struct, frozen=True):
 
 
 class Figures(msgspec.Struct, frozen=True):
-    """Of one class. Times in seconds; `slowdown` is completion by the least that it can take. None: nobody asked."""
+    """The statistics of one class of work. Times are in seconds.
+
+    `slowdown` is the completion time divided by its minimum possible value. `within_slo` is None if no SLO was given.
+    """
 
     grade: str
     count: int
@@ -36,10 +39,13 @@ class Figures(msgspec.Struct, frozen=True):
 
 
 class Result(msgspec.Struct, frozen=True):
-    """Of one policy. `fairness` is Jain's index of the mean slowdowns of the tenants: 1 when all are alike.
+    """The statistics of one policy.
 
-    `makespan_s` is from the first arrival to the last end, `bound_s` what no order can be below: the last arrival with
-    its service, the longest chain, and all work divided by the slots (and by the rows of a micro-batch).
+    Attributes:
+        fairness: Jain's index of the tenants' mean slowdowns, which is 1 when all are equal.
+        makespan_s: the time from the first arrival to the last completion.
+        bound_s: a lower bound on the makespan under any order. It is the largest of the latest arrival plus service
+            time, the critical path, and the total work divided by the slots (and by the micro-batch size).
     """
 
     policy: str
@@ -52,7 +58,7 @@ class Result(msgspec.Struct, frozen=True):
 
 
 class JobTimes(msgspec.Struct):
-    """Wait, completion and service of each job, µs, by its place in the trace."""
+    """Each job's wait, completion time and ready time in microseconds, indexed by its position in the trace."""
 
     wait: list[int]
     completion: list[int]
@@ -60,9 +66,10 @@ class JobTimes(msgspec.Struct):
 
 
 def waits(trace: Trace, run: ReplayResult) -> JobTimes:
-    """Completion counts from when a job could have begun: its arrival, or the end of the last one it waits for.
+    """Compute the times of each job.
 
-    The wait is the part of it in which it had no slot, though it could have begun.
+    A job is ready when it has arrived and its last dependency has finished. Its completion time counts from then, and
+    its wait is the part of that time in which it could have run but had no slot.
     """
     found = JobTimes([], [], [])
     for job, end_us, over_us in zip(trace.jobs, run.end_us, run.over_us, strict=True):
@@ -78,7 +85,7 @@ def waits(trace: Trace, run: ReplayResult) -> JobTimes:
 def result(
     policy: str, trace: Trace, run: ReplayResult, setting: ReplaySettings, slo_ms: float | None = None
 ) -> Result:
-    """The figures of one replay."""
+    """Compute the statistics of one replay."""
     slots, sizes = setting.all_slots, setting.batch_sizes
     seen = waits(trace, run)
     grades = sorted({job.grade for job in trace.jobs})
@@ -90,7 +97,7 @@ def result(
             classes.append(_figures(grade, places, trace, run, seen, slo_ms))
     first = min(job.arrival_us for job in trace.jobs)
     last = max(run.end_us)
-    # No micro-batch is shorter than the mean of its rows.
+    # A micro-batch takes at least the mean service time of its rows.
     work = sum(job.service_us / sizes.get(job.handler, 1) for job in trace.jobs)
     busy = sum(run.turns[1::2]) - sum(run.turns[::2])
     latest = max(job.arrival_us + job.least_us for job in trace.jobs) - first
@@ -126,7 +133,7 @@ def _figures(
 
 
 def spread(values: Iterable[float]) -> Spread:
-    """Mean and percentiles, by the nearest rank."""
+    """Return the mean, the nearest-rank percentiles and the maximum."""
     ordered = sorted(values)
 
     def part(percent: int) -> float:
@@ -136,12 +143,12 @@ def spread(values: Iterable[float]) -> Spread:
 
 
 def _slowdown(completion_us: int, least_us: int) -> float:
-    # A call shorter than a millisecond counts as one: or those that take no time would be all that is seen.
+    # Count a call as at least 1 ms, so that near-instant calls do not dominate the statistics.
     return max(1.0, completion_us / max(least_us, 1000))
 
 
 def _fairness(trace: Trace, seen: JobTimes) -> float:
-    """Source: Jain, Chiu and Hawe, DEC-TR-301 (1984): (Σx)² / (n Σx²)."""
+    """Return Jain's fairness index, (Σx)² / (n Σx²). Source: Jain, Chiu and Hawe, DEC-TR-301 (1984)."""
     tenants: dict[str, list[float]] = {}
     for job, completion in zip(trace.jobs, seen.completion, strict=True):
         tenants.setdefault(job.tenant, []).append(_slowdown(completion, job.least_us))

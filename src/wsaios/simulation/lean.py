@@ -1,4 +1,4 @@
-"""A ledger and an engine for replays: nothing fails in them, so they hold what the core holds, and copy nothing."""
+"""A minimal ledger and engine for trace replay. They never fail, so they share the core's records without copying."""
 
 from array import array
 from bisect import bisect_right
@@ -37,13 +37,13 @@ Row = tuple[int, int, Task]
 
 
 class LeanLedger:
-    """Answers what the core asks while it replays: ready rows, parents and dependents.
+    """Answers the queries that the core makes during a replay: ready rows, parents and dependents.
 
-    Its rows are the core's own records. That is sound because a commit is heard before the next step begins.
+    Its rows are the core's own records. That is safe because each commit completes before the next step begins.
     """
 
     def __init__(self, *, linked: bool) -> None:
-        """`linked`: some tasks wait for others, so that outcomes are asked for."""
+        """Create the ledger. `linked` means that tasks have dependencies, so outcomes must be kept for queries."""
         self._linked = linked
         self._live: dict[int, Task] = {}
         self._outcomes: dict[int, Outcome] = {}
@@ -63,11 +63,11 @@ class LeanLedger:
         }
 
     def open(self, now_us: int, facts: list[tuple[str, str, Any]]) -> RecoveryState:
-        """A ledger that holds nothing but these facts."""
+        """Return the recovery state of a ledger that holds only `facts`."""
         return RecoveryState(1, 1, 0, now_us, [], [], [], [], [], facts)
 
     def commit(self, commit: Commit) -> Committed:
-        """Take over what changed, and answer."""
+        """Apply the commit's changes and answer its queries."""
         for shard in commit.shards:
             self._shards[shard.id] = shard
         if self._linked:
@@ -102,7 +102,7 @@ class LeanLedger:
                 self._waiting[task.id] = task
 
     def _sweep(self, shard: int) -> list[Row]:
-        """Forget what no longer waits, and sort the rest; one that came back may stand there twice."""
+        """Drop the rows that are no longer ready, sort the rest, and remove the duplicates that requeuing creates."""
         rows = [row for row in self._ready.get(shard, ()) if row[2].state == _READY]
         rows.sort(key=_PLACE)
         rows = [next(same) for _, same in groupby(rows, key=_PLACE)]
@@ -136,10 +136,16 @@ class LeanLedger:
 
 
 class LeanCall(msgspec.Struct, eq=False):
-    """A call: what is left of it, since when it has run, and in which turn between two rests it is.
+    """A replayed call, which runs in turns separated by suspensions.
 
-    `again_us`, for each of its attempts: it fails, and asks to be called again after so long. `quantum_us` is the time
-    of its level, `sunk` how often it used that up.
+    Attributes:
+        again_us: for each attempt, the delay after which it asks to be retried, or None if it succeeds.
+        left_us: the remaining run time.
+        since_us: when the call last started, resumed or yielded.
+        turn: the number of the current turn.
+        rests: whether the call is suspended.
+        quantum_us: the quantum of its MLFQ level.
+        sunk: how many times it has used up its quantum.
     """
 
     ref: AttemptRef
@@ -154,7 +160,7 @@ class LeanCall(msgspec.Struct, eq=False):
 
 
 class _Next(IntEnum):
-    """What a call does next: it yields since its time is up or since it was asked to, or it ends."""
+    """A call's next event: it finishes, yields because its quantum is used up, or yields on request."""
 
     END = 0
     USED_UP = 1
@@ -162,30 +168,30 @@ class _Next(IntEnum):
 
 
 class LeanEngine:
-    """Calls that take as long as was recorded, and yield when their time is up or they are asked to.
+    """Runs calls for their recorded durations. A call yields on request or when its quantum is used up.
 
-    `yields` counts those after which a call had to wait.
+    `yields` counts the yields after which a call had to wait.
     """
 
     def __init__(self, lowest: int = 0) -> None:
-        """`lowest` is the last level that calls sink to."""
+        """Create the engine. `lowest` is the index of the lowest MLFQ level."""
         self._lowest = lowest
         self._agenda: list[tuple[int, int, LeanCall, int, _Next]] = []
         self._calls: dict[AttemptRef, LeanCall] = {}
         self._number = 0
         self.yields = 0
         self.turns = array("q")
-        """When each turn of a call began and ended, µs UTC, one after the other."""
+        """The start and end time of each turn, interleaved, in microseconds since the epoch."""
 
     def next_us(self) -> int:
-        """When a call ends or yields next; NEVER_US: none runs."""
+        """Return when the next call finishes or yields, or `NEVER_US` if none is running."""
         return self._agenda[0][0] if self._agenda else NEVER_US
 
     def pass_over(self, until_us: int, waits: Callable[[], bool]) -> None:
-        """While nobody waits for anything, calls at the lowest level go on whenever their time is up.
+        """Skip the yields of lowest-level calls while nothing waits for a slot, since they would resume at once.
 
-        Of those yields only the last one before `until_us`, when somebody comes, happens: it says from which place the
-        call goes on.
+        Only the last yield before `until_us`, the next arrival or wake-up, is kept, because it determines the sort key
+        with which the call continues.
         """
         agenda, ends_us = self._agenda, 0
         while agenda:
@@ -196,7 +202,7 @@ class LeanEngine:
             if not ends_us and at_us + quantum_us < until_us:
                 if waits():
                     return
-                # Who ends may let others begin.
+                # A call that finishes may make other tasks ready.
                 ends_us = min(each.since_us + each.left_us for each in self._calls.values())
                 until_us = min(until_us, ends_us)
             last_us = at_us + (until_us - 1 - at_us) // quantum_us * quantum_us
@@ -206,13 +212,13 @@ class LeanEngine:
             self._plan(last_us, call, what)
 
     def take(self, work: Work, service_us: int, now_us: int, again_us: Sequence[int | None]) -> None:
-        """Begin a call; `again_us` has as many as the work has attempts."""
+        """Start a call. `again_us` has one entry per attempt of `work`."""
         ref = AttemptRef(work.attempts[0].task, work.attempts[0].fence)
         call = self._calls[ref] = LeanCall(ref, work.attempts, again_us, service_us, now_us)
         self._go(call, work.quantum_us)
 
     def resume(self, resumed: Sequence[Resumed], now_us: int) -> None:
-        """Let calls that yielded go on."""
+        """Resume suspended calls."""
         for ref, quantum_us in resumed:
             call = self._calls[ref]
             self.yields += now_us > call.since_us
@@ -220,14 +226,14 @@ class LeanEngine:
             self._go(call, quantum_us)
 
     def preempt(self, refs: Sequence[AttemptRef], now_us: int) -> None:
-        """Ask calls to yield; they do at once."""
+        """Make the calls yield immediately."""
         for ref in refs:
             call = self._calls.get(ref)
             if call is not None and not call.rests:
                 self._plan(now_us, call, _Next.ASKED)
 
     def reports(self, now_us: int) -> list[Report]:
-        """What has happened by now."""
+        """Return the reports for all events up to `now_us`."""
         told: list[Report] = []
         agenda = self._agenda
         while agenda and agenda[0][0] <= now_us:
@@ -263,5 +269,5 @@ class LeanEngine:
 def _end(attempt: Attempt, again_us: int | None) -> Ended:
     if again_us is None:
         return Ended(attempt.task, attempt.fence, Verdict.SUCCEEDED)
-    # Half a microsecond more: what is made of it is cut off, not rounded.
+    # Add half a microsecond because the conversion back to microseconds truncates.
     return Ended(attempt.task, attempt.fence, Verdict.RETRY_AFTER, retry_after_s=(again_us + 0.5) / S)

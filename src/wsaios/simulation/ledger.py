@@ -1,4 +1,4 @@
-"""A ledger in memory that obeys: the rules of the real one, and commits that fail when a test says so."""
+"""An in-memory ledger that enforces the real ledgers' rules and lets tests inject commit failures."""
 
 from collections import deque
 from collections.abc import Callable, Collection
@@ -21,14 +21,14 @@ _SLOTS: Final = 1022
 
 
 class CommitFault(StrEnum):
-    """How a commit fails: nothing of it was written, or all of it and only the word of it was lost."""
+    """How a commit fails: LOST writes nothing, and APPLIED writes everything but loses the acknowledgement."""
 
     LOST = "lost"
     APPLIED = "applied"
 
 
 class SimLedger:
-    """`Ledger` on `Tables`, which outlive their owners: another object on the same tables is the next owner."""
+    """A `Ledger` backed by `Tables`. The tables outlive it, so a new instance on them acts as the next owner."""
 
     lease_s = 0.0
 
@@ -44,29 +44,29 @@ class SimLedger:
         self._readers: WeakSet[SimReads] = WeakSet()
 
     def fail_next(self, *faults: CommitFault) -> None:
-        """Let the next commits that write end with these, one each."""
+        """Make the next writing commits fail, each with one of `faults`, in order."""
         self._faults.extend(faults)
 
     def crash(self) -> None:
-        """Die without a word: the lock is free, what was committed stays."""
+        """Simulate a crash: the ownership lock is released and committed data remains."""
         self._sound = False
         self._who = ""
         self.tables.owner = ""
 
     def open(self, now_us: int, who: str) -> RecoveryState:
-        """As `Ledger.open`."""
+        """Take ownership of the ledger and return the state to recover."""
         return self._open(now_us, who, client=False)
 
     def open_as_client(self, now_us: int, who: str) -> RecoveryState:
-        """As `open` for one commit while no owner lives; ids are made in slot 0."""
+        """Take temporary ownership for one commit while no scheduler is running. Ids are allocated in slot 0."""
         return self._open(now_us, who, client=True)
 
     def prepare(self, batch: Commit) -> Callable[[], Committed]:
-        """As `Ledger.prepare`."""
+        """Copy the commit's rows now, and return a function that commits the copy."""
         return partial(self.commit, frozen(batch))
 
     def commit(self, batch: Commit) -> Committed:
-        """As `Ledger.commit`."""
+        """Apply the commit atomically and answer its queries, or fail with the next injected fault."""
         self._ready()
         done = Committed()
         if any(getattr(batch, family) for family in FAMILIES):
@@ -75,7 +75,7 @@ class SimLedger:
                 done.purged_rows = self._write(batch)
             if fault is not None:
                 self._sound = False
-                raise LedgerUnavailable(self.name, "a simulated fault: nobody knows whether it was written")
+                raise LedgerUnavailable(self.name, "simulated fault: the commit may or may not have been written")
         tables = self.tables
         done.answers = [answer(tables, question) for question in batch.questions]
         told = zip(batch.questions, done.answers, strict=True)
@@ -88,33 +88,33 @@ class SimLedger:
         return done
 
     def reopen(self, now_us: int) -> RecoveryState:
-        """As `Ledger.reopen`."""
+        """Start a new epoch after a failed commit and return the state to recover."""
         if not self._who:
             raise LedgerUnavailable(self.name, "it is not open; call open() first")
         return self._take(now_us)
 
     def holds(self) -> bool:
-        """As `Ledger.holds`; the lock has no end."""
+        """Return True: the simulated ownership lock never expires."""
         return True
 
     def renew(self) -> None:
-        """As `Ledger.renew`."""
+        """Do nothing: the simulated ledger has no lease to renew."""
 
     def prune(self, before_us: int, rows: int, held: Collection[int] | None = None) -> int:
-        """As `Ledger.prune`."""
+        """Delete old records and return how many were deleted. See `Ledger.prune`."""
         self._ready()
         if self._epoch != self.tables.epoch:
             raise Fenced(self.name, self._epoch)
         return prune(self.tables, before_us, rows, held)
 
     def reads(self) -> Reads:
-        """As `Ledger.reads`."""
+        """Return a new reader, which is closed together with the ledger."""
         reader = SimReads(self.name, self.tables)
         self._readers.add(reader)
         return reader
 
     def close(self) -> None:
-        """As `Ledger.close`."""
+        """Release ownership and close all readers."""
         if self._who:
             self.crash()
         for reader in list(self._readers):
@@ -168,5 +168,5 @@ class SimLedger:
             raise LedgerUnavailable(self.name, "it is not open; call open() first")
         if not self._sound:
             raise LedgerUnavailable(
-                self.name, "a commit before this one failed; nothing is written until the ledger is reopened"
+                self.name, "an earlier commit failed; nothing is written until the ledger is reopened"
             )

@@ -1,4 +1,4 @@
-"""What a simulated ledger says to questions of the core and of people."""
+"""The simulated ledger's answers to the core's queries and to reads from the API."""
 
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from heapq import nsmallest
@@ -40,7 +40,7 @@ R = TypeVar("R", Task, Outcome, Batch, Run)
 
 
 def answer(tables: Tables, question: Query) -> Answer:
-    """The answer as of now."""
+    """Answer a query from the current contents of the tables."""
     return _ASKED[type(question)](tables, question)
 
 
@@ -155,14 +155,14 @@ _ASKED: Final[dict[type, Callable[[Tables, Any], Answer]]] = {
 
 
 class SimReads:
-    """`Reads` of a simulated ledger."""
+    """Implements `Reads` for a simulated ledger."""
 
     def __init__(self, ledger: str, tables: Tables) -> None:
         self._ledger = ledger
         self._tables: Tables | None = tables
 
     def task_view(self, task_id: int) -> TaskView | None:
-        """As `Reads.task_view`."""
+        """Return a task with its payload, result and full history, or None if it does not exist."""
         tables = self._read()
         view = _view(tables, tables.live.get(task_id), tables.outcomes.get(task_id))
         if view is not None:
@@ -172,38 +172,38 @@ class SimReads:
         return view
 
     def task_list(self, states: Sequence[int], after: int, limit: int) -> list[TaskView]:
-        """As `Reads.task_list`."""
+        """Return the tasks with ids above `after` that are in one of `states` (any, if empty), in id order."""
         tables = self._read()
         rows = [row.id for row in tables.tasks() if row.id > after and (not states or row.state in states)]
         found = (_view(tables, tables.live.get(row), tables.outcomes.get(row)) for row in nsmallest(limit, rows))
         return [view for view in found if view is not None]
 
     def ahead(self, shards: Sequence[int], key: int, task_id: int, limit: int) -> int:
-        """As `Reads.ahead`."""
+        """Count the ready tasks in `shards` that sort before (`key`, `task_id`), up to `limit`."""
         ready = (t for t in _in(self._read(), {State.READY}) if t.shard in shards)
         return min(limit, sum((t.key, t.id) < (key, task_id) for t in ready))
 
     def batch(self, batch_id: int) -> Batch | None:
-        """As `Reads.batch`."""
+        """Return a batch, or None if it does not exist."""
         return next(iter(_among(self._read().batches, [batch_id])), None)
 
     def batch_by_key(self, key: str) -> Batch | None:
-        """As `Reads.batch_by_key`."""
+        """Return the latest batch with this key that is not aborted, or None."""
         named = [row for row in self._read().batches.values() if row.key == key and row.state != BatchState.ABORTED]
         return clone(max(named, key=_id)) if named else None
 
     def batch_list(self, limit: int) -> list[Batch]:
-        """As `Reads.batch_list`."""
+        """Return up to `limit` batches, newest first."""
         return _first(self._read().batches.values(), limit, lambda row: -row.id)
 
     def outcomes(self, first: int, last: int, limit: int) -> list[tuple[Outcome, bytes]]:
-        """As `Reads.outcomes`."""
+        """Return the outcomes with ids from `first` to `last`, in id order, each with its result bytes."""
         tables = self._read()
         rows = _first((row for row in tables.outcomes.values() if first <= row.id <= last), limit, _id)
         return [(row, tables.results[row.id].data if row.id in tables.results else b"") for row in rows]
 
     def ends(self, ids: Sequence[int]) -> Ends:
-        """As `Reads.ends`."""
+        """Return the outcomes among `ids`, each with its result and handler, and the ids that do not exist."""
         tables = self._read()
         found = [tables.outcomes[number] for number in sorted(set(ids)) if number in tables.outcomes]
         return [
@@ -212,22 +212,22 @@ class SimReads:
         ], [number for number in ids if number not in tables.live and number not in tables.outcomes]
 
     def ended_ids(self, first: int, last: int, limit: int) -> list[tuple[int, int]]:
-        """As `Reads.ended_ids`."""
+        """Return the id and state of each outcome with an id from `first` to `last`."""
         return [(row.id, row.state) for row, _ in self.outcomes(first, last, limit)]
 
     def asked(self, question: Query) -> Answer:
-        """As `Reads.asked`."""
+        """Answer one of the core's queries."""
         return answer(self._read(), question)
 
     def totals(self) -> Totals:
-        """As `Reads.totals`; a simulated ledger has no bytes on disk."""
+        """Return the task and run counts by state, and the paused keys. The size on disk is always 0."""
         tables = self._read()
         runs = counted(run for run in tables.runs.values() if run.state < RunState.SUCCEEDED)
         paused = answer(tables, PausedKeys()).facts
         return Totals(counted(tables.live.values()), counted(tables.outcomes.values()), 0, runs, paused)
 
     def close(self) -> None:
-        """Answer no more."""
+        """Close the reader. Later reads raise `NotRunning`."""
         self._tables = None
 
     def _read(self) -> Tables:

@@ -1,4 +1,4 @@
-"""What a simulated ledger keeps, and how a commit changes it: every rule of the real one, in dictionaries."""
+"""The simulated ledger's tables, as dictionaries, and the commit logic that enforces the real ledgers' rules."""
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -19,12 +19,12 @@ S = TypeVar("S", bound=msgspec.Struct)
 
 
 def clone(row: S) -> S:
-    """A copy that shares nothing with the original, as one that was written to a disk and read again."""
+    """Return a deep copy, as if the row had been written to disk and read back."""
     return msgspec.json.decode(msgspec.json.encode(row), type=type(row))
 
 
 def frozen(batch: Commit) -> Commit:
-    """A commit whose rows nobody else holds."""
+    """Return a copy of the commit that shares no mutable rows with the original."""
     return msgspec.structs.replace(
         batch,
         batches=[clone(row) for row in batch.batches],
@@ -64,7 +64,7 @@ class Tables:
         self.fact_log: dict[tuple[str, str, int], tuple[str | None, int]] = {}
 
     def snapshot(self) -> dict[str, Any]:
-        """What `restore` brings back."""
+        """Return a snapshot for `restore`."""
         return {name: value.copy() if isinstance(value, dict) else value for name, value in vars(self).items()}
 
     def restore(self, snapshot: dict[str, Any]) -> None:
@@ -72,12 +72,12 @@ class Tables:
         vars(self).update(snapshot)
 
     def tasks(self) -> Iterator[Task | Outcome]:
-        """Live and ended ones."""
+        """Yield all unfinished tasks, then all outcomes."""
         yield from self.live.values()
         yield from self.outcomes.values()
 
     def unfinished(self) -> dict[int, Batch]:
-        """Batches that are staged or have rows that did not end, by id."""
+        """Return the batches that are staging or have unfinished rows, by id."""
         return {
             row.id: row
             for row in self.batches.values()
@@ -86,18 +86,18 @@ class Tables:
 
 
 class CommitApplier:
-    """Applies commits to tables; the caller takes a snapshot before and restores it when this raises."""
+    """Applies commits to the tables. The caller takes a snapshot first and restores it if `apply` raises."""
 
     def __init__(self, ledger: str, tables: Tables) -> None:
-        """`ledger` is what messages call it."""
+        """Create the applier. `ledger` is the ledger's name in error messages."""
         self._ledger = ledger
         self._tables = tables
 
     def apply(self, batch: Commit) -> int:
-        """Change the tables family by family; returns the rows that were purged.
+        """Apply each group of changes in order, and return the number of purged rows.
 
         Raises:
-            LedgerBroken: a rule was violated.
+            LedgerBroken: the commit violates an invariant.
         """
         tables = self._tables
         tables.id_high = max(tables.id_high, batch.id_high)
@@ -133,7 +133,7 @@ class CommitApplier:
             if task.shard not in self._tables.shards:
                 raise self._fail("the shard of a new task did not match")
             if task.state in ENDED or task.state == State.NEW:
-                raise self._fail(f"state {task.state} of a live task is none of 1…5")
+                raise self._fail(f"state {task.state} of an unfinished task is not in 1…5")
         self._add(self._tables.live, ((task.id, self._stored(task)) for task in tasks), "live task")
 
     def _stored(self, task: Task) -> Task:
@@ -157,9 +157,9 @@ class CommitApplier:
         for row in rows:
             stored = tables.live.get(row.id)
             if stored is None or stored.fence != row.stored_fence or stored.shard != row.was:
-                raise self._fail("a stored fence of a task that goes on with another handler did not match")
+                raise self._fail("a stored fence of a task that advances to its next stage did not match")
             if row.shard not in tables.shards:
-                raise self._fail("a shard of a task that goes on did not match")
+                raise self._fail("a shard of a task that advances to its next stage did not match")
             tables.live[row.id] = msgspec.structs.replace(stored, shard=row.shard)
             tables.payloads[row.id] = Payload(row.id, row.codec, row.data)
             tables.checkpoints.pop(row.id, None)
@@ -168,18 +168,18 @@ class CommitApplier:
         for task in tasks:
             self._match(task, "changed task")
             if task.state in ENDED or task.state == State.NEW:
-                raise self._fail(f"state {task.state} of a live task is none of 1…5")
+                raise self._fail(f"state {task.state} of an unfinished task is not in 1…5")
         self._tables.live.update((task.id, self._stored(task)) for task in tasks)
 
     def _end(self, outcomes: list[Outcome], results: list[Payload]) -> None:
         tables = self._tables
         if {row.id for row in results} - {row.id for row in outcomes}:
-            raise self._fail("results belong to no task that ended")
+            raise self._fail("results belong to no finished task")
         given = {row.id: clone(row) for row in results}
         for row in outcomes:
             self._match(row, "task that ended")
             if row.state not in ENDED:
-                raise self._fail(f"state {row.state} of an outcome is none of 6…10")
+                raise self._fail(f"state {row.state} of an outcome is not in 6…10")
             size = len(given[row.id].data) if row.id in given else 0
             stored = msgspec.structs.replace(clone(row), stored_fence=row.fence, size=size)
             self._add(tables.outcomes, [(row.id, stored)], "outcome")
@@ -227,19 +227,19 @@ class CommitApplier:
             tables.definitions.setdefault(each.version, each)
         for run in batch.runs:
             if bool(run.ended_us) != RunState(run.state).ended:
-                raise self._fail("a run has a time of its end, or none, against its state")
+                raise self._fail("the end time of a run is inconsistent with its state")
             tables.runs[run.id] = clone(run)
         for key in batch.steps_gone:
             tables.steps.pop(key, None)
         for step in batch.steps:
             if bool(step.task) != (step.state == StepState.TASK):
-                raise self._fail("a step has a task, or none, against its state")
+                raise self._fail("the task of a step is inconsistent with its state")
             tables.steps[step.key] = clone(step)
 
     def _take(self, places: list[int]) -> None:
         for place in places:
             if place not in self._tables.intake:
-                raise self._fail(f"row {place} of the intake is not there")
+                raise self._fail(f"row {place} of the intake does not exist")
             del self._tables.intake[place]
 
     def _purge(self, ranges: list[tuple[int, int]], limit: int) -> int:
@@ -256,7 +256,7 @@ class CommitApplier:
 
 
 def forget(tables: Tables, tasks: Iterable[int]) -> None:
-    """Remove tasks with all that hangs on them."""
+    """Delete tasks together with their payloads, results, checkpoints, history and links."""
     gone = set(tasks)
     for number in gone:
         for table in (tables.live, tables.outcomes, tables.results, tables.payloads, tables.checkpoints):
@@ -268,7 +268,7 @@ def forget(tables: Tables, tasks: Iterable[int]) -> None:
 
 
 def forget_shards(tables: Tables, unneeded: Callable[[Shard], bool], limit: int | None = None) -> int:
-    """Remove shards that no task belongs to and that are not needed otherwise; returns how many went."""
+    """Delete the shards that have no tasks and satisfy `unneeded`, and return how many were deleted."""
     used = {row.shard for row in tables.tasks()}
     gone = sorted(shard.id for shard in tables.shards.values() if shard.id not in used and unneeded(shard))[:limit]
     for number in gone:
@@ -277,7 +277,7 @@ def forget_shards(tables: Tables, unneeded: Callable[[Shard], bool], limit: int 
 
 
 def prune(tables: Tables, before_us: int, limit: int, held: Collection[int] | None) -> int:
-    """As `Ledger.prune`."""
+    """Delete old runs, outcomes, idempotency keys, fact history, shards and batches, as `Ledger.prune` specifies."""
     runs = _prune_runs(tables, before_us, limit)
     named = {row.task for row in tables.steps.values()}
     unfinished, shards = tables.unfinished(), tables.shards
@@ -305,7 +305,7 @@ def prune(tables: Tables, before_us: int, limit: int, held: Collection[int] | No
 
 
 def _prune_runs(tables: Tables, before_us: int, limit: int) -> int:
-    """Remove runs that ended before a time, with their steps and with definitions that nobody needs."""
+    """Delete the runs that finished before `before_us`, their steps, and any definitions that are no longer used."""
     old = sorted((run.ended_us, run.id) for run in tables.runs.values() if 0 < run.ended_us < before_us)[:limit]
     gone = {number for _, number in old}
     steps = [key for key in tables.steps if key[0] in gone]
@@ -321,5 +321,5 @@ def _prune_runs(tables: Tables, before_us: int, limit: int) -> int:
 
 
 def counted(rows: Iterable[Task | Outcome | Run]) -> dict[int, int]:
-    """How many rows are in each state."""
+    """Return the number of rows in each state."""
     return dict(sorted(Counter(int(row.state) for row in rows).items()))

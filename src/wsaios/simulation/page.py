@@ -1,4 +1,4 @@
-"""The report of a simulation: one HTML file that needs nothing else, with drawings in SVG and no scripts."""
+"""Render a simulation report as a self-contained HTML file with SVG charts and no scripts."""
 
 from base64 import b64encode
 from collections.abc import Sequence
@@ -32,20 +32,20 @@ Point = tuple[float, float]
 
 
 class Curve(msgspec.Struct):
-    """A line with its name; `points` are in the units of the axes."""
+    """A named line in a chart. `points` are in the units of the axes."""
 
     name: str
     points: list[Point]
 
 
 def page(trace: Trace, slots: int, results: Sequence[Result], runs: Sequence[ReplayResult]) -> str:
-    """The whole document."""
+    """Return the complete HTML document."""
     named = list(zip(results, runs, strict=True))
     policy = f"'sha256-{b64encode(sha256(_STYLE.encode()).digest()).decode()}'"
     drawings = [
-        _drawing("Share of requests that waited no longer", "wait, s", [_shares(r.policy, trace, u) for r, u in named]),
+        _drawing("Cumulative distribution of waits", "wait, s", [_shares(r.policy, trace, u) for r, u in named]),
         _drawing("Mean wait by time of arrival", "time, s", [_over_time(r.policy, trace, u) for r, u in named]),
-        _drawing("Part of the slots that are taken", "time, s", [_taken(r.policy, trace, u, slots) for r, u in named]),
+        _drawing("Fraction of slots in use", "time, s", [_taken(r.policy, trace, u, slots) for r, u in named]),
     ]
     title = escape(trace.name.rsplit("/", 1)[-1])
     return (
@@ -55,8 +55,8 @@ def page(trace: Trace, slots: int, results: Sequence[Result], runs: Sequence[Rep
         f"<style>{_STYLE}</style></head><body><h1>Simulation of {title}</h1>"
         f"<p>{len(trace.jobs):,} requests on {slots:,} slots. Times in seconds.</p>"
         f"{_table(results)}<section>{''.join(drawings)}</section>"
-        "<p>Wait: time without a slot. Slowdown: completion by service time. Fairness: Jain's index of the mean "
-        "slowdowns of tenants. Bound: what no order can be below.</p></body></html>\n"
+        "<p>Wait: time without a slot. Slowdown: completion time divided by service time. Fairness: Jain's index of "
+        "the tenants' mean slowdowns. Bound: a lower bound on the makespan under any order.</p></body></html>\n"
     )
 
 

@@ -1,4 +1,4 @@
-"""The way of reports from simulated workers to the scheduler."""
+"""The unreliable channel that carries reports from simulated workers to the scheduler."""
 
 from heapq import heapify, heappop, heappush
 from itertools import count
@@ -8,13 +8,13 @@ from wsaios.ports.engine import Ended, Report, Returned, Verdict, WorkerLost
 from wsaios.simulation.faults import Fault, FaultInjector
 
 STALE_RESULT: Final = b'"stale"'
-"""What an end under an earlier fence claims as its result; it must never be found in a ledger."""
+"""The result of an outcome reported under an earlier fence. It must never appear in a ledger."""
 
 _LATE_US: Final = (1, 500_000)
 
 
 class FaultyChannel:
-    """Carries reports, and loses, doubles, delays and reorders them as the dice say."""
+    """Carries reports, and loses, duplicates, delays and reorders them as the fault injector decides."""
 
     def __init__(self, injector: FaultInjector) -> None:
         self._injector = injector
@@ -24,7 +24,7 @@ class FaultyChannel:
         self._over: dict[int, list[int]] = {}
 
     def send(self, report: Report, now_us: int) -> None:
-        """Take a report at `now_us`."""
+        """Send a report at `now_us`."""
         if isinstance(report, (Ended, Returned)):
             if isinstance(report, Ended):
                 self._send_stale(report, now_us)
@@ -41,7 +41,7 @@ class FaultyChannel:
             self._push(due_us + self._injector.span_us(*_LATE_US), report, genuine=False)
 
     def receive(self, now_us: int) -> list[Report]:
-        """What has come by `now_us`."""
+        """Return the reports that have arrived by `now_us`."""
         reports: list[Report] = []
         while self._under_way and self._under_way[0][0] <= now_us:
             reports.append(heappop(self._under_way)[3])
@@ -50,11 +50,11 @@ class FaultyChannel:
         return reports
 
     def next_us(self) -> int | None:
-        """When the next report comes, or None when none is under way."""
+        """Return when the next report arrives, or None if none is in flight."""
         return self._under_way[0][0] if self._under_way else None
 
     def calm(self, now_us: int) -> None:
-        """Deliver from now on what was withheld, and nothing twice."""
+        """Release the withheld reports, and drop the duplicate and stale reports that are in flight."""
         self._under_way = [entry for entry in self._under_way if entry[2]]
         heapify(self._under_way)
         withheld, self._withheld = self._withheld, []
@@ -63,11 +63,12 @@ class FaultyChannel:
 
     @property
     def empty(self) -> bool:
-        """Whether nothing is under way or withheld."""
+        """Whether no report is in flight or withheld."""
         return not self._under_way and not self._withheld
 
     def _send_stale(self, report: Ended, now_us: int) -> None:
-        # Only attempts that are over for their worker: a stale end of one that runs would free a slot that is taken.
+        # Use only attempts that their worker has finished: a stale outcome for a running attempt would free a slot that
+        # is still in use.
         older = [fence for fence in self._over.get(report.task, ()) if fence < report.fence]
         if older and self._injector.roll(Fault.STALE):
             fence = self._injector.rng.choice(older)

@@ -1,4 +1,4 @@
-"""The simulated engine behind the Engine port: time runs as fast as things happen."""
+"""An adapter from the simulated engine to the `Engine` port. Virtual time jumps from one event to the next."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -10,9 +10,9 @@ from wsaios.simulation.engine import SimEngine
 
 
 class SimPort:
-    """Drives a SimEngine from a loop: whenever the loop is free, the clock moves on to what happens next.
+    """Drives a `SimEngine` from an event loop, advancing the clock to the next event whenever the loop is free.
 
-    The sink's answer is awaited by nobody, so it must be a future and not a coroutine.
+    The sink's return value is never awaited, so it must be a future and not a coroutine.
     """
 
     name = "simulated"
@@ -28,12 +28,12 @@ class SimPort:
         self._quiet = asyncio.Event()
 
     async def start(self, sink: OutcomeSink) -> None:
-        """Be ready for `submit`; reports go to `sink`."""
+        """Start accepting work, and send reports to `sink`."""
         self._sink = sink
         self._wake()
 
     async def submit(self, batch: Sequence[Work]) -> Sequence[Receipt]:
-        """Take work, one receipt per item in order."""
+        """Accept work and return one receipt per item, in order."""
         if self._sink is None:
             return [Receipt.REJECTED] * len(batch)
         receipts = self._engine.take(batch, self._clock.now_us())
@@ -41,46 +41,46 @@ class SimPort:
         return receipts
 
     def cancel(self, refs: Sequence[AttemptRef]) -> None:
-        """Ask to end these."""
+        """Request cancellation of the attempts."""
         self._engine.cancel(refs, self._clock.now_us())
         self._wake()
 
     def preempt(self, refs: Sequence[AttemptRef]) -> None:
-        """Ask calls of coroutines to yield."""
+        """Ask coroutine calls to yield."""
         self._engine.preempt(refs, self._clock.now_us())
         self._wake()
 
-    def recall(self, *, whole: bool = False) -> None:  # noqa: ARG002  # its reports take their time in any case
-        """Give back what waits beyond the slots."""
+    def recall(self, *, whole: bool = False) -> None:  # noqa: ARG002  # simulated reports are always asynchronous
+        """Return the prefetched calls to the scheduler."""
         self._engine.recall(self._clock.now_us())
         self._wake()
 
     def resume(self, resumed: Sequence[Resumed]) -> None:
-        """Let calls that yielded go on."""
+        """Resume suspended calls."""
         self._engine.resume(resumed, self._clock.now_us())
         self._wake()
 
     def release(self) -> None:
-        """Let end what waits for its release, now and from now on."""
+        """Let all current and future calls that wait for a release finish."""
         self._engine.release(self._clock.now_us())
         self._wake()
 
     def calm(self) -> None:
-        """No more faults; what was lost is reported after all."""
+        """Stop injecting faults, and report everything that was lost."""
         self._engine.calm(self._clock.now_us())
         self._wake()
 
     def capacity(self) -> Mapping[str, int]:
-        """Free slots per lane."""
+        """Return the number of free slots per lane."""
         return self._engine.free
 
     async def probe(self, refs: Sequence[AttemptRef]) -> Mapping[AttemptRef, Literal["running", "unknown"]]:
-        """Which of these a worker has."""
+        """Report for each attempt whether a worker holds it."""
         running = set(self._engine.running())
         return {ref: "running" if ref in running else "unknown" for ref in refs}
 
     async def drain(self, timeout_s: float) -> bool:
-        """Wait until nothing runs and every report has come; False when the time was not enough."""
+        """Wait until no call is running and every report is delivered. Return False on timeout."""
         if self._engine.idle:
             return True
         self._wake()
@@ -92,7 +92,7 @@ class SimPort:
         return True
 
     async def stop(self) -> None:
-        """Report nothing from here on."""
+        """Stop the engine and send no further reports."""
         self._sink = None
         self._engine.stop()
 

@@ -1,4 +1,4 @@
-"""The driver of a replay: the core itself, in virtual time, over a recorded trace."""
+"""Replay a recorded trace through the real scheduler core in virtual time."""
 
 from array import array
 from collections import Counter
@@ -25,15 +25,20 @@ _TOLD: Final = 4096
 
 
 class ReplaySettings(msgspec.Struct, frozen=True):
-    """What a trace is replayed on. `preempt`: calls give their slots to work of a higher class that waits.
+    """The scheduler configuration under which a trace is replayed.
 
-    `slots` are those of the lane ``"default"``, where all runs that has no other; `lanes` are more lanes with theirs,
-    `homes` the lanes of handlers. Under the concurrency keys of `keys` (``"*"``: all) as many run at a time as `limits`
-    say, where a task has no limit of its own; under any other one. `reserved` are the slots of lanes that are kept for
-    classes of work, as in `LaneSpec`.
-
-    `batch_sizes` are those of handlers that are called with micro-batches. Such a call takes as long as the longest of
-    its rows, and waits at most `max_wait_us` for more of them.
+    Attributes:
+        slots: the slots of the lane ``"default"``, which runs everything that has no other lane.
+        seed: the seed of the core's random generator.
+        preempt: whether calls yield their slots to waiting work of a higher priority class.
+        lanes: the slots of each additional lane.
+        homes: the lane of each handler.
+        limits: the limits in force.
+        keys: the concurrency keys (``"*"`` for all) whose concurrency is set by `limits`, unless a task has its own
+            limit. Any other key allows one call at a time.
+        reserved: for each lane, the slots reserved for priority classes, as in `LaneSpec`.
+        batch_sizes: the micro-batch size of each batched handler. A micro-batch takes as long as its longest row.
+        max_wait_us: the longest time that a micro-batch waits for more rows.
     """
 
     slots: int
@@ -49,16 +54,20 @@ class ReplaySettings(msgspec.Struct, frozen=True):
 
     @property
     def all_slots(self) -> int:
-        """How many calls run at a time."""
+        """The total number of slots in all lanes."""
         return self.slots + sum(self.lanes.values())
 
 
 class ReplayResult(msgspec.Struct):
-    """What came of it: when each job began and ended (µs UTC, by its place in the trace), and the order of dispatch.
+    """The timings of a replay, in microseconds. Per-job arrays are indexed by position in the trace.
 
-    A job that was tried again stands in the order with every attempt, and began with the last one.
-    `turns` are the beginnings and ends of all turns on a slot; `yields` counts how often a call had to wait to go on.
-    `over_us` is how long a job was done and had its slot still, for longer ones of its micro-batch.
+    Attributes:
+        start_us: when each job's last attempt started.
+        end_us: when each job finished.
+        order: the jobs in dispatch order, with one entry per attempt.
+        turns: the start and end time of every turn on a slot, interleaved.
+        over_us: how long each job held its slot after it was done, waiting for longer rows of its micro-batch.
+        yields: how many times a call had to wait before it could resume.
     """
 
     start_us: "array[int]"
@@ -70,7 +79,7 @@ class ReplayResult(msgspec.Struct):
 
 
 class Replay:
-    """One run of a trace under one ordering; a clock that jumps to what happens next, and commits that never fail."""
+    """One replay of a trace under one ordering. The clock jumps from event to event, and commits never fail."""
 
     def __init__(self, trace: Trace, ordering: Ordering, setting: ReplaySettings) -> None:
         self._jobs = trace.jobs
@@ -99,13 +108,13 @@ class Replay:
             array("q", count), array("q", count), array("q"), self._engine.turns, array("q", count), 0
         )
         self._ended = 0
-        self._stuck: object = "a limit lets them wait for ever"
+        self._stuck: object = "a limit blocks them indefinitely"
 
     def run(self, progress: Progress = lambda _: None) -> ReplayResult:
-        """Replay all of it; `progress` is told now and then how many jobs have ended.
+        """Replay the entire trace, calling `progress` periodically with the number of finished jobs.
 
         Raises:
-            InvalidInput: a limit lets something never start.
+            InvalidInput: a limit prevents some jobs from ever starting.
         """
         core, ledger, told = self._core, self._ledger, _TOLD
         group, answer, now_us = next(self._groups, None), None, 0
@@ -120,7 +129,7 @@ class Replay:
                 if next_us == NEVER_US:
                     break
                 now_us, answer = max(now_us, next_us), None
-                # Ends first: the step of a run is given its place when the one before it has been measured.
+                # Completions go first, so that a workflow step gets its sort key after its predecessor is measured.
                 reports = self._engine.reports(now_us)
                 if reports:
                     events.append(Reported(None, reports))
@@ -137,13 +146,16 @@ class Replay:
                 told = self._ended + _TOLD
         if self._ended < len(self._jobs):
             left = len(self._jobs) - self._ended
-            raise InvalidInput("--limit", f"{left:,} of {len(self._jobs):,} requests never end: {self._stuck}")
+            raise InvalidInput("--limit", f"{left:,} of {len(self._jobs):,} requests never finish: {self._stuck}")
         progress(self._ended)
         self._run.yields = self._engine.yields
         return self._run
 
     def _waits(self) -> bool:
-        """Whether a task or a call waits for a slot; a call that yields keeps what it has of limits and keys."""
+        """Return whether a task or suspended call waits for a slot.
+
+        Tasks blocked by a limit or key do not count, because a call that yields keeps its share of both.
+        """
         executor = self._core.executor
         return len(executor.suspended) > 0 or any(
             window.parked not in {"limit", "key"} and window.place() is not None for window in executor.windows.values()
@@ -203,7 +215,7 @@ class Replay:
         self._engine.take(work, longest_us, now_us, [again_us for _, again_us in times])
 
     def _attempt(self, place: int) -> tuple[int, int | None]:
-        """How long the next attempt of a job takes, and the pause after it (None: it succeeds)."""
+        """Return the duration of a job's next attempt and the backoff after it, which is None if it succeeds."""
         job = self._jobs[place]
         if not job.tries:
             return job.service_us, None
@@ -220,7 +232,7 @@ def _spec(handler: str, setting: ReplaySettings) -> HandlerSpec:
 
 
 def _groups(trace: Trace) -> Iterator[tuple[int, ...]]:
-    """Places that are submitted together: those of one instant; where jobs wait for others, those of one depth too."""
+    """Yield the indexes of jobs that are submitted together: those with the same time and dependency depth."""
     depths = [0] * len(trace.jobs)
     for place, job in enumerate(trace.jobs):
         if job.parents:

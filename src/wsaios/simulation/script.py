@@ -1,4 +1,4 @@
-"""How simulated handlers behave."""
+"""Scripts that define how simulated handlers behave."""
 
 from collections.abc import Callable, Sequence
 
@@ -9,9 +9,10 @@ from wsaios.ports.engine import Attempt, Ended, ProgressReport, Verdict, Work
 
 
 class ScriptedOutcome(msgspec.Struct, frozen=True):
-    """How one attempt goes: after `takes_us` (None: not before it is released) it ends.
+    """The scripted behaviour of one attempt, which finishes after `takes_us`, or on release if that is None.
 
-    `stubborn`: it goes on although it is cancelled or out of time. `fraction` and `saved` are noted when it begins.
+    A `stubborn` attempt ignores cancellation and timeouts. `fraction` (progress) and `saved` (a checkpoint) are
+    reported when the attempt starts.
     """
 
     takes_us: int | None = 1_000
@@ -24,12 +25,12 @@ class ScriptedOutcome(msgspec.Struct, frozen=True):
     saved: bytes | None = None
 
     def end(self, attempt: Attempt) -> Ended:
-        """The end of an attempt that goes this way."""
+        """Return the report of the attempt's outcome."""
         result = self.result if self.verdict == Verdict.SUCCEEDED else b""
         return Ended(attempt.task, attempt.fence, self.verdict, result, self.failure, self.retry_after_s)
 
     def note(self, attempt: Attempt) -> ProgressReport | None:
-        """What the attempt says when it begins, if anything."""
+        """Return the progress report that the attempt sends when it starts, if any."""
         if self.fraction is None and self.saved is None:
             return None
         return ProgressReport(attempt.task, attempt.fence, self.fraction, "", self.saved)
@@ -39,12 +40,12 @@ Script = Callable[[Work, Attempt], ScriptedOutcome]
 
 
 def fenced_result(_work: Work, attempt: Attempt) -> ScriptedOutcome:
-    """Succeed with ``[task, fence]``, so that a result tells which attempt it came from."""
+    """Succeed with ``[task, fence]``, so that each result identifies the attempt that produced it."""
     return ScriptedOutcome(result=msgspec.json.encode((attempt.task, attempt.fence)))
 
 
 def together(work: Work, answers: Sequence[ScriptedOutcome]) -> Sequence[ScriptedOutcome]:
-    """The answers of the rows of one call: where rows may run once only, one that fails takes all along."""
+    """Return the outcomes for the rows of one call. With at-most-once delivery, one failed row fails them all."""
     if work.at_most_once:
         for answer in answers:
             if answer.verdict == Verdict.FAILED:

@@ -1,4 +1,4 @@
-"""A recorded trace: what came in when, and how long it took."""
+"""A recorded trace: when each job arrived and how long it ran."""
 
 import math
 from collections.abc import Callable, Mapping
@@ -17,14 +17,18 @@ Progress = Callable[[int], None]
 
 
 class TraceJob(NamedTuple):
-    """One call. `grade` names its class in the figures; `parents` are places of other jobs. Times are µs (UTC).
+    """One recorded call. Times are in microseconds, and instants count from the epoch.
 
-    `lane` is the one that it asked for itself ("": that of its handler), `key` its concurrency key; `depth`,
-    `path_us` and `elapsed_us` are as in `wsaios.kernel.policy.Facts`.
-
-    `service_us` is the time of all attempts. `tries` are those before the last one: how long each ran, and how long the
-    job waited afterwards until it could be tried again. `before_us`: it was accepted so long before `arrival_us`, and
-    has had its place since then, but could not start.
+    Attributes:
+        arrival_us: when the job could first start.
+        service_us: the total run time of all attempts.
+        grade: the class under which the statistics group the job.
+        parents: the indexes of the jobs that it depends on.
+        lane: the lane that it requested, or "" for its handler's lane.
+        key: its concurrency key.
+        path_us, elapsed_us, depth: as in `wsaios.kernel.policy.Facts`.
+        tries: the run time of each attempt before the last, and the backoff that followed it.
+        before_us: how long before `arrival_us` it was accepted. It had its sort key from then on but could not start.
     """
 
     arrival_us: int
@@ -46,19 +50,20 @@ class TraceJob(NamedTuple):
 
     @property
     def accepted_us(self) -> int:
-        """When it was accepted."""
+        """When the job was accepted."""
         return self.arrival_us - self.before_us
 
     @property
     def least_us(self) -> int:
-        """How long it takes where nothing keeps it waiting."""
+        """The job's completion time if it never waits for a slot: its service time plus its backoffs."""
         return self.service_us + sum(pause_us for _, pause_us in self.tries) if self.tries else self.service_us
 
 
 class Trace(msgspec.Struct):
-    """Jobs by when they were accepted, those of one instant as they were recorded; `path_us` is their longest chain.
+    """Jobs in order of acceptance. Jobs accepted at the same time keep their recorded order.
 
-    `limits` and `ordering` are those that were recorded, `left_out` says what is not known of the run.
+    `path_us` is the length of the critical path. `limits` and `ordering` are the recorded settings, and `left_out`
+    describes what the trace does not capture about the original run.
     """
 
     name: str
@@ -71,17 +76,22 @@ class Trace(msgspec.Struct):
 
     @property
     def linked(self) -> bool:
-        """Whether some jobs wait for others."""
+        """Whether any job depends on another."""
         return any(job.parents for job in self.jobs)
 
 
 class TraceOptions(msgspec.Struct, frozen=True):
-    """How a trace is read.
+    """Options for reading a trace.
 
-    Service time of a request to a model, µs: `base_us` + `context_us` for each token read + `generated_us` for each one
-    written. `by` parts requests at its median into the classes short and long; with ``"service"`` run times are known
-    beforehand, also for the critical path of a workflow, which else takes the mean of each handler. `priorities` and
-    `deadlines_s` (after arrival) are for classes and replace what is recorded. `speed` multiplies the rate of arrival.
+    Attributes:
+        base_us: the fixed part of a model request's service time.
+        context_us: the service time added per input token.
+        generated_us: the service time added per output token.
+        by: the measure whose median splits requests into the classes short and long. With ``"service"``, run times
+            are known in advance, also for a workflow's critical path, which otherwise uses each handler's mean.
+        priorities: the priority of each class, overriding the recorded ones.
+        deadlines_s: the deadline of each class, counted from arrival, overriding the recorded ones.
+        speed: the factor by which the arrival rate is multiplied.
     """
 
     base_us: float = 10_000.0
@@ -94,21 +104,21 @@ class TraceOptions(msgspec.Struct, frozen=True):
 
     @property
     def changes(self) -> bool:
-        """Whether anything of what was recorded is replaced."""
+        """Whether these options override anything in the recording."""
         return bool(self.speed != 1.0 or self.priorities or self.deadlines_s)
 
 
 def adjusted(trace: Trace, reading: TraceOptions) -> Trace:
-    """The trace with what was asked for: rate of arrival, priorities and deadlines of classes.
+    """Return the trace with the requested arrival rate, class priorities and class deadlines.
 
     Raises:
-        InputError: it has no jobs, or no class of that name.
+        InputError: the trace has no jobs, or an option names an unknown class.
     """
     if not trace.jobs:
-        raise InputError(trace.name, "", "it holds no requests; check that it is the right file")
+        raise InputError(trace.name, "", "the trace contains no requests; check that this is the right file")
     known = {job.grade for job in trace.jobs}
     for grade in {*reading.priorities, *reading.deadlines_s} - known:
-        raise InputError(trace.name, f"class {grade!r:.80}", f"there is none, only {', '.join(sorted(known))}")
+        raise InputError(trace.name, f"class {grade!r:.80}", f"no such class; the trace has {', '.join(sorted(known))}")
     first = min(job.arrival_us for job in trace.jobs)
     jobs = []
     for job in trace.jobs if reading.changes else ():
@@ -128,15 +138,15 @@ def adjusted(trace: Trace, reading: TraceOptions) -> Trace:
 
 
 def span_us(text: object, source: str, where: str) -> int:
-    """A time in seconds, as µs.
+    """Convert a duration in seconds to microseconds.
 
     Raises:
-        InputError: it is none.
+        InputError: the value is not a number, or is out of range.
     """
     try:
-        value = float(text)  # type: ignore[arg-type]  # whatever it is, it is told
+        value = float(text)  # type: ignore[arg-type]  # TypeError is handled below
     except (TypeError, ValueError):
         value = math.nan
     if not 0 <= value <= LONGEST_S:
-        raise InputError(source, where, f"must be seconds, a number from 0 to {LONGEST_S:g}, not {text!r:.80}")
+        raise InputError(source, where, f"must be a number of seconds from 0 to {LONGEST_S:g}, not {text!r:.80}")
     return round(value * S)

@@ -1,4 +1,4 @@
-"""Traces from files: tables of arrivals, requests to a model, and instances of workflows; the format is detected."""
+"""Read a trace file and detect its format: a table of arrivals, model requests, or a WfFormat workflow instance."""
 
 import csv
 from collections.abc import Iterator
@@ -24,15 +24,15 @@ _MOST_TOKENS: Final = 1_000_000_000
 
 
 def read_trace(source: str, reading: TraceOptions) -> Trace:
-    """A trace from a file.
+    """Read a trace from the file at `source`.
 
     Raises:
-        InputError: it cannot be read, or is none; names the line or the task, and the field.
+        InputError: the file is unreadable or is not a valid trace. The error names the line or task, and the field.
     """
     try:
         text = Path(source).read_text(encoding="utf-8-sig")
     except (OSError, ValueError) as error:
-        reason = error.strerror if isinstance(error, OSError) else "it is no text in UTF-8"
+        reason = error.strerror if isinstance(error, OSError) else "not valid UTF-8"
         raise InputError(source, "", f"cannot be read: {reason}") from error
     if text.lstrip().startswith("{"):
         return _workflow(source, text, reading)
@@ -43,7 +43,7 @@ def read_trace(source: str, reading: TraceOptions) -> Trace:
             return _requests(source, header, rows, reading)
         return _table(source, header, rows)
     except csv.Error as error:
-        raise InputError(source, f"line {rows.line_num}", f"is no CSV: {error}") from error
+        raise InputError(source, f"line {rows.line_num}", f"invalid CSV: {error}") from error
 
 
 def _dicts(source: str, header: list[str], rows: Any) -> Iterator[tuple[int, dict[str, str]]]:
@@ -52,7 +52,7 @@ def _dicts(source: str, header: list[str], rows: Any) -> Iterator[tuple[int, dic
             continue
         if len(row) != len(header):
             where = f"line {rows.line_num}"
-            raise InputError(source, where, f"has {len(row)} fields, and the header {len(header)}; make them equal")
+            raise InputError(source, where, f"has {len(row)} fields, but the header has {len(header)}; make them equal")
         yield rows.line_num, dict(zip(header, row, strict=True))
 
 
@@ -62,12 +62,12 @@ def _table(source: str, header: list[str], rows: Any) -> Trace:
         raise InputError(
             source,
             "line 1",
-            f"there is no column {' nor '.join(missing)}; a trace is CSV with the columns arrival, service and, if "
-            f"wanted, {', '.join(_KNOWN[2:])}, or has {', '.join(_AZURE)}, or is WfFormat 1.5 in JSON",
+            f"no column {' or '.join(missing)}; a trace is CSV with the columns arrival, service and optionally "
+            f"{', '.join(_KNOWN[2:])}, or CSV with the columns {', '.join(_AZURE)}, or WfFormat 1.5 in JSON",
         )
     unknown = [name for name in header if name not in _KNOWN]
     if unknown:
-        raise InputError(source, "line 1", f"column {unknown[0]!r:.80} is none of {', '.join(_KNOWN)}; remove it")
+        raise InputError(source, "line 1", f"column {unknown[0]!r:.80} is not one of {', '.join(_KNOWN)}; remove it")
     jobs = []
     for line, row in _dicts(source, header, rows):
         at = f"line {line}, field"
@@ -75,7 +75,7 @@ def _table(source: str, header: list[str], rows: Any) -> Trace:
         deadline_us = _moment_us(due, source, f"{at} deadline") if due else None
         if due and _dated(due) != _dated(row["arrival"]):
             raise InputError(
-                source, f"{at} deadline", "is a moment as arrival is; write both in seconds, or both as dates"
+                source, f"{at} deadline", "must have the same format as arrival; write both in seconds or both as dates"
             )
         priority = _whole(row.get("priority", "").strip() or "0", source, f"{at} priority", PRIORITY_MIN, PRIORITY_MAX)
         unnamed = _UNNAMED if "class" in header else "all"
@@ -114,7 +114,7 @@ def _requests(source: str, header: list[str], rows: Any, reading: TraceOptions) 
 
 
 def _dated(text: str) -> bool:
-    """Whether a moment is no number of seconds."""
+    """Return whether a timestamp is something other than a number of seconds."""
     try:
         float(text)
     except ValueError:
@@ -123,7 +123,10 @@ def _dated(text: str) -> bool:
 
 
 def _moment_us(text: str, source: str, where: str) -> int:
-    """µs UTC of seconds, or of a date and time; without a zone it is UTC, and digits beyond µs are cut off."""
+    """Parse seconds or an ISO 8601 timestamp into microseconds since the epoch.
+
+    Seconds count from `START_US`. A timestamp without a zone is UTC, and digits beyond microseconds are truncated.
+    """
     text = text.strip()
     if not _dated(text):
         seconds = float(text)
@@ -133,20 +136,18 @@ def _moment_us(text: str, source: str, where: str) -> int:
     try:
         found = datetime.fromisoformat(text)
     except ValueError:
-        raise InputError(
-            source, where, f"must be seconds or a date and time as in ISO 8601, not {text!r:.80}"
-        ) from None
+        raise InputError(source, where, f"must be seconds or an ISO 8601 date and time, not {text!r:.80}") from None
     found = found if found.tzinfo else found.replace(tzinfo=UTC)
     since = found - datetime(1970, 1, 1, tzinfo=UTC)
     return (since.days * 86_400 + since.seconds) * 1_000_000 + since.microseconds
 
 
 def _whole(text: str, source: str, where: str, low: int, high: int) -> int:
-    # Longer ones than Python reads are none either.
+    # ValueError also covers integers with more digits than Python will parse.
     with suppress(ValueError):
         if low <= (number := int(text)) <= high:
             return number
-    raise InputError(source, where, f"must be a whole number from {low} to {high}, not {text!r:.80}")
+    raise InputError(source, where, f"must be an integer from {low} to {high}, not {text!r:.80}")
 
 
 class _Step(msgspec.Struct):
@@ -194,17 +195,17 @@ def _workflow(source: str, text: str, reading: TraceOptions) -> Trace:
     for step in steps.values():
         if step.id not in ran:
             where = "workflow.execution.tasks"
-            raise InputError(source, where, f"task {step.id!r:.80} has no runtimeInSeconds there; record its run")
+            raise InputError(source, where, f"task {step.id!r:.80} has no runtimeInSeconds; add its run time")
         for parent in step.parents:
             if parent not in steps:
                 where = f"task {step.id!r:.80}, field parents"
-                raise InputError(source, where, f"there is no task {parent!r:.80}; name one of the file")
+                raise InputError(source, where, f"unknown task {parent!r:.80}; name a task in this file")
     kinds = {step.id: (step.name or step.id).rsplit("_", 1)[0] for step in steps.values()}
     return _chained(source, steps, ran, kinds, ran if reading.by == "service" else _usual(ran, kinds))
 
 
 def _usual(ran: dict[str, int], kinds: dict[str, str]) -> dict[str, int]:
-    """How long each task would be expected to take: the mean of its kind, which is all that a scheduler measures."""
+    """Return each task's expected run time: the mean for its kind, which is all that a scheduler can measure."""
     times: dict[str, list[int]] = {}
     for name, kind in kinds.items():
         times.setdefault(kind, []).append(ran[name])
@@ -214,12 +215,12 @@ def _usual(ran: dict[str, int], kinds: dict[str, str]) -> dict[str, int]:
 def _chained(
     source: str, steps: dict[str, _Step], ran: dict[str, int], kinds: dict[str, str], expected: dict[str, int]
 ) -> Trace:
-    """Jobs level by level, each as in the file: one never stands before what it waits for."""
+    """Build the trace with the jobs sorted by dependency level, then by file order, so that parents come first."""
     try:
         order = list(TopologicalSorter({step.id: step.parents for step in steps.values()}).static_order())
     except CycleError as error:
         path = " → ".join(error.args[1])
-        raise InputError(source, "workflow.specification.tasks", f"tasks wait for each other: {path}") from error
+        raise InputError(source, "workflow.specification.tasks", f"tasks depend on each other: {path}") from error
     level: dict[str, int] = {}
     for each in order:
         level[each] = 1 + max((level[parent] for parent in steps[each].parents), default=-1)
@@ -236,7 +237,7 @@ def _chained(
 
 
 def _ways(order: list[str], steps: dict[str, _Step], times: dict[str, int]) -> dict[str, int]:
-    """How long the longest way from each task to the end is, with the task itself."""
+    """Return the length of the longest path from each task to the end, including the task itself."""
     ways = dict(times)
     for each in reversed(order):
         for parent in steps[each].parents:

@@ -1,4 +1,4 @@
-"""A trace from a ledger: what ended in it, when it had come, how long it ran, and the limits that it was under."""
+"""Build a trace from a ledger's finished tasks: their arrivals, run times and limits."""
 
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
@@ -18,25 +18,26 @@ from wsaios.simulation.trace import Trace, TraceJob
 _PAGE: Final = 1000
 _STATES: Final = (State.SUCCEEDED, State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST)
 IN_CODE: Final = (
-    "what lanes and handlers say of themselves in code, for it is in no ledger: slots, limits, costs, micro-batches, "
-    "and which handler runs in which lane; --slots, --reserve, --limit, --batch-size and --lane say it"
+    "lane and handler settings made in code, which the ledger does not store: slots, limits, costs, micro-batches, "
+    "and each handler's lane; set them with --slots, --reserve, --limit, --batch-size and --lane"
 )
-PARENTS: Final = "dependencies: what waited for other tasks may start from when it was ready in the recorded run"
-CHECKPOINTS: Final = "where handlers have checkpoints: here every call yields as soon as its quantum is used up"
+PARENTS: Final = "dependencies: a task that depended on others can start at the time it became ready in the recording"
+CHECKPOINTS: Final = "the positions of checkpoints in handlers: every call yields as soon as its quantum is used up"
 KEYS_IN_CODE: Final = (
-    "how many calls may run at a time under a concurrency key, where their handler says it in code: it is one, unless "
-    "--limit key:NAME=NUMBER says otherwise"
+    "concurrency limits per key that handlers set in code: each key allows one call at a time, unless "
+    "--limit key:NAME=NUMBER overrides that"
 )
 
 
 def ledger_trace(reads: Reads, name: str, lanes: Iterable[str] = ()) -> Trace:
-    """What ran and has ended, however it did: its attempts and the pauses between them, not what it first waited for.
+    """Build a trace of every task that ran and finished, in any state.
 
-    One that went through several handlers is one call of the last of them, as long as the calls of all of them.
+    A job includes its attempts and the backoffs between them, but not the wait before it first became ready. A task
+    that passed through several handlers becomes one call of the last handler, with their combined run time. Callbacks
+    are excluded because they run in their own lane.
 
-    Calls that told somebody of an end are none of them: they had slots of their own.
-
-    Limits and order are those that the ledger has now; `lanes` are those whose limits matter, beside what tasks name.
+    The limits and the ordering are the ledger's current ones. `lanes` names the lanes whose limits apply in addition to
+    the lanes that tasks name.
     """
     jobs, callbacks, linked = [], 0, False
     for view in _views(reads):
@@ -51,10 +52,10 @@ def ledger_trace(reads: Reads, name: str, lanes: Iterable[str] = ()) -> Trace:
     if linked:
         left_out.append(PARENTS)
     if callbacks:
-        left_out.append(f"callbacks, {callbacks:,} of them, which run in a lane of their own")
+        left_out.append(f"callbacks ({callbacks:,}), which run in their own lane")
     learning = [limit.on for limit in limits if limit.learn is not None]
     if learning:
-        left_out.append(f"what was learned from refusals, by the limits for {', '.join(learning)}")
+        left_out.append(f"what the adaptive limits for {', '.join(learning)} learned from refusals")
         limits = [msgspec.structs.replace(limit, learn=None) for limit in limits]
     ordering = next((msgspec.convert(value, Ordering) for value in _fact(reads, *ORDER)), Ordering())
     if isinstance(ordering.policy, Mlfq):
@@ -63,7 +64,7 @@ def ledger_trace(reads: Reads, name: str, lanes: Iterable[str] = ()) -> Trace:
 
 
 def _limits(reads: Reads, jobs: Iterable[TraceJob], lanes: Iterable[str]) -> Iterator[Limit]:
-    """Those that some of the jobs may have been under."""
+    """Yield the stored limits that may have applied to any of the jobs."""
     names = {*(f"{scope}:{EACH}" for scope in SCOPES), *(f"lane:{lane}" for lane in lanes)}
     for job in jobs:
         names |= {f"lane:{job.lane}", f"handler:{job.handler}", f"tenant:{job.tenant}", f"key:{job.key}"}
@@ -83,7 +84,7 @@ def _views(reads: Reads) -> Iterator[TaskView]:
 
 
 def _history(reads: Reads, view: TaskView) -> list[Entry]:
-    """Every change of a task, also those that no longer stand in its row."""
+    """Return a task's full history, including the entries that were spilled out of its row."""
     body = view.row.body
     whole = reads.task_view(view.row.id) if body.spilled else None
     parts = whole.spilled if whole is not None else []
@@ -119,9 +120,9 @@ def _job(view: TaskView, history: list[Entry]) -> TraceJob | None:
 
 
 def _tries(history: list[Entry], ended_us: int) -> tuple[list[tuple[int, int]], int]:
-    """How long each attempt ran and how long the task waited for its time afterwards, and when it first was ready, µs.
+    """Return each attempt's run time and following backoff, and when the task first became ready, in microseconds.
 
-    What was given back, or lost with its worker, is no attempt.
+    A call that was returned unstarted, or lost with its worker, does not count as an attempt.
     """
     tries: list[tuple[int, int]] = []
     began: int | None = None
@@ -141,7 +142,7 @@ def _tries(history: list[Entry], ended_us: int) -> tuple[list[tuple[int, int]], 
             tries.append((passed_us + at_us - began, 0))
             began, passed_us, failed_us = None, 0, at_us
         elif began is not None and state in {State.READY, State.PAUSED}:
-            # Given back: what follows is no time of a call.
+            # The call was returned, so the time that follows is not run time.
             began = None
     if began is not None:
         tries.append((passed_us + ended_us - began, 0))

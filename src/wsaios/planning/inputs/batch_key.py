@@ -1,4 +1,4 @@
-"""What makes two runs of a batch the same batch."""
+"""Compute the key that identifies a batch across repeated runs."""
 
 import collections.abc
 import hashlib
@@ -19,10 +19,12 @@ def batch_key(
     options: collections.abc.Mapping[str, object],
     limit: int | None,
 ) -> str:
-    """The identity of a batch, in hex: equal for equal content and meaning, whatever the order of mapping and options.
+    """Return the hex digest of a batch's content and settings. The order of `mapping` and `options` has no effect.
 
-    An option that is None counts as not given, so that a new option leaves old keys as they are.
-    Raises: TypeError or ValueError for options that are not JSON.
+    Options set to None are ignored, so that adding a new option does not change existing keys.
+
+    Raises:
+        TypeError, ValueError: an option is not JSON-serializable.
     """
     identity = {
         "version": _VERSION,

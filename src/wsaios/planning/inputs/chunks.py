@@ -1,4 +1,4 @@
-"""The bytes of an input: byte order mark, lines, encoding, digest. Chunks may be cut anywhere."""
+"""Byte-level input handling: byte order mark, lines, decoding and digest. Chunks may be split at any byte."""
 
 import codecs
 import hashlib
@@ -13,7 +13,7 @@ WIDE_MARKS: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_
 
 
 class ContentDigest:
-    """The chunks of an input, and the SHA-256 of all that was drawn through here."""
+    """Iterates over the chunks of an input and computes the SHA-256 of the bytes that pass through."""
 
     def __init__(self, chunks: Iterable[bytes]) -> None:
         self._chunks = iter(chunks)
@@ -25,14 +25,21 @@ class ContentDigest:
             yield chunk
 
     def whole(self) -> str:
-        """The digest of the whole input, in hex; draws what a reader left."""
+        """Consume any unread chunks and return the hex digest of the entire input."""
         for _ in self:
             pass
         return self._hash.hexdigest()
 
 
 class LineBlock(NamedTuple):
-    """Whole lines with their ends, and the same in one piece; the first is line `line` and begins at byte `offset`."""
+    """A sequence of complete lines.
+
+    Attributes:
+        offset: the byte offset of the first line in the file.
+        line: the number of the first line.
+        data: the lines joined together.
+        lines: the individual lines, with their line endings.
+    """
 
     offset: int
     line: int
@@ -40,14 +47,15 @@ class LineBlock(NamedTuple):
     lines: list[bytes]
 
     def offset_of(self, index: int) -> int:
-        """The byte of the file at which the line of this index begins."""
+        """Return the byte offset in the file of `lines[index]`."""
         return self.offset + sum(map(len, self.lines[:index]))
 
 
 def after_mark(chunks: Iterable[bytes], source: str) -> tuple[int, Iterator[bytes]]:
-    """The length of the byte order mark, 0 or 3, and the chunks behind it.
+    """Return the length of the UTF-8 byte order mark (0 or 3) and the chunks that follow it.
 
-    Raises: InputError for UTF-16 and UTF-32.
+    Raises:
+        InputError: the input is UTF-16 or UTF-32.
     """
     rest = iter(chunks)
     head = b""
@@ -56,7 +64,7 @@ def after_mark(chunks: Iterable[bytes], source: str) -> tuple[int, Iterator[byte
         if chunk is None:
             break
         head += chunk
-    # Without a mark, text of plain letters in UTF-16 and UTF-32 shows by the NUL in its first two bytes.
+    # Without a byte order mark, ASCII text in UTF-16 or UTF-32 has a NUL in its first two bytes.
     if head.startswith(WIDE_MARKS) or (len(head) > 1 and b"\0" in head[:2]):
         raise InputError(source, "byte 0", "this is UTF-16 or UTF-32; save the file as UTF-8")
     skipped = len(codecs.BOM_UTF8) if head.startswith(codecs.BOM_UTF8) else 0
@@ -64,9 +72,10 @@ def after_mark(chunks: Iterable[bytes], source: str) -> tuple[int, Iterator[byte
 
 
 def line_blocks(chunks: Iterable[bytes], source: str) -> Iterator[LineBlock]:
-    r"""All lines, each with the end it has: ``\n``, ``\r\n`` or ``\r``.
+    r"""Yield the input in blocks of complete lines. Each line keeps its ending: ``\n``, ``\r\n`` or ``\r``.
 
-    Raises: InputError for a line longer than `MAX_ROW_BYTES`.
+    Raises:
+        InputError: a line is longer than `MAX_ROW_BYTES`.
     """
     offset, rest = after_mark(chunks, source)
     line = 1
@@ -85,20 +94,22 @@ def line_blocks(chunks: Iterable[bytes], source: str) -> Iterator[LineBlock]:
         pending.append(chunk[cut:])
         pending_bytes += len(chunk) - cut
         if pending_bytes > MAX_ROW_BYTES:
-            raise InputError(source, f"line {line}", f"longer than {MAX_ROW_BYTES >> 20} MiB")
+            raise InputError(source, f"line {line}", f"the line is longer than {MAX_ROW_BYTES >> 20} MiB")
     data = b"".join(pending)
     yield LineBlock(offset, line, data, data.splitlines(keepends=True))
 
 
 def as_text(data: bytes, source: str, offset: int, line: int, *, complete: bool = True) -> str:
-    """`data`, which begins at byte `offset` in line `line`, as text.
+    """Decode `data`, which starts at byte `offset` on line `line`, as UTF-8.
 
-    Unless it is `complete`, a character that is cut at its end is left out.
-    Raises: InputError with the place of the first byte, counted from 0, that is not UTF-8.
+    If `complete` is false, a truncated character at the end is dropped.
+
+    Raises:
+        InputError: the data is not valid UTF-8. The error gives the zero-based offset of the first invalid byte.
     """
     try:
         return codecs.utf_8_decode(data, "strict", complete)[0]
     except UnicodeDecodeError as error:
         line += data.count(b"\n", 0, error.start)
-        reason = f"0x{data[error.start]:02x} is not UTF-8 here ({error.reason}); save the file as UTF-8"
+        reason = f"0x{data[error.start]:02x} is not valid UTF-8 ({error.reason}); save the file as UTF-8"
         raise InputError(source, f"byte {offset + error.start}, line {line}", reason) from error

@@ -1,4 +1,4 @@
-"""CSV with a header row, by the standard library's reader in strict mode."""
+"""Read CSV with a header row, using the standard library's reader in strict mode."""
 
 import csv
 from collections import Counter
@@ -12,12 +12,13 @@ from wsaios.planning.inputs.rows import MAX_ROW_BYTES, Row
 
 
 def csv_rows(chunks: Iterable[bytes], source: str) -> Iterator[Row]:
-    """One row per record; values are text, as written. Lines with nothing on them are skipped.
+    """Yield one row per record, with the values as unmodified strings. Blank lines are skipped.
 
-    Raises: InputError for a header with empty or equal names, a row with more or fewer fields, broken quotes, NUL, and
-    bytes that are not UTF-8.
+    Raises:
+        InputError: the header has empty or duplicate names, a row has the wrong number of fields, the quoting is
+            invalid, or the input contains NUL or invalid UTF-8.
     """
-    # This limit belongs to the process: it is only ever raised, so readers in several threads disturb no other.
+    # The limit is process-wide. It is only ever increased, so readers in different threads do not interfere.
     if csv.field_size_limit() < MAX_ROW_BYTES:
         csv.field_size_limit(MAX_ROW_BYTES)
     text = chain.from_iterable(_decoded(block, source) for block in line_blocks(chunks, source))
@@ -51,12 +52,12 @@ def _decoded(block: LineBlock, source: str) -> Iterable[str]:
 
 
 def _up_to_fault(block: LineBlock, source: str) -> Iterator[str]:
-    # Line by line, so that the first error of the file is the one that is reported, however the chunks are cut.
+    # Decode line by line, so that the file's first error is reported wherever the chunks are split.
     for index, data in enumerate(block.lines):
         line = block.line + index
         text = as_text(data, source, block.offset_of(index), line)
         if "\0" in text:
-            raise InputError(source, f"line {line}", "holds a NUL byte, as no text does; is this a CSV file in UTF-8?")
+            raise InputError(source, f"line {line}", "contains a NUL byte; check that this is a CSV file in UTF-8")
         yield text
 
 
@@ -79,7 +80,7 @@ def _header(fields: list[str], source: str, line: int) -> list[str]:
 def _wrong_width(source: str, place: str, width: int, fields: list[str]) -> InputError:
     reason = f"{amount(len(fields), 'field')}, but the header has {width}"
     if len(fields) > width:
-        reason += "; a value that holds a comma needs quotes around it"
+        reason += "; put quotes around values that contain a comma"
     return InputError(source, place, reason)
 
 
@@ -90,4 +91,4 @@ def _reason(error: csv.Error, line: int, last_line: int) -> str:
     if "field larger" in message:
         return f"a field is longer than {MAX_ROW_BYTES >> 20} Mi characters; is a closing quote missing?"
     found = f", found on line {last_line}" if last_line > line else ""
-    return f"broken quotes{found}: {message}"
+    return f"invalid quoting{found}: {message}"

@@ -1,4 +1,4 @@
-"""A JSON array of objects, read one object at a time."""
+"""Read a JSON array of objects, one object at a time."""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -14,18 +14,20 @@ from wsaios.planning.json_errors import REFUSALS, fault_of
 
 _INK: Final = re.compile(rb"[^ \t\r\n]")
 _BETWEEN: Final = re.compile(rb"[ \t\r\n]*+,[ \t\r\n]*+(?=\{)")
-# Text without brackets and whole strings, then one bracket; possessive, so that a cut string fails at once.
+# Skips complete strings and other non-bracket bytes, then matches one bracket. The quantifiers are possessive so that a
+# truncated string fails without backtracking.
 _TO_BRACKET: Final = re.compile(rb'(?s:[^"{}\[\]]++|"(?:[^"\\]++|\\.)*+")*+[{}\[\]]')
 _OPENING: Final = b"{["
-_NAMES: Final = {b"[": "an array", b'"': "a text", b"t": "true", b"f": "false", b"n": "null"} | {
+_NAMES: Final = {b"[": "an array", b'"': "a string", b"t": "true", b"f": "false", b"n": "null"} | {
     b"%c" % digit: "a number" for digit in b"-0123456789"
 }
 
 
 def json_rows(chunks: Iterable[bytes], source: str) -> Iterator[Row]:
-    """One row per element.
+    """Yield one row per array element.
 
-    Raises: InputError for anything but one whole array of objects in UTF-8, none of which has a key twice.
+    Raises:
+        InputError: the input is not a single complete array of objects in UTF-8, or an object has a duplicate key.
     """
     array = _Array(chunks, source)
     number = 0
@@ -39,7 +41,10 @@ def json_rows(chunks: Iterable[bytes], source: str) -> Iterator[Row]:
 
 
 class _Array:
-    """The part of the file in memory: `_data`, of which all before `_at` is read; `line` is that of `_at`."""
+    """A cursor over the JSON array.
+
+    `_data` is the buffered part of the file, `_at` is the read position in it, and `line` is the line number there.
+    """
 
     def __init__(self, chunks: Iterable[bytes], source: str) -> None:
         self.line = 1
@@ -50,7 +55,7 @@ class _Array:
         self._decode = msgspec.json.Decoder().decode
 
     def to_first(self) -> bool:
-        """Moves to the first object; False if the array is empty."""
+        """Move to the first object. Return False if the array is empty."""
         found = self._next_ink()
         if found != b"[":
             self._refuse_start(found)
@@ -61,7 +66,7 @@ class _Array:
         return found == b"{"
 
     def to_next(self, number: int) -> bool:
-        """Moves from behind object `number` to the next one; False if there is none."""
+        """Move from the end of object `number` to the next object. Return False if there is none."""
         between = _BETWEEN.match(self._data, self._at)
         if between:
             self._advance(between.end())
@@ -70,7 +75,7 @@ class _Array:
         if found == b"]":
             return False
         if found != b",":
-            self._refuse(found, f"after row {number}", "a comma or ] must follow the object")
+            self._refuse(found, f"after row {number}", "expected a comma or ]")
         self._at += 1
         found = self._next_ink()
         if found != b"{":
@@ -78,16 +83,17 @@ class _Array:
         return True
 
     def to_end(self) -> None:
-        """Moves from the closing bracket to the end of the file."""
+        """Move from the closing bracket to the end of the file."""
         self._at += 1
         found = self._next_ink()
         if found:
-            self._refuse(found, "after the array", "nothing may follow the ] that closes it")
+            self._refuse(found, "after the array", "nothing may follow the closing ]")
 
     def take_object(self, number: int) -> dict[str, Any]:
-        """The object that begins here; moves behind it."""
+        """Decode the object at the cursor and move past it."""
         data, start = self._data, self._at
-        # No whole JSON object begins another one: if the bytes up to the first } are an object, they are this one.
+        # Fast path: no JSON object is a prefix of another, so if the bytes up to the first } decode, they are the
+        # entire object.
         end = data.find(b"}", start) + 1
         if end and data.find(b"{", start + 1, end) < 0:
             try:
@@ -114,7 +120,7 @@ class _Array:
 
     def _refuse_repeated(self, data: bytes, values: dict[str, Any], number: int) -> None:
         if data.count(KEY_ENDS) != len(values) and (key := repeated_key(data, values)) is not None:
-            reason = f"the key {key!r:.80} stands twice in one object"
+            reason = f"duplicate key {key!r:.80} in one object"
             raise InputError(self._source, f"row {number}, line {self.line}", reason)
 
     def _object_end(self, number: int) -> int:
@@ -136,7 +142,7 @@ class _Array:
                 depth -= 1
 
     def _next_ink(self) -> bytes:
-        # The next byte that is not white space; empty at the end of the file.
+        # Skip whitespace and return the next byte, or b"" at the end of the file.
         while True:
             found = _INK.search(self._data, self._at)
             self._advance(found.start() if found else len(self._data))
@@ -150,7 +156,7 @@ class _Array:
         self._at = end
 
     def _extend(self) -> bool:
-        # At least doubling what is kept makes scanning it again, after each extension, linear in all.
+        # At least double the unread data, so that rescanning it after each extension takes linear time overall.
         pieces = [self._data[self._at :]]
         wanted = max(len(pieces[0]), 1)
         self._offset += self._at
@@ -167,23 +173,23 @@ class _Array:
     def _refuse(self, found: bytes, where: str, rule: str) -> NoReturn:
         if not found:
             raise InputError(self._source, f"line {self.line}", f"the file ends {where}, before a ] closes the array")
-        while len(self._data) - self._at < 4 and self._extend():  # noqa: PLR2004 - the longest character
+        while len(self._data) - self._at < 4 and self._extend():  # noqa: PLR2004 - longest in UTF-8
             pass
         offset = self._offset + self._at
         data = self._data[self._at : self._at + 4]
-        text = as_text(data, self._source, offset, self.line, complete=len(data) < 4)  # noqa: PLR2004 - the same
-        reason = f"broken JSON at byte {offset}: {text[:1]!r} {where}; {rule}"
+        text = as_text(data, self._source, offset, self.line, complete=len(data) < 4)  # noqa: PLR2004 - as above
+        reason = f"invalid JSON at byte {offset}: {text[:1]!r} {where}; {rule}"
         raise InputError(self._source, f"line {self.line}", reason)
 
     def _refuse_start(self, found: bytes) -> NoReturn:
         if not found:
             raise InputError(self._source, "", "the file is empty")
         if found == b"{":
-            reason = "an object, not an array; put [ ] around the rows, or name a file of one object per line .jsonl"
+            reason = "expected an array, not an object; put [ ] around the rows, or use .jsonl for one object per line"
         elif found in _NAMES:
-            reason = f"{_NAMES[found]}, not an array of objects"
+            reason = f"expected an array of objects, not {_NAMES[found]}"
         else:
-            self._refuse(found, "at the start", "a JSON file of rows is an array of objects: [{…}, {…}]")
+            self._refuse(found, "at the start", "expected an array of objects: [{…}, {…}]")
         raise InputError(self._source, f"line {self.line}", reason)
 
     def _refuse_element(self, found: bytes, number: int) -> NoReturn:
@@ -207,9 +213,9 @@ class _Array:
         fault = fault_of(text, refusal)
         line = self.line
         if fault is None or fault.position is None:
-            reason = f"broken JSON: {fault.reason if fault else refusal}"
+            reason = f"invalid JSON: {fault.reason if fault else refusal}"
         else:
             before = text[: fault.position]
             line += before.count("\n")
-            reason = f"broken JSON at byte {self._offset + self._at + len(before.encode())}: {fault.reason}"
+            reason = f"invalid JSON at byte {self._offset + self._at + len(before.encode())}: {fault.reason}"
         return InputError(self._source, f"row {number}, line {line}", reason)

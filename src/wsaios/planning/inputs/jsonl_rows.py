@@ -1,4 +1,4 @@
-"""JSON lines: one object on each line."""
+"""Read JSON Lines: one object per line."""
 
 from collections.abc import Iterable, Iterator
 
@@ -12,9 +12,10 @@ from wsaios.planning.json_errors import REFUSALS, fault_of, name_of
 
 
 def jsonl_rows(chunks: Iterable[bytes], source: str) -> Iterator[Row]:
-    """One row per line that is not blank.
+    """Yield one row per non-blank line.
 
-    Raises: InputError for a line that is not JSON, that is no object, that has a key twice, or that is not UTF-8.
+    Raises:
+        InputError: a line is not a valid JSON object in UTF-8, or has a duplicate key.
     """
     decode = msgspec.json.Decoder().decode
     number = 0
@@ -31,7 +32,7 @@ def jsonl_rows(chunks: Iterable[bytes], source: str) -> Iterator[Row]:
                 reason = f'this is {name_of(values)}; each line must be an object such as {{"text": "…"}}'
                 raise InputError(source, f"line {line}", reason)
             if data.count(KEY_ENDS) != len(values) and (key := repeated_key(data, values)) is not None:
-                raise InputError(source, f"line {line}", f"the key {key!r:.80} stands twice in one object")
+                raise InputError(source, f"line {line}", f"duplicate key {key!r:.80} in one object")
             number += 1
             yield Row(number, line, values)
 
@@ -39,5 +40,5 @@ def jsonl_rows(chunks: Iterable[bytes], source: str) -> Iterator[Row]:
 def _broken(text: str, source: str, line: int, refusal: Exception) -> InputError:
     fault = fault_of(text.rstrip("\r\n"), refusal)
     if fault is None or fault.position is None:
-        return InputError(source, f"line {line}", f"broken JSON: {fault.reason if fault else refusal}")
-    return InputError(source, f"line {line}, column {fault.position + 1}", f"broken JSON: {fault.reason}")
+        return InputError(source, f"line {line}", f"invalid JSON: {fault.reason if fault else refusal}")
+    return InputError(source, f"line {line}, column {fault.position + 1}", f"invalid JSON: {fault.reason}")

@@ -1,4 +1,4 @@
-"""Which column becomes which argument, and which one is the id of a row."""
+"""Map input columns to handler arguments and row ids."""
 
 from collections.abc import Iterable
 from itertools import islice
@@ -15,15 +15,16 @@ _OTHER_SEPARATORS: Final = frozenset(";\t|")
 
 
 class ColumnMapping(msgspec.Struct, frozen=True):
-    """Pairs of argument and column; without pairs every column is an argument of its own name."""
+    """A list of (argument, column) pairs. Without pairs, each column is passed as the argument of the same name."""
 
     pairs: tuple[tuple[str, str], ...] = ()
 
     @classmethod
     def parse(cls, items: Iterable[str]) -> "ColumnMapping":
-        """The mapping that texts such as ``argument=column`` say; the column may hold further ``=``.
+        """Parse ``argument=column`` strings. The column name may contain ``=``.
 
-        Raises: InvalidInput for a text without a name on both sides, and for an argument that is named twice.
+        Raises:
+            InvalidInput: either side is empty, or an argument is mapped twice.
         """
         columns: dict[str, str] = {}
         for item in items:
@@ -33,15 +34,16 @@ class ColumnMapping(msgspec.Struct, frozen=True):
             argument = argument.strip()
             if argument in columns:
                 raise InvalidInput(
-                    "--map", f"argument {argument!r} is named twice: {columns[argument]!r} and {column!r}"
+                    "--map", f"argument {argument!r} is mapped twice: {columns[argument]!r} and {column!r}"
                 )
             columns[argument] = column
         return cls(tuple(columns.items()))
 
     def apply(self, row: Row, *, source: str) -> dict[str, Any]:
-        """The arguments of this row; without pairs the row's own values, not a copy.
+        """Return the arguments for `row`. Without pairs, this is `row.values` itself, not a copy.
 
-        Raises: InputError for a column that the row does not have.
+        Raises:
+            InputError: the row lacks a mapped column.
         """
         if not self.pairs:
             return row.values
@@ -53,9 +55,10 @@ class ColumnMapping(msgspec.Struct, frozen=True):
 
 
 def row_id(row: Row, column: str, *, source: str) -> str | int:
-    """The id that this row has in `column`: text, or in JSON a whole number, as it stands there.
+    """Return the row's id from `column`, unmodified: a string, or in JSON input also an integer.
 
-    Raises: InputError if it is missing, empty, or anything else.
+    Raises:
+        InputError: the id is missing, is empty or has another type.
     """
     try:
         found = row.values[column]
@@ -67,21 +70,21 @@ def row_id(row: Row, column: str, *, source: str) -> str | int:
     elif type(found) is int:
         return found
     elif found is not None:
-        what = "one with a fraction" if type(found) is float else name_of(found)
-        reason = f"the id in column {column!r} must be a text or a whole number, not {what}"
+        what = "a decimal number" if type(found) is float else name_of(found)
+        reason = f"the id in column {column!r} must be a string or an integer, not {what}"
         raise InputError(source, row.place, reason)
     raise InputError(source, row.place, f"the id in column {column!r} is empty")
 
 
 def missing_column(row: Row, column: str, source: str, hint: str = "") -> InputError:
-    """The error that names the column this row lacks, those it has, and what may help."""
+    """Return the error for a missing column. It lists the row's columns and ends with a hint, if there is one."""
     if len(row.values) == 1 and _OTHER_SEPARATORS & set(next(iter(row.values))):
         hint = "; fields must be separated by commas"
-    return InputError(source, row.place, f"no column {column!r}; there are {listed(row.values)}{hint}")
+    return InputError(source, row.place, f"no column {column!r}; available columns: {listed(row.values)}{hint}")
 
 
 def listed(names: Iterable[str]) -> str:
-    """Names in quotes, with commas; of many only the first."""
+    """Return the names quoted and comma-separated. A long list is truncated."""
     every = list(names)
     text = ", ".join(map(repr, islice(every, _NAMED_AT_MOST)))
     more = len(every) - _NAMED_AT_MOST

@@ -1,4 +1,4 @@
-"""Reads the input of a batch row by row, in constant memory, and checks all of it before anything runs."""
+"""Read a batch's input row by row in constant memory, and validate all of it before anything runs."""
 
 from collections.abc import Callable, Iterable, Iterator
 from collections.abc import Set as AbstractSet
@@ -27,10 +27,16 @@ MAX_ROWS: Final = 1_000_000_000
 
 
 class RowSelection(msgspec.Struct, frozen=True):
-    """Which rows of an input become tasks, and with which arguments.
+    """Specifies which rows of an input become tasks, and with which arguments.
 
-    `source` is the name that errors show. `limit`: only so many rows, from the first; None is all. `id_column` None: a
-    row's id is its number. `required` and `accepted` are argument names of the handler; `accepted` None: it takes any.
+    Attributes:
+        source: the input's name in errors.
+        kind: the file format.
+        mapping: the column for each argument.
+        id_column: the column that holds row ids, or None to use row numbers.
+        limit: the number of rows to read from the start, or None for all.
+        required: the arguments that the handler requires.
+        accepted: the arguments that the handler accepts, or None if it accepts any.
     """
 
     source: str
@@ -43,13 +49,11 @@ class RowSelection(msgspec.Struct, frozen=True):
 
     def __post_init__(self) -> None:
         if self.limit is not None and not 1 <= self.limit <= MAX_ROWS:
-            raise InvalidInput(
-                "--limit", f"{self.limit} is not a number of rows; it must be 1 or more, and at most {MAX_ROWS:,}"
-            )
+            raise InvalidInput("--limit", f"must be a number of rows from 1 to {MAX_ROWS:,}, not {self.limit}")
 
 
 class InputEntry(msgspec.Struct, frozen=True, gc=False):
-    """One row as a task: its number and line, its id in the results, the handler's arguments."""
+    """A row ready to become a task: its number, its line, its id in the results, and the handler's arguments."""
 
     number: int
     line: int
@@ -58,45 +62,47 @@ class InputEntry(msgspec.Struct, frozen=True, gc=False):
 
 
 class CheckedInput(msgspec.Struct, frozen=True):
-    """An input that can run: how many rows become tasks, and the SHA-256 of the whole file in hex."""
+    """A validated input: the number of rows that become tasks, and the hex SHA-256 of the entire file."""
 
     rows: int
     digest: str
 
 
 def kind_of(filename: str) -> Kind:
-    """What a file of this name holds, by its suffix.
+    """Return the input format that the file extension indicates.
 
-    Raises: InputError for any other suffix.
+    Raises:
+        InputError: the extension is not supported.
     """
     suffix = filename.rpartition(".")[2].lower() if "." in filename else ""
     kind = _KINDS.get(suffix)
     if kind is None:
-        raise InputError(
-            filename, "", "the name must end in .csv, .json, .jsonl or .ndjson, to tell what the file holds"
-        )
+        raise InputError(filename, "", "unknown file format; the name must end in .csv, .json, .jsonl or .ndjson")
     return kind
 
 
 def read_rows(chunks: Iterable[bytes], *, source: str, kind: Kind) -> Iterator[Row]:
-    """All data rows, in order; holds one row and about two chunks in memory.
+    """Yield all data rows in order, holding one row and about two chunks in memory.
 
-    Raises: InputError, at the row where the fault is, and for an input without data rows.
+    Raises:
+        InputError: a malformed row is reached, or the input has no data rows.
     """
     rows = _READERS[kind](chunks, source)
     first = next(rows, None)
     if first is None:
-        raise InputError(source, "", "there is no data row in it")
+        raise InputError(source, "", "the file has no data rows")
     yield first
     yield from rows
 
 
 def entries(chunks: Iterable[bytes], intake: RowSelection) -> Iterator[InputEntry]:
-    """The rows as tasks, up to the limit; ids are not compared.
+    """Yield an entry for each row up to the limit. Ids are not checked for duplicates.
 
-    Without a mapping, the id column is an argument only if the handler accepts one of that name.
-    Raises: InputError as `read_rows`, and for a missing column or id, arguments that the handler lacks or does not
-    know, and arguments of more than 1 MiB of JSON.
+    Without a mapping, the id column is passed as an argument only if the handler accepts one of that name.
+
+    Raises:
+        InputError: `read_rows` fails, a column or id is missing, the arguments do not match the handler, or they
+            exceed 1 MiB of JSON.
     """
     source, id_column, mapping = intake.source, intake.id_column, intake.mapping
     required, accepted = intake.required, intake.accepted
@@ -117,17 +123,19 @@ def entries(chunks: Iterable[bytes], intake: RowSelection) -> Iterator[InputEntr
                 raise _wrong_columns(row, arguments.keys(), intake)
         encode(arguments, payload)
         if len(payload) > MAX_PAYLOAD_BYTES:
-            reason = f"the arguments take {len(payload):,} bytes of JSON; at most {MAX_PAYLOAD_BYTES:,} are taken"
+            reason = f"the arguments are {len(payload):,} bytes as JSON; the limit is {MAX_PAYLOAD_BYTES:,}"
             raise InputError(source, row.place, reason)
         yield InputEntry(row.number, row.line, identity, arguments)
 
 
 def check(open_chunks: Callable[[], Iterable[bytes]], intake: RowSelection) -> CheckedInput:
-    """Proves in one pass that every row up to the limit can become a task.
+    """Check in one pass that every row up to the limit can become a task.
 
-    `open_chunks` begins at the start at each call; a second pass is made only to name a repeated id. The digest covers
-    the whole file, also what lies behind the limit.
-    Raises: InputError for the first fault, and for an id that stands in two rows.
+    Each call of `open_chunks` must start at the beginning of the input. A second pass is made only to identify a
+    duplicate id. The digest covers the entire file, including rows beyond the limit.
+
+    Raises:
+        InputError: for the first invalid row, or for an id that appears in two rows.
     """
     content = ContentDigest(open_chunks())
     count = 0
@@ -148,7 +156,7 @@ def check(open_chunks: Callable[[], Iterable[bytes]], intake: RowSelection) -> C
 def _refuse_repeat(chunks: Iterable[bytes], intake: RowSelection, suspects: set[int]) -> None:
     repeat = repeat_among(((entry.number, entry.id) for entry in entries(chunks, intake)), suspects)
     if repeat is not None:
-        reason = f"id {repeat.id!r} in column {intake.id_column!r} stands in row {repeat.first} already"
+        reason = f"id {repeat.id!r} in column {intake.id_column!r} already appears in row {repeat.first}"
         raise InputError(intake.source, f"row {repeat.second}", reason)
 
 
@@ -167,7 +175,7 @@ def _check_arguments(mapping: ColumnMapping, intake: RowSelection) -> None:
 def _wrong_columns(row: Row, columns: AbstractSet[str], intake: RowSelection) -> InputError:
     lacking = sorted(intake.required - columns)
     if lacking:
-        return missing_column(row, lacking[0], intake.source, f"; --map {lacking[0]}=COLUMN takes another one")
+        return missing_column(row, lacking[0], intake.source, f"; use --map {lacking[0]}=COLUMN to choose one")
     unknown = sorted(columns - (intake.accepted or frozenset()))
     reason = f"the handler has no argument {listed(unknown)}; choose what to pass with --map argument=column"
     return InputError(intake.source, row.place, reason)

@@ -1,4 +1,4 @@
-"""Finds ids that stand in more than one row, in 8 bytes a row."""
+"""Find duplicate row ids, using 8 bytes of memory per row."""
 
 from array import array
 from collections import Counter
@@ -10,7 +10,7 @@ _SUSPECTS_ENOUGH: Final = 100_000
 
 
 class Repeat(NamedTuple):
-    """An id and the two rows that have it."""
+    """A duplicate id and the numbers of the two rows that have it."""
 
     id: str | int
     first: int
@@ -18,23 +18,23 @@ class Repeat(NamedTuple):
 
 
 class IdHashes:
-    """The 64-bit hashes of all ids of an input.
+    """Collects the 64-bit hashes of all ids in an input.
 
-    Hashes alone prove only that no id repeats. Where two are equal, by a repeated id or by chance (about 3 in a million
-    for ten million rows), `repeat_among` looks at the ids themselves, so that the verdict is exact. The text "1" and
-    the number 1 are two ids.
+    Distinct hashes prove that the ids are distinct. Equal hashes mean a duplicate or a collision (probability about 3
+    in a million for ten million rows), so `repeat_among` then compares the ids themselves. The string "1" and the
+    integer 1 are different ids.
     """
 
     def __init__(self) -> None:
         self._buckets = [array("q") for _ in range(_BUCKETS)]
 
     def add(self, row_id: str | int) -> None:
-        """Takes the id of the next row."""
+        """Record the id of the next row."""
         digest = hash(row_id)
         self._buckets[digest % _BUCKETS].append(digest)
 
     def suspects(self) -> set[int]:
-        """Hashes that came more than once; none proves that all ids differ. Of very many, some 100,000 are named."""
+        """Return the hashes that occur more than once, up to about 100,000. If there are none, all ids differ."""
         found: set[int] = set()
         for bucket in self._buckets:
             if len(set(bucket)) < len(bucket) and len(found) < _SUSPECTS_ENOUGH:
@@ -43,7 +43,7 @@ class IdHashes:
 
 
 def repeat_among(ids: Iterable[tuple[int, str | int]], suspects: set[int]) -> Repeat | None:
-    """The first id among (row number, id) whose hash is suspect and that stands in two rows, if there is one."""
+    """Return the first duplicate among the (row number, id) pairs whose hash is in `suspects`, or None."""
     first_of: dict[str | int, int] = {}
     for number, row_id in ids:
         if hash(row_id) in suspects:

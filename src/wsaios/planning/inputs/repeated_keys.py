@@ -1,4 +1,4 @@
-"""Finds a key that one JSON object has twice, of which decoders keep the last value only."""
+"""Find duplicate keys in a JSON object. Decoders silently keep only the last value of such a key."""
 
 import json
 from typing import Any, Final
@@ -7,14 +7,14 @@ import msgspec
 
 _encode: Final = msgspec.json.Encoder().encode
 KEY_ENDS: Final = b'":'
-"""Where these are as many as a row has keys, none was lost."""
+"""Marks the end of a key. If a row has as many of these as it has decoded keys, no key was lost."""
 
 
 def repeated_key(data: bytes, values: dict[str, Any]) -> str | None:
-    """A key that stands twice in an object of `data`, at any depth; `values` is what that was decoded to.
+    """Return a key that appears twice in one object of `data`, at any depth, or None.
 
-    It looks closely only where counting says that something may be lost, for that takes many times as long as decoding.
-    The count may miss one in a row that has spaces before its colons.
+    `values` is the decoded `data`. The exact search is many times slower than decoding, so it runs only if counting the
+    keys suggests that one was lost. The count can miss a duplicate in a row that has spaces before its colons.
     """
     if data.count(KEY_ENDS) == _encode(values).count(KEY_ENDS):
         return None

@@ -1,4 +1,4 @@
-"""One row of an input, as every reader yields it."""
+"""The row type that every input reader yields."""
 
 from typing import Any, Final, Literal
 
@@ -7,11 +7,11 @@ import msgspec
 Kind = Literal["csv", "json", "jsonl"]
 
 MAX_ROW_BYTES: Final = 16 << 20
-"""A longer line, CSV field or JSON row is refused: it is what a reader may have to hold in memory at once."""
+"""The maximum size of a line, CSV field or JSON row. It bounds what a reader holds in memory at once."""
 
 
 class Row(msgspec.Struct, frozen=True, gc=False):
-    """One data row: its `number` counts data rows from 1, `line` is the line of the file, from 1, where it begins."""
+    """One data row. `number` counts data rows from 1, and `line` is the 1-based line on which the row starts."""
 
     number: int
     line: int
@@ -19,5 +19,5 @@ class Row(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def place(self) -> str:
-        """How an error names this row."""
+        """The row's location, for error messages."""
         return f"row {self.number}, line {self.line}"

@@ -1,4 +1,4 @@
-"""Triggers as users write them: a verb for each kind, and options by name."""
+"""Build trigger specifications from user arguments, with one function per kind of trigger."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -28,40 +28,41 @@ Arguments = Mapping[str, object] | None
 
 
 def cron(expression: str, tz: str, options: dict[str, Any]) -> OnCron:
-    """At the times of an expression; takes its own options out of `options`."""
+    """Return a cron schedule, and remove the cron-specific options from `options`."""
     own = {option: options.pop(option) for option in _CRON if options.get(option) is not None}
     return OnCron(expression, tz, **own)
 
 
 def time(at: object) -> OnTime:
-    """At a time: a datetime with a time zone, or seconds since 1970.
+    """Return a one-time schedule. `at` is a timezone-aware datetime or a Unix timestamp in seconds.
 
     Raises:
-        InvalidInput: it is neither.
+        InvalidInput: `at` is neither.
     """
     return OnTime(instant_us("at", at))
 
 
 def event(name: str, where: str) -> OnEvent:
-    """At events of a name."""
+    """Return a condition that fires on events called `name` that pass the filter `where`."""
     return OnEvent(text("event", name), where)
 
 
 def change(key: str, where: str) -> OnChange:
-    """When a value of the state changes."""
+    """Return a condition that fires when the state at `key` changes and the filter `where` passes."""
     return OnChange(text("key", key), where)
 
 
 def declared(when: When, handler: str | None, arguments: Arguments, options: Mapping[str, Any]) -> TriggerSpec:
-    """The whole trigger. Options: `name`, `overlap`, `rows`, and those of the tasks that it starts.
+    """Build the complete trigger specification.
 
-    Or `workflow` and `input` in place of a handler, and the options of a run.
+    `options` may contain `name`, `overlap`, `rows` and the options of the tasks that the trigger starts. To start a
+    workflow instead of a handler, it contains `workflow`, `input` and the options of a run.
 
     Raises:
-        InvalidInput: an option that there is not, or not here.
+        InvalidInput: an option is unknown or does not apply to this trigger.
     """
     given = {option: value for option, value in options.items() if value is not None}
-    # What comes again and again must not pile up; what was emitted or changed must not get lost.
+    # Recurring firings must not pile up, whereas events and state changes must not be lost.
     overlap = given.pop("overlap", "skip" if isinstance(when, OnCron) else "allow")
     workflow = given.pop("workflow", None)
     name = given.pop("name", handler if workflow is None else workflow)
@@ -75,7 +76,7 @@ def declared(when: When, handler: str | None, arguments: Arguments, options: Map
             known = ", ".join(
                 sorted({*_OPTIONS, "name", "overlap", "rows", "workflow", *(_CRON if isinstance(when, OnCron) else ())})
             )
-            raise InvalidInput(option, f"no such option of a trigger; there are {known}")
+            raise InvalidInput(option, f"unknown trigger option; valid options: {known}")
     if "then" in given:
         given["then"] = msgspec.to_builtins(stages_of(text("handler", handler), given["then"]))
     plain: Any = checked(given, "options")
@@ -90,7 +91,7 @@ def _start(handler: str, arguments: Arguments, rows: Sequence[object] | str | No
         return StartTask(handler, plain, options)
     if arguments is not None:
         raise InvalidInput("rows", "give either arguments or rows, not both")
-    # As it comes back from the ledger, so that the same declaration is the same trigger.
+    # Normalize to the form that the ledger returns, so that an unchanged declaration equals the stored trigger.
     given: Any = rows if isinstance(rows, str) else checked(list(rows), "rows")
     return StartBatch(handler, given, options)
 
@@ -100,7 +101,7 @@ def _run(handler: str | None, arguments: Arguments, workflow: object, given: dic
         raise InvalidInput("workflow", "give either a handler or a workflow, not both")
     for field, value in (("arguments", arguments), ("rows", given.pop("rows", None))):
         if value is not None:
-            raise InvalidInput(field, "a workflow has none; give input=… by the names that it declares")
+            raise InvalidInput(field, "not allowed with a workflow; pass its declared inputs with input=…")
     named, values = text("workflow", workflow), given.pop("input", None)
     if values is not None and not isinstance(values, Mapping):
         raise InvalidInput("input", f"must be a mapping of names to values, not {type(values).__name__}")

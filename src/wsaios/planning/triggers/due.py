@@ -1,4 +1,4 @@
-"""Which times of a cron expression fire now, given how long nobody looked."""
+"""Decide which cron times fire now, including those missed since the last check."""
 
 from typing import Final, NamedTuple
 
@@ -6,21 +6,21 @@ from wsaios.kernel.trigger import LATE_US, CatchUp
 from wsaios.planning.triggers.cron import Cron
 
 _COUNTED: Final = 100
-"""So many missed times are counted, and no more: a year of minutes must not hold up a start."""
+"""The maximum number of missed times to count, so that a year of missed minutes does not delay startup."""
 
 
 class Due(NamedTuple):
-    """The times that fire, in their order, and how many do not, counted up to 100."""
+    """The times that fire, oldest first, and the number of missed times that do not (counted up to 100)."""
 
     times: list[int]
     missed: int
 
 
 def due(cron: Cron, after_us: int, now_us: int, catch_up: CatchUp, limit: int) -> Due:
-    """What becomes of the times with after < time ≤ now.
+    """Decide which times with `after_us` < time ≤ `now_us` fire.
 
-    When the first of them is no more than a minute late, nothing was missed and all of them fire. Otherwise: with
-    ``"none"`` those that are no more than a minute late, with ``"one"`` the last one, with ``"all"`` the last `limit`.
+    If the first is at most a minute late, nothing was missed and all of them fire. Otherwise `catch_up` decides:
+    ``"none"`` fires those at most a minute late, ``"one"`` the latest, and ``"all"`` the latest `limit`.
     """
     late_us = now_us - LATE_US
     first = cron.after(after_us)
@@ -39,10 +39,11 @@ def due(cron: Cron, after_us: int, now_us: int, catch_up: CatchUp, limit: int) -
 
 
 def through_after_edit(old: Cron, new: Cron, through_us: int, now_us: int) -> int:
-    """Up to when the times of an edited expression count as decided, where those of the old one were to `through_us`.
+    """Return the time up to which an edited cron expression counts as already processed.
 
-    Up to now, unless the old one owed a time: then up to that one, or to the new one before it, if that is nearer to it
-    than the new one after it.
+    The old expression was processed up to `through_us`. The result is `now_us`, unless the old expression has an
+    overdue time. In that case the result is just before the overdue time, or just before the new expression's preceding
+    time if that is nearer to the overdue time than its following one.
     """
     owed_us = old.after(through_us)
     if owed_us is None or owed_us > now_us:

@@ -1,4 +1,4 @@
-"""Which values of the state a step has changed: two trees that share what is the same in both."""
+"""Find the state values that a step changed, by comparing two immutable trees that share unchanged branches."""
 
 from collections.abc import Iterable, Iterator
 from typing import Any, Final, NamedTuple
@@ -6,12 +6,12 @@ from typing import Any, Final, NamedTuple
 from wsaios.kernel.codec.json_value import JsonValue, same
 
 Tree = dict[str, Any]
-"""Values under names, never altered: whatever changes is made anew, and the rest is shared."""
+"""Nested values by name. A tree is never mutated: an update copies the changed path and shares the rest."""
 _NONE: Final[Tree] = {}
 
 
 class Changed(NamedTuple):
-    """A key whose value is another one; None stands for what is not there."""
+    """A key whose value changed. None represents an absent value."""
 
     key: str
     old: JsonValue
@@ -19,7 +19,7 @@ class Changed(NamedTuple):
 
 
 def tree_of(facts: Iterable[tuple[str, JsonValue]]) -> Tree:
-    """The tree of facts under dotted keys."""
+    """Build a tree from facts with dotted keys."""
     tree = _NONE
     for key, value in facts:
         tree = placed(tree, key, value)
@@ -27,7 +27,7 @@ def tree_of(facts: Iterable[tuple[str, JsonValue]]) -> Tree:
 
 
 def placed(tree: Tree, key: str, value: JsonValue, *, gone: bool = False) -> Tree:
-    """The tree with `value` at a key in place of what was at or below it, or with nothing there."""
+    """Return a tree with the subtree at `key` replaced by `value`, or removed if `gone` is true."""
     name, _, rest = key.partition(".")
     inside = tree.get(name)
     if gone and rest and not isinstance(inside, dict):
@@ -43,7 +43,7 @@ def placed(tree: Tree, key: str, value: JsonValue, *, gone: bool = False) -> Tre
 
 
 def changed(old: Tree, new: Tree, pattern: str) -> Iterator[Changed]:
-    """What is different below a pattern: the value of an exact key, or every single value under ``prefix*``."""
+    """Yield the changes that match `pattern`: the value of an exact key, or each leaf under ``prefix*``."""
     if old is new:
         return
     if not pattern.endswith("*"):
@@ -66,7 +66,7 @@ def _at(tree: Tree, key: str) -> JsonValue:
 
 
 def _leaves(old: Any, new: Any, path: str, prefix: str) -> Iterator[Changed]:
-    """Values that are no dicts and differ; of branches only those that the prefix leads into."""
+    """Yield the non-dict values that differ, visiting only the branches that can match `prefix`."""
     if old is new or not (path.startswith(prefix) or prefix.startswith(path)):
         return
     if not isinstance(old, dict) and not isinstance(new, dict):

@@ -1,4 +1,4 @@
-"""From what a trigger starts, and the moment at which it does, to tasks, rows and runs."""
+"""Build the task, batch or workflow run that a trigger starts when it fires."""
 
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final, NamedTuple
@@ -20,7 +20,7 @@ from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.planning.workflow.template import expressions_in, filled, prepared
 
 MAX_ROWS: Final = 10_000
-"""A firing is one commit, and must not hold up others for long."""
+"""A firing is a single commit, so its size is limited to avoid delaying other commits."""
 _AFTER: Final = ("deadline_after_s", "expires_after_s")
 _NOT_HERE: Final = ("run_at", "deadline", "expires_at", "idempotency_key", "depends_on", "traceparent")
 _RUNS: Final = ("priority", "tenant", "callback")
@@ -29,31 +29,31 @@ _encode: Final = msgspec.json.Encoder().encode
 
 
 class PreparedTarget(NamedTuple):
-    """What a trigger starts, its texts read."""
+    """A trigger's target with its expressions compiled."""
 
     start: Start
     given: Any
-    """Arguments, rows or input, with every expression in them compiled; None: what the moment brings."""
+    """The compiled arguments, rows or input. None means that the event or state change supplies them."""
 
 
 def given_of(start: Start) -> Any:
-    """The arguments, rows or input that a trigger hands on, as they were declared."""
+    """Return the target's arguments, rows or input as they were declared."""
     if isinstance(start, StartWorkflow):
         return start.input
     return start.rows if isinstance(start, StartBatch) else start.arguments
 
 
 def known_of(spec: TriggerSpec) -> Any:
-    """The same as far as it is known before the trigger fires; None: the moment brings it."""
+    """Return the arguments, rows or input known before the trigger fires, or None if the firing supplies them."""
     given = given_of(spec.start)
     return {} if given is None and isinstance(spec.when, OnCron | OnTime) else given
 
 
 def check_call(spec: TriggerSpec, handler: HandlerSpec) -> None:
-    """Refuse a trigger that calls a handler with other arguments than it takes, by their names.
+    """Check the trigger's argument names against the handler's parameters.
 
     Raises:
-        InvalidInput: names the row, if it has some, and the argument.
+        InvalidInput: an argument is missing or unknown. For a batch, the error also names the row.
     """
     given = known_of(spec)
     if isinstance(given, dict):
@@ -66,11 +66,11 @@ def check_call(spec: TriggerSpec, handler: HandlerSpec) -> None:
 
 
 def prepare(start: Start, compiled: Callable[[str], Expression], roots: tuple[str, ...]) -> PreparedTarget:
-    """Read what a trigger starts; its expressions may name `roots`.
+    """Validate a trigger's target and compile its expressions, which may use the variables in `roots`.
 
     Raises:
-        InvalidInput: an option, the rows or an expression cannot be used.
-        MissingExtra: there are expressions, and nothing to read them with.
+        InvalidInput: an option, the rows or an expression is invalid.
+        MissingExtra: the target has expressions, but the expression library is not installed.
     """
     given = given_of(start)
     ready = prepared(given, compiled)
@@ -90,21 +90,21 @@ def prepare(start: Start, compiled: Callable[[str], Expression], roots: tuple[st
 
 
 def check_names(expression: Expression, roots: tuple[str, ...]) -> None:
-    """Refuse an expression that reads what there is not.
+    """Reject an expression that uses a variable not in `roots`.
 
     Raises:
-        InvalidInput: names it, and what there is.
+        InvalidInput: a variable is unknown. The message lists the available ones.
     """
     for reference in expression.references:
         if reference.path[0] not in roots:
             raise InvalidInput(
                 f"expression {expression.source!r:.200}",
-                f"there is no {reference.path[0]!r} here; there are {', '.join(roots)}",
+                f"unknown variable {reference.path[0]!r}; available variables: {', '.join(roots)}",
             )
 
 
 def context_of(name: str, moment: Occurrence) -> dict[str, JsonValue]:
-    """What expressions read at a moment."""
+    """Return the variables that expressions can read for one firing of the trigger `name`."""
     found: dict[str, JsonValue] = {
         "trigger": {"name": name, "at": utc(moment.at_us).isoformat(), "at_us": moment.at_us, "key": moment.key}
     }
@@ -116,13 +116,14 @@ def context_of(name: str, moment: Occurrence) -> dict[str, JsonValue]:
 
 
 def call_of(ready: PreparedTarget, moment: Occurrence, name: str, spec: HandlerSpec | None, now_us: int) -> NewTask:
-    """The task that a trigger starts.
+    """Build the task for one firing.
 
     Raises:
-        InvalidInput, ExpressionFailed: there can be none; says why.
+        InvalidInput: the arguments or options are invalid.
+        ExpressionFailed: an expression cannot be evaluated.
     """
     start = ready.start
-    assert isinstance(start, StartTask)  # noqa: S101  # who calls has looked
+    assert isinstance(start, StartTask)  # noqa: S101  # checked by the caller
     takes = spec.accepts if spec is not None else None
     return _call(start.handler, _handed(ready, moment, name, takes), start.options, spec, now_us)
 
@@ -130,9 +131,14 @@ def call_of(ready: PreparedTarget, moment: Occurrence, name: str, spec: HandlerS
 def rows_of(
     ready: PreparedTarget, moment: Occurrence, name: str, spec: HandlerSpec | None, now_us: int
 ) -> tuple[NewTask, list[bytes]]:
-    """What every row of a batch is like, and their arguments. Raises as `call_of`."""
+    """Build the batch for one firing: the template that its rows share, and each row's encoded arguments.
+
+    Raises:
+        InvalidInput: the rows or options are invalid.
+        ExpressionFailed: an expression cannot be evaluated.
+    """
     start = ready.start
-    assert isinstance(start, StartBatch)  # noqa: S101  # who calls has looked
+    assert isinstance(start, StartBatch)  # noqa: S101  # checked by the caller
     rows = _check_rows(filled(ready.given, context_of(name, moment)))
     options = with_defaults(start.options, spec)
     template = _call(start.handler, {}, options, None, now_us)
@@ -146,7 +152,12 @@ def rows_of(
 
 
 def run_of(ready: PreparedTarget, moment: Occurrence, name: str, plan: WorkflowPlan) -> NewRun:
-    """The run that a trigger starts, of this plan; what it is given is not checked yet. Raises as `call_of`."""
+    """Build the run of `plan` for one firing. `check_run` validates its input against the definition later.
+
+    Raises:
+        InvalidInput: the input is not a JSON mapping, or an option is invalid.
+        ExpressionFailed: an expression cannot be evaluated.
+    """
     values = _handed(ready, moment, name, plan.definition.input)
     if not isinstance(values, dict):
         raise InvalidInput("input", f"must be a mapping of names to values, not {type(values).__name__}")
@@ -154,11 +165,11 @@ def run_of(ready: PreparedTarget, moment: Occurrence, name: str, plan: WorkflowP
 
 
 def check_run(new: NewRun) -> NewRun:
-    """The same run with what its definition adds to its input.
+    """Validate the run's input, fill in the definition's defaults, and return the same run.
 
     Raises:
-        InvalidInput: it is not what the definition asks for; says all that is wrong.
-        MissingExtra: nothing that can check it is installed.
+        InvalidInput: the input does not match the definition. The message lists every problem.
+        MissingExtra: the schema validator is not installed.
     """
     values = bound(new.plan.definition, msgspec.json.decode(new.input))
     new.input = _encode(values).decode()
@@ -166,7 +177,10 @@ def check_run(new: NewRun) -> NewRun:
 
 
 def _handed(ready: PreparedTarget, moment: Occurrence, name: str, takes: Collection[str] | None) -> Any:
-    """What was declared, or else what the moment brings: of a change what the other side `takes`, None: all."""
+    """Return the declared values, evaluated, or else the event's data or the fields of the state change.
+
+    The fields of a state change are limited to the names in `takes`, unless that is None.
+    """
     given: Any = filled(ready.given, context_of(name, moment))
     if given is None:
         given = (moment.event or {}).get("data") or {}
@@ -181,7 +195,7 @@ def _check_run(start: StartWorkflow) -> None:
         raise InvalidInput("input", f"must be a mapping of names to values, not {type(start.input).__name__}")
     for option in start.options:
         if option not in _RUNS:
-            raise InvalidInput(option, f"no such option of a run that a trigger starts; there are {', '.join(_RUNS)}")
+            raise InvalidInput(option, f"unknown option for a triggered run; valid options: {', '.join(_RUNS)}")
     chosen(NewRun(None, ""), start.options)
 
 
@@ -191,7 +205,7 @@ def _call(
     for option in _NOT_HERE:
         if options.get(option) is not None:
             known = ", ".join(sorted({*CALLS, *TRIES, *_AFTER} - {*_NOT_HERE}))
-            raise InvalidInput(option, f"what a trigger starts has none; there are {known}")
+            raise InvalidInput(option, f"not supported for triggered tasks; valid options: {known}")
     plain = {key: value for key, value in options.items() if key not in _AFTER}
     new = _CALLS.build(handler, arguments, plain, spec, now_us)
     deadline_s, expires_s = (options.get(option) for option in _AFTER)

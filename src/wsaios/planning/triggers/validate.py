@@ -1,4 +1,4 @@
-"""Triggers as they are declared: checked, and read once for all the times that they will fire."""
+"""Validate a trigger declaration and compile it once for all its firings."""
 
 from typing import Any, Final, NamedTuple, get_args
 
@@ -34,7 +34,7 @@ _ROOTS: Final[dict[type, tuple[str, ...]]] = {
 
 
 class CompiledTrigger(NamedTuple):
-    """A trigger that can fire."""
+    """A validated trigger with its target, schedule and filter compiled."""
 
     ready: PreparedTarget
     cron: Cron | None
@@ -42,11 +42,11 @@ class CompiledTrigger(NamedTuple):
 
 
 def armed(spec: TriggerSpec, languages: TriggerParsers) -> CompiledTrigger:
-    """Read all that a trigger says.
+    """Validate and compile a trigger.
 
     Raises:
-        InvalidInput: names what cannot be used, and why.
-        MissingExtra: it has expressions, and nothing to read them with is installed.
+        InvalidInput: a field is invalid.
+        MissingExtra: the trigger has expressions, but the expression library is not installed.
     """
     text("trigger name", spec.name)
     _one_of("overlap", spec.overlap, get_args(Overlap))
@@ -69,17 +69,21 @@ def armed(spec: TriggerSpec, languages: TriggerParsers) -> CompiledTrigger:
     checked(start.options, "options")
     size = len(msgspec.json.encode(spec))
     if size > _MAX_BYTES:
-        raise InvalidInput("trigger", f"has {size:,} bytes as JSON, {_MAX_BYTES:,} are the most; name a place instead")
+        reason = f"is {size:,} bytes as JSON, but the limit is {_MAX_BYTES:,}; pass a path or URL instead of the data"
+        raise InvalidInput("trigger", reason)
     return CompiledTrigger(prepare(start, languages.expressions.compile, _ROOTS[type(when)]), cron, where)
 
 
 def first_through_us(when: When, now_us: int) -> int:
-    """Up to when the times of a new trigger count as decided: those before it do not concern it, but one time does."""
+    """Return the time up to which a new trigger counts as already processed.
+
+    Times before its creation are ignored, except that a one-time trigger fires even if its time has passed.
+    """
     return min(now_us, when.at_us - 1) if isinstance(when, OnTime) else now_us
 
 
 def said(when: When) -> str:
-    """When a trigger fires, for people."""
+    """Return a human-readable description of when a trigger fires."""
     if isinstance(when, OnCron):
         return f"cron {when.expression} {when.tz}"
     if isinstance(when, OnTime):
@@ -91,9 +95,9 @@ def said(when: When) -> str:
 def _check_key(key: str) -> None:
     stem = key.removesuffix("*")
     if "*" in stem:
-        raise InvalidInput("key", f"{key!r}: * stands only at the end, as in 'site.*'")
+        raise InvalidInput("key", f"{key!r}: * is allowed only at the end, as in 'site.*'")
     if "" in (stem.split(".") if stem == key else stem.split(".")[:-1]):
-        raise InvalidInput("key", f"{key!r} must be names with single dots between them")
+        raise InvalidInput("key", f"{key!r} must consist of names separated by single dots")
 
 
 def _one_of(field: str, value: object, known: tuple[str, ...]) -> None:

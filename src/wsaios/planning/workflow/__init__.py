@@ -1,1 +1,1 @@
-"""Definitions of workflows: read, checked and ordered; nothing here reads a file or runs a step."""
+"""Parsing, validation and ordering of workflow definitions. Nothing here reads files or runs steps."""

@@ -1,4 +1,4 @@
-"""The address of a call with ``${ … }`` in it: values are parts of it, and cannot make another one of it."""
+"""URL templates that escape the values of ``${ … }``, so that a value cannot change the URL's structure."""
 
 import re
 from collections.abc import Mapping
@@ -10,20 +10,21 @@ from wsaios.kernel.errors import ExpressionFailed
 from wsaios.planning.workflow.template import Template, written
 
 _SERVER: Final = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*:)?+(//)?+[^/?#]*[/?#]")
-"""What stands before a path or a query."""
+"""Matches the scheme and host, up to the start of the path, query or fragment."""
 
 
 class UrlTemplate(Template):
-    """A text with expressions in it. Values behind the name of the server are encoded, slashes too.
+    """A URL template that percent-encodes every value after the host, including slashes.
 
-    What stands before that, or is the whole address, is taken as it is: ``${input.base}/items/${item}``.
+    A value before the path, or one that forms the entire URL, is inserted unchanged. An example is `input.base` in
+    ``${input.base}/items/${item}``.
     """
 
     def fill(self, context: Mapping[str, JsonValue]) -> JsonValue:
-        """The address over a context.
+        """Return the URL with its expressions evaluated in `context`.
 
         Raises:
-            ExpressionFailed: an expression has no value, or one that leads to another folder.
+            ExpressionFailed: an expression cannot be evaluated, or yields ``.`` or ``..`` after the host.
         """
         if self.whole:
             return super().fill(context)
@@ -35,7 +36,7 @@ class UrlTemplate(Template):
             value = written(part.evaluate(context))
             if _SERVER.match(before):
                 if value in {".", ".."}:
-                    raise ExpressionFailed(part.source, f"{value!r} would lead to another address")
+                    raise ExpressionFailed(part.source, f"{value!r} would change the path of the URL")
                 value = quote(value, safe="")
             text, before = text + value, before + "x"
         return text

@@ -1,4 +1,4 @@
-"""Whether what the steps of a definition call is there, and takes their arguments."""
+"""Check that the handlers a definition calls exist and accept their steps' arguments."""
 
 from collections.abc import Callable
 from functools import cache
@@ -9,11 +9,11 @@ from wsaios.planning.workflow.definition import Definition, handler_of
 from wsaios.planning.workflow.finding import Finding, Findings, Path
 
 Find = Callable[[str], HandlerSignature | None]
-"""The handler of a name; None: nobody can tell. Raises a `CallerError` where there is none."""
+"""Looks up a handler by name. Returns None if that cannot be determined, and raises `CallerError` if it is missing."""
 
 
 def check_callees(definition: Definition, find: Find, findings: Findings) -> None:
-    """Add to `findings` each call that could not be made; each name is looked for once."""
+    """Add a finding for each call that cannot be made. Each handler name is looked up once."""
 
     @cache
     def found(name: str) -> HandlerSignature | CallerError | None:

@@ -1,4 +1,4 @@
-"""From a text to a plan, or to all that is wrong with it."""
+"""Turn the text of a workflow definition into a plan, or report all of its flaws."""
 
 from bisect import bisect_right
 from collections.abc import Collection, Mapping
@@ -26,14 +26,14 @@ _FORMATS: Final[dict[str, Format]] = {"json": "json", "yaml": "yaml", "yml": "ya
 
 
 def format_of(filename: str) -> Format:
-    """What a file of this name holds, by its suffix.
+    """Return the definition format that the file extension indicates.
 
     Raises:
-        InputError: it has another suffix.
+        InputError: the extension is not supported.
     """
     found = _FORMATS.get(filename.rpartition(".")[2].lower())
     if found is None:
-        raise InputError(filename, "", "the name must end in .yaml, .yml or .json, to tell what the file holds")
+        raise InputError(filename, "", "unknown file format; the name must end in .yaml, .yml or .json")
     return found
 
 
@@ -46,14 +46,19 @@ def check_text(
     handlers: Collection[str] | None = None,
     find: Find | None = None,
 ) -> WorkflowPlan:
-    """The plan that a text in UTF-8 says; `source` is its name in errors.
+    """Parse and validate a definition, and return its plan.
 
-    `handlers` are those that there are, beside any MODULE:FUNCTION; None: whatever is named will be there. With
-    `find` each is looked for, and held against the arguments of its steps.
+    Args:
+        data: the definition in UTF-8.
+        source: its name in errors.
+        form: its format.
+        language: the expression compiler.
+        handlers: the registered handler names, or None to accept any. MODULE:FUNCTION is always accepted.
+        find: if given, looks up each handler to check it against the arguments of its steps.
 
     Raises:
-        InvalidDefinition: all that is wrong with it, each with its line and column.
-        MissingExtra: a library that this needs is not installed.
+        InvalidDefinition: the definition has flaws. The error lists each with its line and column.
+        MissingExtra: a required library is not installed.
     """
     findings = Findings()
     text = _decoded(data, findings)
@@ -83,11 +88,11 @@ def check_value(
     handlers: Collection[str] | None = None,
     find: Find | None = None,
 ) -> WorkflowPlan | None:
-    """The plan that a value of JSON says; None where `findings` got a reason."""
+    """Validate a decoded definition and return its plan, or None if there are any findings."""
     if not check_shape(value, findings):
         value = usable(value, findings)
     try:
-        # To JSON Schema 2.0 is a whole number, too.
+        # Not strict, because JSON Schema accepts 2.0 as an integer.
         definition = msgspec.convert(value, Definition, strict=False)
     except msgspec.ValidationError as error:
         if not findings:
@@ -104,14 +109,14 @@ def check_value(
 
 def _decoded(data: bytes, findings: Findings) -> str:
     if len(data) > MAX_BYTES:
-        message = f"it has {len(data):,} bytes; {MAX_BYTES:,} are the most"
+        message = f"the definition has {len(data):,} bytes; the limit is {MAX_BYTES:,}"
         findings.append(Finding((), "limit", message))
         return ""
     try:
         return data.decode("utf-8-sig")
     except UnicodeDecodeError as error:
         text = data[: error.start].decode("utf-8-sig", "replace")
-        message = f"byte {error.start} is not UTF-8"
+        message = f"byte {error.start} is not valid UTF-8"
         findings.append(Finding((), "syntax", message, offset=len(text)))
         return text
 
@@ -134,7 +139,7 @@ def _flaws(text: str, source: str, form: Format, findings: Findings) -> tuple[Fl
 
 
 def _offset(text: str, finding: Finding, spans: Mapping[Path, tuple[TextSpan, TextSpan]]) -> int:
-    """Where in the text a finding stands; at the part around it where it has no place of its own."""
+    """Return a finding's character offset, or that of the nearest enclosing element if it has none of its own."""
     if not finding.path:
         return min(finding.offset, len(text))
     path = finding.path

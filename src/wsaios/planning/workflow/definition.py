@@ -1,4 +1,7 @@
-"""A definition as it was checked, and the hash of its content that is its version."""
+"""The structure of a validated workflow definition, and the content hash that is its version.
+
+Fields and their defaults are part of that hash: changing them changes the versions of stored workflows.
+"""
 
 from hashlib import sha256
 from operator import attrgetter
@@ -11,15 +14,18 @@ from wsaios.kernel.task import API_HANDLER, MODEL, CallOptions, Options
 
 OnFailure = Literal["fail", "continue"]
 WORK: Final = ("handler", "http", "model")
-"""A step does one of these; one that only waits for an event does none."""
+"""The kinds of work. A step has exactly one of these fields, or none if it only waits for an event."""
 
 
 class _Part(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True, gc=False):
-    """What is left out has its default, and is left out of the canonical form. Holds values of JSON, so no ring."""
+    """The base class of definition structs. Fields at their default are omitted from the canonical form.
+
+    Instances hold only JSON values and so form no reference cycles, which makes ``gc=False`` safe.
+    """
 
 
 class Http(_Part, frozen=True, gc=False):
-    """A call over HTTP, as the handler `api` makes it; `url`, `json` and `params` may hold templates."""
+    """An HTTP request that the `api` handler sends. `url`, `json` and `params` may contain templates."""
 
     url: str
     method: str = "GET"
@@ -29,9 +35,9 @@ class Http(_Part, frozen=True, gc=False):
 
 
 class WaitFor(_Part, frozen=True, gc=False):
-    """An event that a step waits for once its dependencies have ended; `filter` reads `event.name` and `event.data`.
+    """An event that a step waits for after its dependencies have finished.
 
-    `timeout_s` None: it waits for ever.
+    `filter` can read `event.name` and `event.data`. If `timeout_s` is None, the step waits indefinitely.
     """
 
     event: str
@@ -40,7 +46,7 @@ class WaitFor(_Part, frozen=True, gc=False):
 
 
 class Step(_Part, CallOptions, frozen=True, gc=False, kw_only=True):
-    """One step, with the options of its calls."""
+    """One workflow step, with the options for its tasks."""
 
     id: str
     handler: str | None = None
@@ -63,7 +69,7 @@ class Step(_Part, CallOptions, frozen=True, gc=False, kw_only=True):
 
     @property
     def options(self) -> Options | None:
-        """How its tasks are tried, and what they ask of limits; None where nothing was said."""
+        """The attempt options, resources and costs of the step's tasks, or None if the step sets none."""
         given = _given(self)
         if self.resources or self.costs:
             named = dict(zip(CallOptions.__struct_fields__, given, strict=True))
@@ -72,14 +78,14 @@ class Step(_Part, CallOptions, frozen=True, gc=False, kw_only=True):
 
 
 def handler_of(step: Step) -> str:
-    """The name of the handler that does the work of a step."""
+    """Return the name of the handler that runs a step, or an empty string if the step only waits."""
     if step.http is not None:
         return API_HANDLER
     return f"{MODEL}{step.model}" if step.model is not None else step.handler or ""
 
 
 class Definition(_Part, frozen=True, gc=False):
-    """A whole workflow; `input` is a declaration for each name, `output` a template of what a run gives back."""
+    """A complete workflow. `input` declares each input by name, and `output` is a template for a run's result."""
 
     name: str
     steps: tuple[Step, ...]
@@ -89,7 +95,7 @@ class Definition(_Part, frozen=True, gc=False):
 
 
 def _amounts(given: dict[str, float]) -> Amounts | None:
-    """None: as its handler says. Nothing of a unit is not asked for it."""
+    """Return the non-zero amounts, or None if none are given, in which case the handler's amounts apply."""
     return amounts({unit: amount for unit, amount in given.items() if amount}) if given else None
 
 
@@ -99,10 +105,10 @@ _CANONICAL: Final = msgspec.json.Encoder(order="sorted")
 
 
 def canonical(definition: Definition) -> bytes:
-    """The one JSON text of a definition: keys sorted, nothing that has its default."""
+    """Return the canonical JSON of a definition, with keys sorted and defaults omitted."""
     return _CANONICAL.encode(definition)
 
 
 def version_of(content: bytes) -> str:
-    """The version of a canonical text: its SHA-256 in hex."""
+    """Return the version of a definition: the hex SHA-256 of its canonical JSON."""
     return sha256(content).hexdigest()

@@ -1,4 +1,4 @@
-"""What is wrong with a definition, while it is being looked for: with a path instead of a place."""
+"""Problems found while validating a definition, located by path until they are mapped to lines and columns."""
 
 from collections.abc import Iterable
 from difflib import get_close_matches
@@ -14,16 +14,24 @@ _SUGGESTED: Final = 20
 
 
 class TextSpan(NamedTuple):
-    """Where something stands in a text: from `start` to before `end`, in characters from 0."""
+    """A range of zero-based character offsets, including `start` and excluding `end`."""
 
     start: int
     end: int
 
 
 class Finding(NamedTuple):
-    """One thing that is wrong, at a path into the definition.
+    """One problem in a definition.
 
-    `at_key`: its name is wrong, not its value. `part` is the piece of a text that is wrong, `offset` the place in it.
+    Attributes:
+        path: the keys and indexes that lead to the invalid element.
+        kind: the category of the problem.
+        message: the explanation for the user.
+        name: the offending name, if any.
+        suggestion: the name that the user may have meant.
+        at_key: whether the element's key is wrong rather than its value.
+        part: the offending substring of the value.
+        offset: the character offset within `part`, or within the document if `path` is empty.
     """
 
     path: Path
@@ -37,16 +45,16 @@ class Finding(NamedTuple):
 
 
 class Findings(list[Finding]):
-    """All that was found; looking for what may have been meant is bounded, however much is wrong."""
+    """A list of findings. It caps the work spent on suggestions, however many findings there are."""
 
     def __init__(self) -> None:
         super().__init__()
         self._suggested = 0
 
     def meant(self, name: str, known: Iterable[str]) -> str:
-        """The known name that comes closest, or nothing."""
+        """Return the known name closest to `name`, or an empty string."""
         self._suggested += 1
         if self._suggested > _SUGGESTED:
             return ""
-        near = (each for each in known if abs(len(each) - len(name)) <= 3)  # noqa: PLR2004  # more is another word
+        near = (each for each in known if abs(len(each) - len(name)) <= 3)  # noqa: PLR2004  # plausible typos only
         return next(iter(get_close_matches(name, list(islice(near, _COMPARED)), 1)), "")

@@ -1,4 +1,4 @@
-"""What a run is given: declared in the definition, checked and completed when a run begins."""
+"""Validate a run's input and options, and fill in the defaults that its definition declares."""
 
 from collections.abc import Collection, Mapping
 from typing import Any, Final
@@ -22,7 +22,7 @@ _encode: Final = msgspec.json.Encoder().encode
 
 
 def check_declarations(declared: Declarations, findings: Findings) -> None:
-    """Whether each default is what its own declaration asks for."""
+    """Add a finding for each input declaration that is not storable as JSON or whose default does not match it."""
     for name, declaration in declared.items():
         try:
             checked(dict(declaration), "")
@@ -30,43 +30,45 @@ def check_declarations(declared: Declarations, findings: Findings) -> None:
             findings.append(Finding(("input", name), "limit", f"the declaration of {name!r}: {error.reason}", name))
             continue
         if "default" in declaration and not validator(declaration).is_valid(declaration["default"]):
-            message = f"the default of {name!r} is not what its declaration asks for"
+            message = f"the default of {name!r} does not match its declaration"
             findings.append(Finding(("input", name, "default"), "type", message, name))
 
 
 def bound(definition: Definition, given: Mapping[str, object] | None) -> dict[str, JsonValue]:
-    """The input of a run: what was given, and the defaults of what was not; an independent copy.
+    """Return an independent copy of the given input, with defaults for the omitted values.
 
     Raises:
-        InvalidInput: names all that is missing, not declared, or not what its declaration asks for.
+        InvalidInput: the message lists every value that is missing, undeclared or does not match its declaration.
     """
     values = checked(dict(given or {}), "input")
-    assert isinstance(values, dict)  # noqa: S101  # a dict went in
+    assert isinstance(values, dict)  # noqa: S101  # the argument was a dict
     _complete(definition, values)
     return values
 
 
 def check_given(definition: Definition, given: Mapping[str, object]) -> None:
-    """Refuse what no run could be given; values with ``${ … }`` in them are known only when it begins.
+    """Validate input before a run starts.
+
+    Values that contain ``${ … }`` are not yet known and are checked by name only.
 
     Raises:
-        InvalidInput: as `bound`.
+        InvalidInput: a value is missing, undeclared or does not match its declaration.
     """
     computed = [name for name, value in given.items() if b"${" in _encode(value)]
     values = checked({name: value for name, value in given.items() if name not in computed}, "input")
-    assert isinstance(values, dict)  # noqa: S101  # a dict went in
+    assert isinstance(values, dict)  # noqa: S101  # the argument was a dict
     _complete(definition, values, computed)
 
 
 def chosen(new: NewRun, options: Mapping[str, Any]) -> NewRun:
-    """A run with the options that were given.
+    """Validate `options`, set them on the run, and return the run.
 
     Raises:
-        InvalidInput: there is no such option, or it has no such value.
+        InvalidInput: an option is unknown or invalid.
     """
     for key, value in options.items():
         if key not in OPTIONS:
-            raise InvalidInput(key, f"no such option of a run; there are {', '.join(OPTIONS)}")
+            raise InvalidInput(key, f"unknown run option; valid options: {', '.join(OPTIONS)}")
         if value is None:
             continue
         if key == "priority":
@@ -81,7 +83,7 @@ def chosen(new: NewRun, options: Mapping[str, Any]) -> NewRun:
 
 
 def _complete(definition: Definition, values: dict[str, JsonValue], computed: Collection[str] = ()) -> None:
-    """Add the defaults of what was not given, and is not `computed`."""
+    """Fill in defaults and validate `values` in place. Names in `computed` only need to be declared."""
     declared = definition.input
     reasons = [f"{name!r} is not declared" for name in (*values, *computed) if name not in declared]
     for name, declaration in declared.items():

@@ -1,7 +1,7 @@
-"""An order in which every step comes after those that it depends on.
+"""Topological order, critical paths, cycles and reachability in the graph of steps.
 
-Source: A. B. Kahn, "Topological sorting of large networks", CACM 5(11), 1962, with a heap over the steps that could
-come next, so that of several the same one always does: O(V log V + E).
+The order follows A. B. Kahn, "Topological sorting of large networks", CACM 5(11), 1962. A heap of the ready steps makes
+it deterministic, at a cost of O(V log V + E).
 """
 
 from collections import deque
@@ -10,18 +10,18 @@ from heapq import heapify, heappop, heappush
 from typing import NamedTuple
 
 Links = Sequence[Sequence[int]]
-"""For each step, by number, the numbers of others."""
+"""Adjacency lists: for each step number, the numbers of the linked steps."""
 
 
 class StepOrder(NamedTuple):
-    """Numbers of steps, each after its parents; those in or behind a cycle are missing. `depth` counts from 0."""
+    """Step numbers in topological order, and each step's depth from 0. Steps in or after a cycle are omitted."""
 
     steps: list[int]
     depth: list[int]
 
 
 def children_of(parents: Links) -> list[list[int]]:
-    """Links the other way round."""
+    """Return each step's children, given each step's parents."""
     children: list[list[int]] = [[] for _ in parents]
     for number, each in enumerate(parents):
         for parent in each:
@@ -30,9 +30,9 @@ def children_of(parents: Links) -> list[list[int]]:
 
 
 def ordered(parents: Links, children: Links, rank: Sequence[int] | None = None) -> StepOrder:
-    """Of several steps that could come next the one with the smallest `rank` does; without it, the first defined.
+    """Sort the steps topologically. Among ready steps the lowest `rank` goes first; by default, the first defined.
 
-    Ranks are 0, 1, 2 … in any order. A step's `depth` is the number of steps on the longest way to it.
+    `rank` is a permutation of 0, 1, 2, … A step's depth is the number of steps before it on the longest path to it.
     """
     left = [len(each) for each in parents]
     ranks: Sequence[int] = range(len(left)) if rank is None else rank
@@ -54,7 +54,10 @@ def ordered(parents: Links, children: Links, rank: Sequence[int] | None = None) 
 
 
 def heights(order: Sequence[int], children: Links, weights: Sequence[float]) -> list[float]:
-    """How long the longest way from each step to the end is, with the step itself; `order` has parents first."""
+    """Return the length of the longest path from each step to the end, including the step itself.
+
+    `order` must list parents before their children.
+    """
     height = [0.0] * len(weights)
     for number in reversed(order):
         below = [height[child] for child in children[number]]
@@ -63,9 +66,9 @@ def heights(order: Sequence[int], children: Links, weights: Sequence[float]) -> 
 
 
 def by_critical_path(parents: Links, children: Links, weights: Sequence[float] | None = None) -> list[int]:
-    """Ranks for `ordered` that take the step first from which the longest way leads to the end.
+    """Return ranks for `ordered` that prefer the step with the longest remaining path.
 
-    `weights` are the lengths of steps, such as seconds that they took before; without it, each has the same.
+    `weights` are the steps' lengths, such as their past durations in seconds. By default all are equal.
     """
     height = heights(ordered(parents, children).steps, children, weights or [1.0] * len(parents))
     order = sorted(range(len(parents)), key=lambda number: (-height[number], number))
@@ -76,9 +79,9 @@ def by_critical_path(parents: Links, children: Links, weights: Sequence[float] |
 
 
 def cycles(parents: Links, children: Links) -> list[list[int]]:
-    """A shortest cycle for each group of steps that wait for each other, by number, its first step again at the end.
+    """Return one cycle for each group of mutually dependent steps: the shortest through its lowest-numbered step.
 
-    Each step of a cycle depends on the one before it.
+    A cycle lists step numbers and repeats its first step at the end. Each step depends on the one before it.
     """
     done = set(ordered(parents, children).steps)
     left = [number for number in range(len(parents)) if number not in done]
@@ -91,7 +94,10 @@ def cycles(parents: Links, children: Links) -> list[list[int]]:
 
 
 def _groups(left: list[int], children: Links, done: set[int]) -> list[set[int]]:
-    """Strongly connected groups. Source: R. Tarjan, "Depth-first search and linear graph algorithms", 1972."""
+    """Return the strongly connected components.
+
+    Source: R. Tarjan, "Depth-first search and linear graph algorithms", 1972.
+    """
     index: dict[int, int] = {}
     low: dict[int, int] = {}
     stack: list[int] = []
@@ -149,10 +155,10 @@ def _shortest(first: int, group: set[int], children: Links) -> list[int]:
 def unreached(
     parents: Links, order: Sequence[int], queries: dict[int, list[int]], chunk: int = 8_192
 ) -> set[tuple[int, int]]:
-    """Of pairs (step, other step) those where no way leads from the other step to the step.
+    """Return the (step, target) pairs from `queries` in which the step does not depend on the target, even indirectly.
 
-    `queries` names other steps for each step. In time near to linear also when many steps ask for many: what reaches a
-    step is one number, a bit for each of up to `chunk` others.
+    `queries` maps each step to its targets. The time stays near linear even with many queries, because a step's
+    ancestors are held in one bit mask that covers up to `chunk` targets per pass.
     """
     targets = sorted({target for each in queries.values() for target in each})
     missing: set[tuple[int, int]] = set()

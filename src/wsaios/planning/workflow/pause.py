@@ -1,4 +1,4 @@
-"""Keeps the search for garbage out of work that makes a million values at once."""
+"""Pause the garbage collector while a large definition is decoded into millions of objects."""
 
 import gc
 from collections.abc import Iterator
@@ -10,7 +10,10 @@ _LARGE: Final = 1 << 20
 
 @contextmanager
 def undisturbed(size_bytes: int) -> Iterator[None]:
-    """Inside, for a text of more than 1 MiB, nobody looks for garbage: none is made, and it takes most of the time."""
+    """Disable garbage collection inside the block if the input exceeds 1 MiB.
+
+    Decoding creates no garbage, yet collection would take most of its time.
+    """
     paused = size_bytes > _LARGE and gc.isenabled()
     if paused:
         gc.disable()

@@ -1,4 +1,4 @@
-"""A checked definition, ordered and ready to run: what a ledger keeps of it is its content alone."""
+"""A validated, ordered definition that is ready to run. The ledger stores only its canonical JSON."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -13,10 +13,17 @@ _DECODER: Final = msgspec.json.Decoder(Definition)
 
 
 class WorkflowPlan(msgspec.Struct, frozen=True):
-    """A workflow of one version; steps are known by their number, from 0 in the order of the definition.
+    """One version of a workflow. Steps are numbered from 0 in the order of the definition.
 
-    `version` is the SHA-256 of `content`, the canonical JSON. `order` has every step after its `parents`; `depth` is
-    the number of steps on the longest way to a step.
+    Attributes:
+        version: the hex SHA-256 of `content`.
+        content: the canonical JSON of the definition.
+        definition: the decoded definition.
+        index: the step number for each step id.
+        parents: for each step, the steps that it depends on.
+        children: for each step, the steps that depend on it.
+        order: the steps in topological order.
+        depth: for each step, the number of steps before it on the longest path to it.
     """
 
     version: str
@@ -35,25 +42,25 @@ class WorkflowPlan(msgspec.Struct, frozen=True):
 
     @property
     def steps(self) -> tuple[Step, ...]:
-        """All steps, by number."""
+        """All steps, indexed by step number."""
         return self.definition.steps
 
     @property
     def ends(self) -> list[int]:
-        """The steps that no other depends on; without an `output`, a run gives back their results."""
+        """The steps that no other step depends on. A run returns their results if the definition has no `output`."""
         return [number for number, each in enumerate(self.children) if not each]
 
     def critical_first(self, seconds: Sequence[float] | None = None) -> list[int]:
-        """Another valid order: of several steps first the one with the longest way to the end.
+        """Return a topological order that prefers the step with the longest remaining path.
 
-        `seconds` are how long steps take, by number; without it, each counts the same.
+        `seconds` gives each step's duration, by step number. By default all are equal.
         """
         ranks = by_critical_path(self.parents, self.children, seconds)
         return ordered(self.parents, self.children, ranks).steps
 
 
 def plan_of(content: bytes) -> WorkflowPlan:
-    """The plan of a canonical text that was checked before, such as one from a ledger; needs no extra package."""
+    """Build the plan from canonical JSON that was already validated, such as a ledger's. This needs no extras."""
     with undisturbed(len(content)):
         return _plan_of(content)
 
@@ -68,5 +75,5 @@ def _plan_of(content: bytes) -> WorkflowPlan:
 
 
 def planned(definition: Definition) -> WorkflowPlan:
-    """The plan of a definition that was checked before."""
+    """Build the plan of a definition that was already validated."""
     return plan_of(canonical(definition))

@@ -1,4 +1,4 @@
-"""One step ready to run: its expressions compiled, and which results they read."""
+"""Steps and workflow outputs with their expressions compiled, and the step results that they read."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -16,15 +16,18 @@ Context = Mapping[str, JsonValue]
 class PreparedStep:
     """A step whose expressions are compiled.
 
-    `reads` are the ids of the steps whose result or state they read; of these, `argument_reads` those for its
-    arguments, `filter_reads` those for its filter.
+    Attributes:
+        reads: the ids of the steps whose result or state any of its expressions reads.
+        argument_reads: the subset that its arguments read.
+        filter_reads: the subset that its event filter reads.
     """
 
     def __init__(self, step: Step, language: Expressions) -> None:
-        """Compile.
+        """Compile the step's expressions.
 
         Raises:
-            InvalidExpression: never for a step of a plan that was checked with the same language.
+            InvalidExpression: an expression is invalid. This cannot happen if the plan was validated with the same
+                `language`.
         """
         compiled = language.compile
         self.step = step
@@ -45,18 +48,18 @@ class PreparedStep:
         self.reads = reads([*alone, *filled_in]) if alone else self.argument_reads
 
     def runs(self, context: Context) -> bool:
-        """Whether the step runs, else it is skipped.
+        """Return True if the step should run, or False if it is skipped.
 
         Raises:
-            ExpressionFailed: `when` has no value, or one that is neither true nor false.
+            ExpressionFailed: `when` cannot be evaluated or is not a boolean.
         """
         return self._when is None or _truth(self._when, context, "when")
 
     def items(self, context: Context) -> list[JsonValue] | None:
-        """What it runs for, once each; None: it runs once, without an item.
+        """Return the items that the step fans out over, or None if it has no `foreach` and runs once.
 
         Raises:
-            ExpressionFailed: `foreach` has no value, or one that is no list.
+            ExpressionFailed: `foreach` cannot be evaluated or is not a list.
         """
         if self._foreach is None:
             return None
@@ -66,31 +69,31 @@ class PreparedStep:
         return value
 
     def heard(self, data: JsonValue) -> JsonValue:
-        """The event that the step waits for, as its expressions read it."""
+        """Return the value of the variable `event` for an awaited event that carries `data`."""
         wait_for = self.step.wait_for
         return {"name": "" if wait_for is None else wait_for.event, "data": data}
 
     def takes(self, context: Context) -> bool:
-        """Whether the event in `context` is one that the step waits for.
+        """Return whether the event in `context` passes the step's filter.
 
         Raises:
-            ExpressionFailed: the filter has no value, or one that is neither true nor false.
+            ExpressionFailed: the filter cannot be evaluated or is not a boolean.
         """
         return self._filter is None or _truth(self._filter, context, "a filter")
 
     def arguments(self, context: Context) -> dict[str, Any]:
-        """The arguments of its handler or model; for `http` those of the handler `api`.
+        """Return the arguments for the step's handler or model. For an `http` step, the handler is `api`.
 
-        `context` has input, steps and run; with foreach also item and index, with wait_for also event.
+        `context` holds `input`, `steps` and `run`, plus `item` and `index` with `foreach`, and `event` with `wait_for`.
 
         Raises:
-            ExpressionFailed: an expression in them has no value.
+            ExpressionFailed: an expression cannot be evaluated.
         """
         http = self.step.http
         if http is None:
-            found: dict[str, Any] = filled(self._args, context)  # type: ignore[assignment]  # a dict stays one
+            found: dict[str, Any] = filled(self._args, context)  # type: ignore[assignment]  # dict in, dict out
             return found
-        call: dict[str, Any] = filled(self._http, context)  # type: ignore[assignment]  # the same
+        call: dict[str, Any] = filled(self._http, context)  # type: ignore[assignment]  # dict in, dict out
         call["method"] = http.method
         call["allow_private"] = http.allow_private
         if self.step.timeout_s is not None:
@@ -99,23 +102,23 @@ class PreparedStep:
 
 
 class Output:
-    """What a run gives back; `reads` are the ids of the steps that it reads."""
+    """A workflow's compiled `output` template. `reads` holds the ids of the steps that it reads."""
 
     def __init__(self, value: Any, language: Expressions) -> None:
         self._value = prepared(value, language.compile)
         self.reads = reads(expressions_in(self._value))
 
     def value(self, context: Context) -> JsonValue:
-        """The value over input, steps and run.
+        """Evaluate the output in a context that holds `input`, `steps` and `run`.
 
         Raises:
-            ExpressionFailed: an expression in it has no value.
+            ExpressionFailed: an expression cannot be evaluated.
         """
         return filled(self._value, context)
 
 
 def reads(expressions: Any) -> frozenset[str]:
-    """The ids of the steps that expressions read."""
+    """Return the ids of the steps that the expressions read."""
     every = (reference.path for expression in expressions for reference in expression.references)
     return frozenset(path[1] for path in every if path[0] == "steps" and len(path) > 1)
 

@@ -1,4 +1,4 @@
-"""What a definition of the right shape must still obey: its names, its dependencies, its expressions."""
+"""Semantic checks on a definition that matches the schema: names, dependencies and expressions."""
 
 from collections.abc import Collection, Container
 from contextlib import suppress
@@ -24,12 +24,12 @@ _UNSURE: Final = frozenset({"unknown-dependency", "duplicate-id", "duplicate-key
 _WAYS: Final = frozenset({"id", "depends_on"})
 _FIELD: Final = 2
 _BARE: Final = {"when": "boolean", "foreach": "array", "filter": "boolean"}
-"""Fields that are expressions themselves, and the types of their values."""
+"""The fields that hold a bare expression, without ``${ }``, and the type that each must yield."""
 _TYPES: Final = {bool: "boolean", list: "array", dict: "object", str: "string", int: "integer", float: "number"}
 _WHERE: Final = {
-    "item": "'item' is there only in a step with foreach",
-    "index": "'index' is there only in a step with foreach",
-    "event": "'event' is there only in a step with wait_for",
+    "item": "'item' is available only in a step with foreach",
+    "index": "'index' is available only in a step with foreach",
+    "event": "'event' is available only in a step with wait_for",
 }
 _CYCLES_SHOWN: Final = 20
 _SHOWN: Final = 20
@@ -37,7 +37,7 @@ _FEW: Final = 8
 
 
 class Graph(NamedTuple):
-    """How the steps depend on each other, by number."""
+    """The dependency graph of the steps, by step number."""
 
     numbers: dict[str, int]
     parents: list[list[int]]
@@ -48,9 +48,9 @@ class Graph(NamedTuple):
 def check_rules(
     definition: Definition, findings: Findings, language: Expressions, handlers: Collection[str] | None = None
 ) -> Graph:
-    """The graph of the steps; all that is wrong is added to `findings`, which may know of faults already.
+    """Return the dependency graph, and add every problem to `findings`, which may already have entries.
 
-    `handlers` are those that there are, beside any MODULE:FUNCTION; None: whatever is named will be there.
+    `handlers` holds the registered handler names, or is None to accept any. MODULE:FUNCTION is always accepted.
     """
     check_declarations(definition.input, findings)
     index = _index(definition, findings)
@@ -71,7 +71,7 @@ def check_rules(
 
 
 def _unsure(finding: Finding) -> bool:
-    """Whether nobody knows any more what a step depends on."""
+    """Return whether the finding makes the dependency graph unreliable."""
     inside = len(finding.path) > _FIELD and finding.path[0] == "steps"
     return finding.kind in _UNSURE or (finding.kind == "type" and (not inside or finding.path[_FIELD] in _WAYS))
 
@@ -81,7 +81,7 @@ def _index(definition: Definition, findings: Findings) -> dict[str, int]:
     for number, step in enumerate(definition.steps):
         first = index.setdefault(step.id, number)
         if first != number:
-            message = f"the id {step.id!r} is that of step number {first + 1} already"
+            message = f"the id {step.id!r} is already used by step number {first + 1}"
             findings.append(Finding(("steps", number, "id"), "duplicate-id", message, step.id))
     return index
 
@@ -95,7 +95,7 @@ def _parents(definition: Definition, index: dict[str, int], findings: Findings) 
             if parent is not None:
                 mine.append(parent)
                 continue
-            message = f"step {step.id!r} depends on {name!r}, and no step has this id"
+            message = f"step {step.id!r} depends on {name!r}, but no step has this id"
             path: Path = ("steps", number, "depends_on", place)
             findings.append(Finding(path, "unknown-dependency", message, name, findings.meant(name, index)))
         parents.append(mine)
@@ -126,23 +126,23 @@ def _check_names(number: int, step: Step, handlers: Collection[str] | None, find
     if step.then or step.foreach:
         _check_way(number, step, findings)
     if step.wait_for is not None and "${" in step.wait_for.event:
-        message = f"the event of step {step.id!r} is a name, and not filled in; choose among events with filter"
+        message = f"the event of step {step.id!r} must be a literal name; use filter to select among events"
         findings.append(Finding(("steps", number, "wait_for", "event"), "type", message, "event"))
     if (handler is None or handler.isprintable()) and not (step.model or step.lane or step.concurrency_key):
         return
     for name in _NAMES:
         value = getattr(step, name)
         if value and not value.isprintable():
-            message = f"{name} of step {step.id!r} must have printable characters only"
+            message = f"{name} of step {step.id!r} must contain only printable characters"
             findings.append(Finding(("steps", number, name), "type", message, name))
         elif value and "${" in value:
-            message = f"{name} of step {step.id!r} is a name, and not filled in; write it without ${{ }}"
+            message = f"{name} of step {step.id!r} must be a literal name; write it without ${{ }}"
             findings.append(Finding(("steps", number, name), "type", message, name))
 
 
 def _check_way(number: int, step: Step, findings: Findings) -> None:
     if step.wait_for and not handler_of(step):
-        for field, why in (("foreach", "nothing to do for each element"), ("then", "no result to go on with")):
+        for field, why in (("foreach", "nothing to do for each element"), ("then", "no result to pass on")):
             if getattr(step, field):
                 message = f"step {step.id!r} only waits for an event, so there is {why}"
                 findings.append(Finding(("steps", number, field), "type", message, field, at_key=True))
@@ -155,7 +155,10 @@ def _check_way(number: int, step: Step, findings: Findings) -> None:
 
 
 class _Reading:
-    """Looks at every expression; `asked` are the steps that each step reads and that are not its parents."""
+    """Checks every expression in a definition.
+
+    `asked` maps each step to the steps that it reads without depending on them directly.
+    """
 
     def __init__(
         self, definition: Definition, index: dict[str, int], findings: Findings, language: Expressions
@@ -166,7 +169,7 @@ class _Reading:
         self._findings, self._language = findings, language
 
     def step(self, number: int, step: Step, parents: list[int]) -> None:
-        """All expressions of one step."""
+        """Check all expressions of one step."""
         here: Path = ("steps", number)
         known = parents if len(parents) <= _FEW else frozenset(parents)
         if step.when:
@@ -186,7 +189,7 @@ class _Reading:
             self._value((*here, "http"), _call(step.http), names, number, known)
 
     def output(self) -> None:
-        """What the run gives back, which may read every step."""
+        """Check the workflow's output, which may read any step."""
         if self._definition.output is not None:
             self._value(("output",), self._definition.output, BASE, -1, ())
 
@@ -202,7 +205,7 @@ class _Reading:
                     self._one(where, part, names, number, known)
 
     def _texts(self, path: Path, value: Any) -> list[tuple[Path, str]]:
-        """All texts of a value that have something to fill in, and where they are."""
+        """Return the path and content of every string in `value` that contains ``${``."""
         if isinstance(value, str):
             return [(path, value)] if "${" in value else []
         texts: list[tuple[Path, str]] = []
@@ -233,14 +236,14 @@ class _Reading:
             self._check_type(path, expression)
 
     def _check_type(self, path: Path, expression: Expression) -> None:
-        """The type is known of a declared input, and of what reads and calls nothing."""
+        """Check a bare expression's type where it is known: for a declared input, or a constant without calls."""
         field, source = str(path[-1]), expression.source.strip()
         found = self._definition.input.get(source.removeprefix("input."), {}).get("type")
         if not expression.references and "(" not in source:
             with suppress(ExpressionFailed):
                 found = _TYPES.get(type(expression.evaluate({})), "null")
         if found is not None and _BARE[field] not in found:
-            message = f"{field} needs a value of type {_BARE[field]}, and {_short(source)} is of type {found}"
+            message = f"{field} needs a value of type {_BARE[field]}, but {_short(source)} is of type {found}"
             self._findings.append(Finding(path, "type", message, field))
 
     def _wrong(self, path: Path, hole: Placeholder, error: InvalidExpression) -> None:
@@ -254,7 +257,7 @@ class _Reading:
     ) -> None:
         root, rest = found.path[0], found.path[1:]
         if root not in names:
-            reason = _WHERE.get(root, f"there is no {root!r} here; there are {', '.join(sorted(names))}")
+            reason = _WHERE.get(root, f"unknown variable {root!r}; available variables: {', '.join(sorted(names))}")
             self._tell(path, hole, found, reason, root, self._findings.meant(root, names))
         elif root == "input" and rest and rest[0] not in self._definition.input:
             declared = self._definition.input
@@ -263,7 +266,7 @@ class _Reading:
             reason = f"a run has no {rest[0]!r}; it has {', '.join(RUN_FIELDS)}"
             self._tell(path, hole, found, reason, rest[0], self._meant(rest[0], RUN_FIELDS))
         elif root == "event" and (not rest or rest[0] not in EVENT_FIELDS):
-            reason = f"an event has {' and '.join(EVENT_FIELDS)}; what it carries is in event.data"
+            reason = f"an event has {' and '.join(EVENT_FIELDS)}; its payload is in event.data"
             name, meant = (rest[0], f"data.{rest[0]}") if rest else (root, "event.data")
             self._tell(path, hole, found, reason, name, meant)
         elif root == "steps":
@@ -277,7 +280,7 @@ class _Reading:
         target = self._index.get(rest[0])
         if target is None:
             dashed = next((each for each in self._index if each.startswith(f"{rest[0]}-")), "")
-            hint = f'; an id with - in it is written steps["{dashed}"]' if dashed else ""
+            hint = f'; write an id that contains - as steps["{dashed}"]' if dashed else ""
             reason = f"no step has the id {rest[0]!r}{hint}"
             self._tell(path, hole, found, reason, rest[0], "" if dashed else self._meant(rest[0], self._index))
             return
@@ -299,13 +302,13 @@ class _Reading:
         self._findings.append(finding)
 
     def tell_missing_way(self, number: int, target: int) -> None:
-        """Say that a step reads another one that need not have ended."""
+        """Report that a step reads another step that it does not depend on, and that may not have finished."""
         path, hole, found = self._places[number, target]
         step, other = self._definition.steps[number].id, self._definition.steps[target].id
         reason = (
             "a step cannot read itself"
             if number == target
-            else f"step {step!r} does not depend on {other!r}, neither directly nor by others; add it to depends_on"
+            else f"step {step!r} does not depend on {other!r}, directly or indirectly; add it to depends_on"
         )
         self._tell(path, hole, found, reason, other)
 

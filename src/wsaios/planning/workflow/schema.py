@@ -35,34 +35,34 @@ _EXPRESSION: Final = "a CEL expression over input, steps.ID.result, steps.ID.sta
 _HTTP: Final = _object(
     ["url"],
     {
-        "url": _text("An http:// or https:// address; may hold ${ … }.", 4_000),
+        "url": _text("An http:// or https:// URL. May contain ${ … }.", 4_000),
         "method": {"enum": ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"]},
-        "json": {"description": "The body; may hold ${ … }."},
-        "params": {"type": ["object", "null"], "description": "Added to the query; may hold ${ … }."},
+        "json": {"description": "The request body. May contain ${ … }."},
+        "params": {"type": ["object", "null"], "description": "Query parameters. May contain ${ … }."},
         "allow_private": {
             "type": "boolean",
-            "description": "Let it reach addresses that are not public, where the scheduler allows it.",
+            "description": "Allow requests to non-public addresses, if the scheduler also allows them.",
         },
     },
-    "A call over HTTP; its result is {status, headers, json or text}.",
+    "An HTTP request. Its result is {status, headers, json or text}.",
 )
 _WAIT_FOR: Final = _object(
     ["event"],
     {
         "event": _text("The name of the event."),
-        "filter": _text(f"Only an event for which this holds: {_EXPRESSION}, event.name and event.data.", 4_000),
-        "timeout_s": _number("number", 0, _LONGEST_S, "The step fails when none came for so long."),
+        "filter": _text(f"Accept an event only if this is true: {_EXPRESSION}, event.name and event.data.", 4_000),
+        "timeout_s": _number("number", 0, _LONGEST_S, "Fail the step if no event arrives within this many seconds."),
     },
-    "The step waits for this event when its dependencies have ended; a human's approval is one.",
+    "An event, such as a human approval, that the step waits for after its dependencies have finished.",
 )
 _TRYING: Final[dict[str, Any]] = {
-    "max_attempts": _number("integer", 1, _MOST, "How many times it is tried (3)."),
-    "timeout_s": _number("number", 0.001, _LONGEST_S, "How long an attempt may take."),
-    "backoff_initial_s": _number("number", 0, _LONGEST_S, "The longest wait after the first failure (1)."),
-    "backoff_factor": _number("number", 1, 1000, "How much longer each time (2)."),
-    "backoff_max_s": _number("number", 0, _LONGEST_S, "The longest wait of all (300)."),
-    "delivery": {"enum": ["at_least_once", "at_most_once"], "description": "at_most_once: never repeated."},
-    "concurrency_limit": _number("integer", 1, _MOST, "How many run at a time with the same concurrency_key (1)."),
+    "max_attempts": _number("integer", 1, _MOST, "Maximum number of attempts (default: 3)."),
+    "timeout_s": _number("number", 0.001, _LONGEST_S, "Time limit for one attempt, in seconds."),
+    "backoff_initial_s": _number("number", 0, _LONGEST_S, "Maximum seconds before the first retry (default: 1)."),
+    "backoff_factor": _number("number", 1, 1000, "Factor by which the backoff grows with each retry (default: 2)."),
+    "backoff_max_s": _number("number", 0, _LONGEST_S, "Maximum seconds before any retry (default: 300)."),
+    "delivery": {"enum": ["at_least_once", "at_most_once"], "description": "With at_most_once, a task never repeats."},
+    "concurrency_limit": _number("integer", 1, _MOST, "Maximum running tasks per concurrency_key (default: 1)."),
 }
 
 
@@ -70,7 +70,7 @@ def _amounts(counted: str, description: str) -> dict[str, Any]:
     return {
         "type": "object",
         "propertyNames": {"pattern": f"^{UNIT}$", "not": {"const": counted}},
-        "additionalProperties": _number("number", 0, MOST_AMOUNT, "How much of it."),
+        "additionalProperties": _number("number", 0, MOST_AMOUNT, "The amount of this unit."),
         "description": description,
     }
 
@@ -78,37 +78,37 @@ def _amounts(counted: str, description: str) -> dict[str, Any]:
 _STEP: Final = _object(
     ["id"],
     {
-        "id": {"type": "string", "pattern": STEP_ID, "description": "Its name in this workflow."},
+        "id": {"type": "string", "pattern": STEP_ID, "description": "The step's unique name in this workflow."},
         "handler": _text("The name of a handler, or MODULE:FUNCTION."),
         "http": {"$ref": "#/$defs/http"},
         "model": _text("The name of a model."),
-        "args": {"type": "object", "description": "Arguments; texts may hold ${ … } with " + _EXPRESSION + "."},
+        "args": {"type": "object", "description": "Arguments. Strings may contain ${ … } with " + _EXPRESSION + "."},
         "depends_on": {
             "type": "array",
             "items": {"type": "string"},
             "uniqueItems": True,
-            "description": "The ids of steps that must have ended before.",
+            "description": "The ids of the steps that must finish first.",
         },
         "when": _text(f"The step is skipped unless this is true: {_EXPRESSION}.", 4_000),
-        "foreach": _text(f"A task for each element of this list: {_EXPRESSION}; args see item and index.", 4_000),
-        "max_parallel": _number("integer", 1, _MOST, "How many of them run at a time (no limit)."),
+        "foreach": _text(f"Run one task per element of this list: {_EXPRESSION}. args can read item and index.", 4_000),
+        "max_parallel": _number("integer", 1, _MOST, "Maximum foreach tasks running at once (default: no limit)."),
         "then": {
             "type": "array",
             "items": _text("The name of a handler, MODULE:FUNCTION or model/NAME."),
             "maxItems": MOST_STAGES - 1,
-            "description": "Handlers that each result goes through, as their only argument, as soon as it is there.",
+            "description": "Handlers that each result passes through as soon as it is ready, as their only argument.",
         },
         "wait_for": {"$ref": "#/$defs/wait_for"},
-        "on_failure": {"enum": ["fail", "continue"], "description": "What a failure means for the run (fail)."},
-        "lane": _text("Where it runs."),
-        "priority": _number("integer", -(1 << 31), 1 << 31, "Larger first (that of its handler)."),
-        "deadline_s": _number("number", 0, _LONGEST_S, "It should have ended so long after its run began."),
-        "concurrency_key": _text("Steps of the same key wait for each other."),
-        "resources": _amounts("tasks", "What each of its tasks holds of limits while it runs, such as gpu: 0.5."),
-        "costs": _amounts("requests", "What each of its tasks takes of rates, such as tokens: 500."),
+        "on_failure": {"enum": ["fail", "continue"], "description": "Effect of a failure on the run (default: fail)."},
+        "lane": _text("The lane that runs the step."),
+        "priority": _number("integer", -(1 << 31), 1 << 31, "Higher values run first (default: the handler's)."),
+        "deadline_s": _number("number", 0, _LONGEST_S, "The step's deadline, in seconds after the run starts."),
+        "concurrency_key": _text("Steps with the same key wait for each other."),
+        "resources": _amounts("tasks", "Resources that each task holds while it runs, such as gpu: 0.5."),
+        "costs": _amounts("requests", "Amounts that each task consumes from rate limits, such as tokens: 500."),
         **_TRYING,
     },
-    "One step: a handler, a call over HTTP, a model, or only an event that it waits for.",
+    "One step. It calls a handler, sends an HTTP request, calls a model, or only waits for an event.",
 ) | {
     "oneOf": [
         {"required": ["handler"]},
@@ -125,7 +125,7 @@ _DECLARATION: Final = _object(
     {
         "type": {"anyOf": [{"enum": _KINDS}, {"type": "array", "items": {"enum": _KINDS}, "minItems": 1}]},
         "description": {"type": "string"},
-        "default": {"description": "Its value where a run gives none; without it, each run must give one."},
+        "default": {"description": "The value used if a run omits this input. Without it, the input is required."},
         "enum": {"type": "array", "minItems": 1},
         "minimum": {"type": "number"},
         "maximum": {"type": "number"},
@@ -135,28 +135,28 @@ _DECLARATION: Final = _object(
         "maxItems": _COUNT,
         "items": {"$ref": "#/$defs/declaration"},
     },
-    "What a value must be, in words of JSON Schema.",
+    "Constraints on a value, as JSON Schema keywords.",
 )
 SCHEMA: Final[dict[str, Any]] = {
     "$schema": "https://json-schema.org/draft/2020-12/schema",
-    "title": "A workflow of WSAIOS",
+    "title": "WSAIOS workflow",
     **_object(
         ["name", "steps"],
         {
-            "name": {"type": "string", "pattern": NAME, "description": "Its name."},
-            "description": {"type": "string", "description": "What it is for."},
+            "name": {"type": "string", "pattern": NAME, "description": "The name of the workflow."},
+            "description": {"type": "string", "description": "What the workflow does."},
             "input": {
                 "type": "object",
                 "propertyNames": {"pattern": IDENTIFIER},
                 "additionalProperties": {"$ref": "#/$defs/declaration"},
-                "description": "What a run is given: a declaration for each name.",
+                "description": "The inputs of a run, with a declaration for each name.",
             },
             "steps": {"type": "array", "minItems": 1, "items": {"$ref": "#/$defs/step"}},
             "output": {
-                "description": "What a run gives back; texts may hold ${ … }. Without it, results of last steps."
+                "description": "A run's result. Strings may contain ${ … }. Default: the results of the final steps."
             },
         },
-        "Steps that depend on each other.",
+        "A set of steps and the dependencies between them.",
     ),
     "$defs": {"step": _STEP, "http": _HTTP, "wait_for": _WAIT_FOR, "declaration": _DECLARATION},
 }

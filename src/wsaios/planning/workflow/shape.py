@@ -1,4 +1,4 @@
-"""Whether a value has the shape of a definition, as the JSON Schema says it."""
+"""Validate a definition against the JSON Schema and turn the schema errors into readable findings."""
 
 from collections.abc import Mapping
 from itertools import islice
@@ -12,8 +12,8 @@ from wsaios.planning.workflow.finding import MAX_FINDINGS, Finding, Findings, Pa
 from wsaios.planning.workflow.schema import NAME, SCHEMA, STEP_ID
 
 _TYPES: Final = {
-    "string": "a text",
-    "integer": "a whole number",
+    "string": "a string",
+    "integer": "an integer",
     "number": "a number",
     "boolean": "true or false",
     "array": "a list",
@@ -25,12 +25,12 @@ _BOUNDS: Final = {
     "maximum": "must be at most {}",
 }
 _PATTERNS: Final = {
-    NAME: "must begin with a letter, digit or _ and have up to 100 letters, digits, -, _ and . only",
-    STEP_ID: "must begin with a letter or _ and have up to 100 letters, digits, - and _ only",
+    NAME: "must begin with a letter, digit or _ and consist of at most 100 letters, digits, -, _ and .",
+    STEP_ID: "must begin with a letter or _ and consist of at most 100 letters, digits, - and _",
 }
-_UNITS: Final = "units are called by letters, digits and _, such as gpu or tokens; {} are counted by themselves"
+_UNITS: Final = "unit names consist of letters, digits and _, such as gpu or tokens; {} are counted automatically"
 _CALLED: Final = {
-    "input": "names of inputs are letters, digits and _, not beginning with a digit",
+    "input": "input names consist of letters, digits and _, and must not begin with a digit",
     "resources": _UNITS.format("tasks"),
     "costs": _UNITS.format("requests"),
 }
@@ -44,7 +44,7 @@ _ELSEWHERE: Final = {
     "with": "args",
     "uses": "handler",
 }
-"""What other systems call a field, and what it is called here."""
+"""Field names from other workflow systems, mapped to their equivalents here."""
 _COUNTS: Final = {
     "minLength": ("least", "character"),
     "maxLength": ("most", "character"),
@@ -57,37 +57,37 @@ class Validator(Protocol):
     """A compiled schema."""
 
     def is_valid(self, instance: Any) -> bool:
-        """Whether a value fits."""
+        """Return whether the value matches the schema."""
 
     def iter_errors(self, instance: Any) -> Any:
-        """All that does not fit."""
+        """Yield every violation of the schema."""
 
 
 def check_shape(value: Any, findings: Findings) -> bool:
-    """Whether `value` fits the schema; where it does not, each reason goes to `findings`."""
+    """Return whether `value` matches the schema, and add each violation to `findings`."""
     schema = validator(SCHEMA)
     if schema.is_valid(value):
         return True
     if not isinstance(value, dict):
-        findings.append(Finding((), "type", f"a definition is a mapping, not {_named(value)}"))
+        findings.append(Finding((), "type", f"a definition must be a mapping, not {_named(value)}"))
         return False
     errors = iter(schema.iter_errors(value))
     for error in islice(errors, MAX_FINDINGS):
         findings.extend(_found(error, value, findings))
     if next(errors, None) is not None:
-        message = f"there are more fields that cannot be used; of these, {MAX_FINDINGS:,} are told at a time"
+        message = f"more fields are invalid; only the first {MAX_FINDINGS:,} are reported"
         findings.append(Finding((), "limit", message))
     return False
 
 
 def validator(schema: Mapping[str, Any]) -> Validator:
-    """A schema that values can be held against.
+    """Compile a JSON Schema.
 
     Raises:
-        MissingExtra: the library is not installed.
+        MissingExtra: jsonschema-rs is not installed.
     """
     try:
-        from jsonschema_rs import Draft202012Validator  # noqa: PLC0415  # only where a definition is checked
+        from jsonschema_rs import Draft202012Validator  # noqa: PLC0415  # an optional dependency
     except ImportError as error:
         raise MissingExtra("jsonschema-rs, which checks definitions,", "workflows") from error
     made: Validator = Draft202012Validator(dict(schema))
@@ -103,7 +103,7 @@ def _found(error: Any, whole: Any, findings: Findings) -> list[Finding]:
         known = _properties(error.schema_path)
         return [_unknown(path, name, known, findings) for name in told]
     if "dependentRequired" in error.schema_path:
-        return [Finding((*path, "max_parallel"), "type", "max_parallel goes with foreach", "max_parallel", at_key=True)]
+        return [Finding((*path, "max_parallel"), "type", "max_parallel requires foreach", "max_parallel", at_key=True)]
     if kind == "required":
         name = str(told)
         return [Finding(path, "missing-field", f"{_what(path, whole)} needs {name!r}", name)]
@@ -115,7 +115,7 @@ def _found(error: Any, whole: Any, findings: Findings) -> list[Finding]:
 
 
 def _unknown(path: Path, name: str, known: list[str], findings: Findings) -> Finding:
-    message = f"there is no field {name!r}"
+    message = f"unknown field {name!r}"
     meant = _ELSEWHERE.get(name, "")
     suggestion = meant if meant in known else findings.meant(name, known)
     return Finding((*path, name), "unknown-field", message, name, suggestion, at_key=True)
@@ -128,12 +128,12 @@ def _no_work(path: Path, step: Any, whole: Any) -> list[Finding]:
     what = _what(path, whole)
     if not given:
         return [Finding(path, "missing-field", f"{what} needs one of handler, http, model or wait_for")]
-    message = f"{what} has {' and '.join(given)}; it does one of them"
+    message = f"{what} has {' and '.join(given)}; keep only one of them"
     return [Finding((*path, given[1]), "type", message, given[1], at_key=True)]
 
 
 def _field(path: Path) -> str:
-    """What a path ends with: a name, or an element of a list."""
+    """Describe the last element of a path: a field name or a list position."""
     last = path[-1] if path else "definition"
     if isinstance(last, str):
         return repr(last)
@@ -157,7 +157,7 @@ def _said(kind: str, error: Any, value: Any) -> str:
         return f"must be one of {options}, not {_short(value)}"
     if kind == "pattern":
         return f"{_PATTERNS[error.kind.pattern]}, not {_short(value)}"
-    return "names an element twice" if kind == "uniqueItems" else str(error.message)
+    return "contains a duplicate element" if kind == "uniqueItems" else str(error.message)
 
 
 def _named(value: Any) -> str:
@@ -166,11 +166,11 @@ def _named(value: Any) -> str:
 
 def _short(value: Any) -> str:
     text = repr(value)
-    return text if len(text) <= 80 else f"{text[:79]}…"  # noqa: PLR2004  # as much as a line shows
+    return text if len(text) <= 80 else f"{text[:79]}…"  # noqa: PLR2004  # about one line
 
 
 def _what(path: Path, whole: Any) -> str:
-    """What stands at a path, in words."""
+    """Describe the element at `path` for use in a message."""
     if not path:
         return "a definition"
     if path[0] == "steps" and len(path) > 1:

@@ -1,7 +1,7 @@
-"""Texts with ``${ … }`` in them: an expression that is put in where it stands.
+"""String templates, in which each ``${ … }`` is replaced by the value of its expression.
 
-A text that is one expression and nothing else keeps its type; in any other text values are written as text, those that
-are no text as JSON. ``$${`` is ``${`` itself. Values are put in as they are and never looked through again.
+A string that consists of a single expression yields that value with its type. In any other string, non-string values
+are inserted as JSON. ``$${`` is a literal ``${``. Inserted values are never expanded again.
 """
 
 import re
@@ -15,37 +15,37 @@ from wsaios.kernel.errors import InvalidExpression
 from wsaios.kernel.expression import Expression
 
 _BEGIN: Final = re.compile(r"\$\$\{|\$\{")
-# What most of them are: names with dots between them, and nothing beside.
+# Fast path for the most common template: a single dotted name.
 _ALONE: Final = re.compile(r"\$\{ *([A-Za-z_][A-Za-z0-9_.]*) *\}", re.ASCII)
 _INSIDE: Final = re.compile(
     r"""[rR](?:"[^"\n]*"|'[^'\n]*')|(?P<q>\"{3}|'{3})(?:\\.|(?!(?P=q)).)*(?P=q)|"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[{}]""",
     re.DOTALL,
 )
 _LONGEST: Final = 5_000
-"""As far as a closing brace is looked for, in characters: no expression is that long."""
+"""The number of characters searched for a closing brace. No valid expression is this long."""
 
 _encode: Final = msgspec.json.Encoder().encode
 Compile = Callable[[str], Expression]
 
 
 class Placeholder(NamedTuple):
-    """An expression in a text, and where its own text begins there."""
+    """The source of an expression and its offset in the template string."""
 
     source: str
     position: int
 
 
 class Template(NamedTuple):
-    """A text with expressions in it; `whole`: it is one expression and nothing else."""
+    """A compiled template. `whole` is true if it consists of a single expression."""
 
     parts: tuple[str | Expression, ...]
     whole: bool
 
     def fill(self, context: Mapping[str, JsonValue]) -> JsonValue:
-        """The value over a context.
+        """Evaluate the template in `context`.
 
         Raises:
-            ExpressionFailed: one of the expressions has no value.
+            ExpressionFailed: an expression cannot be evaluated.
         """
         if self.whole:
             (expression,) = self.parts
@@ -54,10 +54,10 @@ class Template(NamedTuple):
 
 
 def holes(text: str) -> list[str | Placeholder]:
-    """The parts of a text.
+    """Split a string into literal parts and placeholders.
 
     Raises:
-        InvalidExpression: a ``${`` that no ``}`` closes.
+        InvalidExpression: a ``${`` has no closing ``}``.
     """
     alone = _ALONE.fullmatch(text)
     if alone is not None:
@@ -94,10 +94,10 @@ def _end(text: str, start: int) -> int:
 
 
 def template(text: str, compiled: Compile) -> Template | str:
-    """The template that a text says, or the text that it is.
+    """Compile a string into a `Template`, or return a plain string if it has no expressions.
 
     Raises:
-        InvalidExpression: an expression in it is none.
+        InvalidExpression: an expression is invalid.
     """
     if "${" not in text:
         return text
@@ -108,10 +108,10 @@ def template(text: str, compiled: Compile) -> Template | str:
 
 
 def prepared(value: Any, compiled: Compile) -> Any:
-    """A value of JSON with every text in it that is a template as one; keys are no templates.
+    """Return a copy of a JSON value with its template strings compiled. Keys are never templates.
 
     Raises:
-        InvalidExpression: an expression in it is none.
+        InvalidExpression: an expression is invalid.
     """
     if isinstance(value, str):
         return template(value, compiled)
@@ -123,10 +123,12 @@ def prepared(value: Any, compiled: Compile) -> Any:
 
 
 def filled(value: Any, context: Mapping[str, JsonValue]) -> JsonValue:
-    """A prepared value over a context, independent of it where it holds no value of the context itself.
+    """Evaluate the templates of a prepared value in `context`.
+
+    The result is a new structure, but values taken from `context` are not copied.
 
     Raises:
-        ExpressionFailed: one of its expressions has no value.
+        ExpressionFailed: an expression cannot be evaluated.
     """
     if isinstance(value, Template):
         return value.fill(context)
@@ -139,7 +141,7 @@ def filled(value: Any, context: Mapping[str, JsonValue]) -> JsonValue:
 
 
 def expressions_in(value: Any) -> Iterator[Expression]:
-    """All expressions of a prepared value."""
+    """Yield every expression in a prepared value."""
     if isinstance(value, Template):
         yield from (part for part in value.parts if not isinstance(part, str))
     elif isinstance(value, dict | list):
@@ -148,5 +150,5 @@ def expressions_in(value: Any) -> Iterator[Expression]:
 
 
 def written(value: JsonValue) -> str:
-    """A value as it stands in a text."""
+    """Return a value as it is inserted into a string: unchanged if it is a string, otherwise as JSON."""
     return value if isinstance(value, str) else _encode(value).decode()

@@ -1,17 +1,17 @@
-"""What is left of a definition whose shape is wrong, so that the rest of it can be checked as well."""
+"""Remove the invalid parts of a definition that fails the schema, so that the rest can still be checked."""
 
 from collections.abc import Iterable
 from typing import Any, Final
 
 from wsaios.planning.workflow.finding import Finding
 
-# In place of what cannot be used: whatever refers to it must not be found wrong for that.
+# Substitutes for invalid fields, so that expressions that rely on them are not reported too.
 _STAND_INS: Final[dict[str, Any]] = {"foreach": "[]", "wait_for": {"event": "unknown"}}
 _STEP: Final = 2
 
 
 def usable(value: Any, findings: Iterable[Finding]) -> Any:
-    """A copy of `value` without the fields that were found to be wrong; None where nothing can be kept."""
+    """Return a copy of `value` without the fields named in `findings`, or None if nothing can be kept."""
     if not isinstance(value, dict) or not isinstance(value.get("steps"), list):
         return None
     left = {**value, "steps": [dict(step) if isinstance(step, dict) else {} for step in value["steps"]]}

@@ -1,4 +1,4 @@
-"""Definitions in JSON: the value, and where each part of it stands."""
+"""Parse workflow definitions in JSON and locate their elements in the text."""
 
 import json
 import math
@@ -13,12 +13,12 @@ from wsaios.planning.json_errors import fault_of
 from wsaios.planning.workflow.finding import Finding, Findings, Path, TextSpan
 
 _TOKEN: Final = re.compile(r'[ \t\r\n]*(?:("(?:[^"\\]|\\.)*")|([{}\[\],:])|([^ \t\r\n{}\[\],:"]+))')
-# What stands where a stricter reader refuses without a place.
+# Likely causes of errors that come without a position: surrogate escapes and huge numbers.
 _SUSPICIOUS: Final = re.compile(r"\\u[dD][89a-fA-F]|[eE]\+?\d{3}|\d{300}")
 
 
 def read_json(text: str, findings: Findings) -> Any:
-    """The value of a text; what is wrong with it goes to `findings`."""
+    """Parse JSON and add any problems to `findings`. Return None if the text cannot be parsed."""
     repeated = False
 
     def noticing(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -29,7 +29,7 @@ def read_json(text: str, findings: Findings) -> Any:
 
     try:
         value = json.loads(text, object_pairs_hook=noticing, parse_constant=_refuse, parse_float=_finite)
-        # Halves of characters, which the standard library takes.
+        # The standard library accepts unpaired surrogates; msgspec rejects them.
         if "\\u" in text:
             msgspec.json.decode(text)
     except (ValueError, RecursionError, msgspec.DecodeError) as refusal:
@@ -37,7 +37,7 @@ def read_json(text: str, findings: Findings) -> Any:
         reason = fault.reason if fault else str(refusal)
         kind: FlawKind = "limit" if isinstance(refusal, RecursionError) else "syntax"
         position = fault.position if fault and fault.position is not None else _elsewhere(text, reason)
-        findings.append(Finding((), kind, f"this is not JSON: {reason}", offset=position))
+        findings.append(Finding((), kind, f"invalid JSON: {reason}", offset=position))
         return None
     if repeated:
         locate_json(text, (), findings)
@@ -47,7 +47,7 @@ def read_json(text: str, findings: Findings) -> Any:
 def locate_json(
     text: str, wanted: Container[Path], findings: Findings | None = None
 ) -> dict[Path, tuple[TextSpan, TextSpan]]:
-    """Where the wanted parts of a JSON text stand: their keys and their values; repeated keys go to `findings`."""
+    """Return the spans of the key and the value at each wanted path, and add duplicate keys to `findings`."""
     spans: dict[Path, tuple[TextSpan, TextSpan]] = {}
     frames: list[_Frame] = []
     here: Path = ()
@@ -73,16 +73,14 @@ def locate_json(
             name = str(json.loads(string))
             here, key = (*frame.path, name), span
             if frame.repeats(name) and findings is not None:
-                findings.append(
-                    Finding((), "duplicate-key", f"the key {name!r} is there already", name, offset=span[0])
-                )
+                findings.append(Finding((), "duplicate-key", f"duplicate key {name!r}", name, offset=span[0]))
         elif here in wanted:
             spans[here] = (key, span)
     return spans
 
 
 class _Frame:
-    """An object or array that has begun."""
+    """An object or array that has been opened but not yet closed."""
 
     def __init__(self, path: Path, key: TextSpan, value: TextSpan, *, is_object: bool) -> None:
         self.path, self.key, self.value, self.is_object = path, key, value, is_object
@@ -102,7 +100,7 @@ class _Frame:
 
 
 def _refuse(name: str) -> object:
-    raise ValueError(f"{name} is not a JSON number; write null or leave the field out")
+    raise ValueError(f"{name} is not a JSON number; use null or omit the field")
 
 
 def _finite(text: str) -> float:
@@ -113,7 +111,7 @@ def _finite(text: str) -> float:
 
 
 def _elsewhere(text: str, reason: str) -> int:
-    """Where that stands which only a stricter reader refused."""
+    """Estimate the offset of an error that the decoder reported without a position."""
     name = reason.partition(" ")[0]
     if name not in {"NaN", "Infinity", "-Infinity"}:
         suspicious = _SUSPICIOUS.search(text)

@@ -1,4 +1,4 @@
-"""The graph of a workflow as a drawing in Mermaid."""
+"""Render a workflow's graph as a Mermaid flowchart."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -11,10 +11,10 @@ _ESCAPED: Final = {ord(char): f"#{ord(char)};" for char in '"#<>&`[]{}()|\\;'}
 
 
 def mermaid(plan: WorkflowPlan, most: int = MOST_STEPS) -> Iterator[str]:
-    """The lines of a flowchart, with the first `most` steps of the order; what is left out is said in it.
+    """Yield the lines of a flowchart of the first `most` steps in topological order. One node counts the rest.
 
-    A step that may be skipped has a dashed frame, one that fans out is drawn as several, one that waits for an event
-    as a hexagon.
+    A conditional step has a dashed border, a fan-out step has a double border, and a step that waits for an event is a
+    hexagon.
     """
     shown = plan.order[:most]
     kept = set(shown)

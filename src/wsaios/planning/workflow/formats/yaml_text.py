@@ -1,7 +1,7 @@
-"""Definitions in YAML: the part of it that JSON can carry, with bounds on what a small text may become.
+"""Parse workflow definitions in the JSON-compatible subset of YAML, with limits on alias expansion.
 
-Values are those of YAML 1.2's core schema: ``yes``, ``on`` and dates are texts. Texts are read as events of libyaml, so
-that nothing is built that a definition must not have.
+Values follow the YAML 1.2 core schema, so ``yes``, ``on`` and dates are strings. The reader consumes libyaml's event
+stream, so it never constructs an object that a definition must not contain.
 """
 
 import math
@@ -16,7 +16,7 @@ MAX_BYTES: Final = 16 << 20
 MAX_VALUES: Final = 2_000_000
 MAX_DEPTH: Final = 100
 _CHARS: Final = 32
-"""So many characters count as one more value."""
+"""Each run of this many characters counts as one more value towards `MAX_VALUES`."""
 _INTEGER: Final = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
 _FLOAT: Final = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
 _NO_NUMBER: Final = re.compile(r"[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN)")
@@ -31,7 +31,7 @@ _MOST_DIGITS: Final = 4_300
 
 
 class _Refused(Exception):
-    """Never leaves this file."""
+    """Aborts parsing with a finding. It never propagates out of this module."""
 
     def __init__(self, finding: Finding) -> None:
         super().__init__(finding.message)
@@ -39,9 +39,9 @@ class _Refused(Exception):
 
 
 def read_yaml(text: str, findings: Findings) -> Any:
-    """The value of a text; what is wrong with it goes to `findings`."""
+    """Parse YAML and add any problems to `findings`. Return None if the text cannot be parsed."""
     if len(text) > MAX_BYTES:
-        reason = f"it has {len(text):,} characters; {MAX_BYTES:,} are the most in YAML, JSON may have more"
+        reason = f"the definition has {len(text):,} characters; the limit for YAML is {MAX_BYTES:,}, so use JSON"
         findings.append(Finding((), "limit", reason))
         return None
     reader = _Reader(text, findings)
@@ -57,13 +57,13 @@ def read_yaml(text: str, findings: Findings) -> Any:
 def _syntax(error: Exception) -> Finding:
     mark = getattr(error, "problem_mark", None) or getattr(error, "context_mark", None)
     parts = [getattr(error, "context", None), getattr(error, "problem", None) or getattr(error, "reason", None)]
-    reason = ", ".join(str(part) for part in parts if part) or "it cannot be read"
+    reason = ", ".join(str(part) for part in parts if part) or "the text cannot be parsed"
     place = mark.index if mark is not None else getattr(error, "position", 0)
-    return Finding((), "syntax", f"this is not YAML: {reason}", offset=place)
+    return Finding((), "syntax", f"invalid YAML: {reason}", offset=place)
 
 
 class _Open:
-    """A mapping or list that has begun; `key` is the one whose value comes next."""
+    """A mapping or list that has been opened but not yet closed. `key` is the key whose value comes next."""
 
     def __init__(self, into: Any, anchor: str | None, before: int) -> None:
         self.into, self.anchor, self.before = into, anchor, before
@@ -72,7 +72,7 @@ class _Open:
 
 
 class _Reader:
-    """Builds values from events; an alias is the very value of its anchor, counted as often as it stands there."""
+    """Builds values from parser events. An alias shares its anchor's object, but each use counts towards the limit."""
 
     def __init__(self, text: str, findings: Findings) -> None:
         yaml = _yaml()
@@ -95,17 +95,17 @@ class _Reader:
         return self._value
 
     def _nothing(self, event: Any) -> None:
-        """Begins and ends of streams."""
+        """Ignore an event that carries no content, such as the start or end of the stream."""
 
     def document(self, event: Any) -> None:
         self._documents += 1
         if self._documents > 1:
-            self._refuse(event, "syntax", "a second document begins here; a file has one definition")
+            self._refuse(event, "syntax", "a second document begins here; a file must contain only one definition")
 
     def scalar(self, event: Any) -> None:
         frame = self._open[-1] if self._open else None
         if event.tag not in _TEXT_TAGS:
-            self._refuse(event, "syntax", f"the tag {event.tag!r} is not taken", event.tag)
+            self._refuse(event, "syntax", f"the tag {event.tag!r} is not supported", event.tag)
         text = event.value
         value = self._resolved(text, event) if event.implicit[0] and event.tag is None else text
         if frame is not None and frame.is_mapping and frame.key is None:
@@ -130,10 +130,10 @@ class _Reader:
     def alias(self, event: Any) -> None:
         frame = self._open[-1] if self._open else None
         if frame is not None and frame.is_mapping and frame.key is None:
-            self._refuse(event, "type", "a key must be a text, not an alias", event.anchor)
+            self._refuse(event, "type", "a key must be a string, not an alias", event.anchor)
         known = self._anchors.get(event.anchor)
         if known is None:
-            what = "contains itself" if event.anchor in self._anchors else "is not there"
+            what = "contains itself" if event.anchor in self._anchors else "is not defined"
             self._refuse(event, "syntax", f"the anchor {event.anchor!r} {what}", event.anchor)
             return
         value, size = known
@@ -144,9 +144,9 @@ class _Reader:
     def _begin(self, event: Any, into: Any) -> None:
         frame = self._open[-1] if self._open else None
         if event.tag not in {None, "!"}:
-            self._refuse(event, "syntax", f"the tag {event.tag!r} is not taken", event.tag)
+            self._refuse(event, "syntax", f"the tag {event.tag!r} is not supported", event.tag)
         if frame is not None and frame.is_mapping and frame.key is None:
-            self._refuse(event, "type", "a key must be a text, not a list or a mapping")
+            self._refuse(event, "type", "a key must be a string, not a list or a mapping")
         if len(self._open) >= MAX_DEPTH:
             self._refuse(event, "limit", f"nested more than {MAX_DEPTH} levels deep")
         if event.anchor:
@@ -156,11 +156,11 @@ class _Reader:
     def _key(self, frame: _Open, value: Any, event: Any) -> None:
         place = event.start_mark.index
         if not isinstance(value, str):
-            message = f"a key must be a text, and {event.value!r} is none; put it in quotes"
+            message = f"a key must be a string, but {event.value!r} is not; put it in quotes"
             self._findings.append(Finding((), "type", message, str(event.value), offset=place))
             value = str(event.value)
         if value in frame.into:
-            message = f"the key {value!r} is there already"
+            message = f"duplicate key {value!r}"
             self._findings.append(Finding((), "duplicate-key", message, value, offset=place))
         if event.anchor:
             self._anchors[event.anchor] = (value, 1 + len(value) // _CHARS)
@@ -170,7 +170,7 @@ class _Reader:
     def _put(self, value: Any, anchor: str | None, size: int, event: Any = None) -> None:
         self._count += size
         if self._count > MAX_VALUES:
-            message = f"with its aliases it has more than {MAX_VALUES:,} values, {_CHARS} characters counting as one"
+            message = f"more than {MAX_VALUES:,} values with aliases expanded ({_CHARS} characters count as one value)"
             raise _Refused(Finding((), "limit", message, offset=event.start_mark.index if event else 0))
         if anchor:
             self._anchors[anchor] = (value, size)
@@ -191,14 +191,14 @@ class _Reader:
             return text
         if _INTEGER.fullmatch(text):
             if len(text) > _MOST_DIGITS:
-                self._refuse(event, "limit", f"a number of {len(text):,} digits")
+                self._refuse(event, "limit", f"a number with {len(text):,} digits is too long")
             return int(text, 0) if text[:2] in {"0o", "0x"} else int(text)
         if _NO_NUMBER.fullmatch(text) or (_FLOAT.fullmatch(text) and math.isinf(float(text))):
-            self._refuse(event, "type", f"{text[:80]} is not a number that JSON can carry", text[:80])
+            self._refuse(event, "type", f"{text[:80]} cannot be represented as a JSON number", text[:80])
         return float(text) if _FLOAT.fullmatch(text) else text
 
     def _depth(self, value: Any) -> int:
-        """How deep a value is; it was read before, so it is within the bound."""
+        """Return the nesting depth of a value that was already parsed, and so is within the limit."""
         depth, level = 0, [value]
         while level := [each for each in level if isinstance(each, dict | list)]:
             depth += 1
@@ -225,7 +225,7 @@ _HANDLED: Final = {
 
 
 def locate_yaml(text: str, wanted: Container[Path]) -> dict[Path, tuple[TextSpan, TextSpan]]:
-    """Where the wanted parts of a YAML text, which can be read, stand: their keys and their values."""
+    """Return the spans of the key and the value at each wanted path. `text` must be valid YAML."""
     spans: dict[Path, tuple[TextSpan, TextSpan]] = {}
     frames: list[list[Any]] = []
     here: Path = ()
@@ -258,7 +258,7 @@ def locate_yaml(text: str, wanted: Container[Path]) -> dict[Path, tuple[TextSpan
 
 def _yaml() -> Any:
     try:
-        import yaml  # noqa: PLC0415  # it takes a while to import
+        import yaml  # noqa: PLC0415  # slow to import
     except ImportError as error:
         raise MissingExtra("PyYAML, which reads definitions,", "workflows") from error
     if not hasattr(yaml, "CSafeLoader"):
