@@ -14,10 +14,10 @@ from wsaios.kernel.views import moment
 from wsaios.ports.events import Closed
 
 Ended = Closed | Batch | Run
-MOST_RESULT_BYTES: Final = 16 << 10
+MAX_RESULT_BYTES: Final = 16 << 10
 """Larger results are omitted from the callback."""
 HOW_TO_SIGN: Final = """make one with  echo "whsec_$(openssl rand -base64 32)"  and set it as WSAIOS_CALLBACK_SECRET"""
-_MOST_CHARS: Final = 2000
+_MAX_URL_CHARS: Final = 2000
 _KEY_CHARS: Final = 200
 _encode: Final = msgspec.json.Encoder().encode
 
@@ -28,8 +28,8 @@ def address(field: str, value: object) -> str:
     Raises:
         InvalidInput: the URL is invalid. The message omits it because it may contain secrets.
     """
-    if not isinstance(value, str) or not _host(value) or len(value) > _MOST_CHARS:
-        reason = f"must be an http:// or https:// URL with a host, of at most {_MOST_CHARS:,} plain ASCII characters"
+    if not isinstance(value, str) or not _host(value) or len(value) > _MAX_URL_CHARS:
+        reason = f"must be an http:// or https:// URL with a host, of at most {_MAX_URL_CHARS:,} plain ASCII characters"
         raise InvalidInput(field, reason)
     return value
 
@@ -75,25 +75,25 @@ def call_back(ended: Ended, tenant: str, now_us: int) -> NewTask:
 def _task(closed: Closed) -> dict[str, Any]:
     outcome = closed.outcome
     about = {"id": encode(outcome.id), "state": State(outcome.state).word, "handler": closed.handler}
-    return about | _how(outcome.failure, closed.result)
+    return about | _outcome_fields(outcome.failure, closed.result)
 
 
 def _run(run: Run) -> dict[str, Any]:
     about = {"id": encode(run.id, "run"), "state": RunState(run.state).word, "workflow": run.name}
-    return about | _how(run.failure, (run.output or "").encode())
+    return about | _outcome_fields(run.failure, (run.output or "").encode())
 
 
 def _batch(batch: Batch) -> dict[str, Any]:
     counts = {State(number).word: count for number, count in sorted(batch.ended.items()) if count}
-    whole = counts.get(State.SUCCEEDED.word, 0) == batch.rows
-    about = {"id": encode(batch.id, "batch"), "state": (State.SUCCEEDED if whole else State.FAILED).word}
+    all_succeeded = counts.get(State.SUCCEEDED.word, 0) == batch.rows
+    about = {"id": encode(batch.id, "batch"), "state": (State.SUCCEEDED if all_succeeded else State.FAILED).word}
     return {**about, "handler": batch.handler, "name": batch.meta.get("name"), "rows": batch.rows, "ended": counts}
 
 
-def _how(failure: Failure | None, result: bytes) -> dict[str, Any]:
+def _outcome_fields(failure: Failure | None, result: bytes) -> dict[str, Any]:
     """Return the failure and result fields of the message. The traceback is private and never sent."""
     why = None if failure is None else {"kind": failure.kind, "message": failure.message}
-    return {"failure": why, "result": msgspec.Raw(result)} if 0 < len(result) <= MOST_RESULT_BYTES else {"failure": why}
+    return {"failure": why, "result": msgspec.Raw(result)} if 0 < len(result) <= MAX_RESULT_BYTES else {"failure": why}
 
 
 def _host(url: str) -> str:

@@ -58,7 +58,7 @@ CALLS: Final = (
 CALL_DEFAULTS: Final = ("priority", "delay_s", "concurrency_key")
 MOST_STAGES: Final = 20
 _UNIT: Final = re.compile(UNIT)
-_MOST_DEPENDENCIES: Final = 10_000
+_MAX_DEPENDENCIES: Final = 10_000
 
 
 _SORTED: Final = msgspec.json.Encoder(order="sorted")
@@ -140,10 +140,11 @@ class TaskBuilder:
                 continue
             if key in TRIES or key in ASKS:
                 tries[key] = value
-            elif key in _SET:
-                _SET[key](new, value, now_us)
+            elif key in _SETTERS:
+                _SETTERS[key](new, value, now_us)
             else:
-                raise InvalidInput(key, f"unknown option; valid options: {', '.join(sorted((*CALLS, *TRIES, *ASKS)))}")
+                known = ", ".join(sorted((*CALLS, *TRIES, *ASKS)))
+                raise InvalidInput(key, f"unknown option; valid options: {known}")
         if "delay_s" in options and "run_at" in options and None not in (options["delay_s"], options["run_at"]):
             raise InvalidInput("delay_s", "give either delay_s or run_at, not both")
         if tries:
@@ -151,10 +152,10 @@ class TaskBuilder:
         if new.idempotency_key:
             # Sort the keys so that argument order does not affect the digest.
             sorted_payload = _SORTED.encode(msgspec.json.decode(new.payload))
-            way = "\0".join((new.handler, *(stage.handler for stage in new.then)))
+            path = "\0".join((new.handler, *(stage.handler for stage in new.then)))
             if new.callback:
-                way += f"\0\0{new.callback}"
-            new.digest = blake2b(way.encode() + b"\0" + sorted_payload, digest_size=16).hexdigest()
+                path += f"\0\0{new.callback}"
+            new.digest = blake2b(path.encode() + b"\0" + sorted_payload, digest_size=16).hexdigest()
             new.idempotency_window_us = self._window_us
 
 
@@ -168,13 +169,13 @@ def with_defaults(options: Mapping[str, Any], spec: HandlerSpec | None) -> Mappi
     return found
 
 
-def choose(new: NewTask, option: str, value: object, now_us: int) -> None:
+def set_option(new: NewTask, option: str, value: object, now_us: int) -> None:
     """Validate one of the options in `CALLS` and set it on `new`.
 
     Raises:
         InvalidInput: the value is invalid.
     """
-    _SET[option](new, value, now_us)
+    _SETTERS[option](new, value, now_us)
 
 
 def retries(given: Mapping[str, Any]) -> Options:
@@ -292,11 +293,11 @@ def stages_of(handler: str, given: object, field: str = "then") -> tuple[Stage, 
     """
     if isinstance(given, str | Mapping) or not isinstance(given, Iterable):
         given = [given]
-    found = tuple(_stage(f"{field}[{place}]", each) for place, each in enumerate(given))
+    found = tuple(_stage(f"{field}[{position}]", each) for position, each in enumerate(given))
     names = [handler, *(stage.handler for stage in found)]
     if len(names) > MOST_STAGES:
         raise InvalidInput(field, f"a result can pass through at most {MOST_STAGES} handlers, not {len(names)}")
-    twice = next((each for place, each in enumerate(names) if each in names[:place]), None)
+    twice = next((each for position, each in enumerate(names) if each in names[:position]), None)
     if twice is not None:
         raise InvalidInput(field, f"{twice} appears twice; register the function under a second name to use it again")
     return found
@@ -393,8 +394,8 @@ def _set_depends_on(new: NewTask, value: object, _: int) -> None:
             numbers.append(decode(str(getattr(parent, "id", parent))))
         except ValueError as error:
             raise InvalidInput("depends_on", str(error)) from error
-    if len(numbers) > _MOST_DEPENDENCIES:
-        raise InvalidInput("depends_on", f"must list at most {_MOST_DEPENDENCIES} tasks, not {len(numbers)}")
+    if len(numbers) > _MAX_DEPENDENCIES:
+        raise InvalidInput("depends_on", f"must list at most {_MAX_DEPENDENCIES} tasks, not {len(numbers)}")
     new.depends_on = tuple(numbers)
 
 
@@ -407,7 +408,7 @@ def _check_delivery(field: str, value: object) -> None:
         raise InvalidInput(field, f"must be one of {', '.join(get_args(Delivery))}, not {value!r:.80}")
 
 
-_SET: Final[dict[str, Callable[[NewTask, object, int], None]]] = {
+_SETTERS: Final[dict[str, Callable[[NewTask, object, int], None]]] = {
     "priority": _set_priority,
     "delay_s": _set_delay,
     "run_at": _set_run_at,

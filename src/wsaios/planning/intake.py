@@ -12,10 +12,10 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.intake import IntakeTask
 from wsaios.kernel.signature import check_names
 from wsaios.kernel.task import HandlerSpec, NewTask
-from wsaios.planning.calls import CALL_DEFAULTS, TaskBuilder, choose, name
+from wsaios.planning.calls import CALL_DEFAULTS, TaskBuilder, name, set_option
 
-_CHOSEN: Final = (*CALL_DEFAULTS, "run_at")
-_ROW_FINAL: Final = ("idempotency_key", "depends_on")
+_TRACKED_OPTIONS: Final = (*CALL_DEFAULTS, "run_at")
+_SINGLE_TASK_OPTIONS: Final = ("idempotency_key", "depends_on")
 _NAMES: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
@@ -30,12 +30,12 @@ def leave(calls: TaskBuilder, handler: str, arguments: bytes, options: Mapping[s
     new = NewTask(name("handler", handler), arguments)
     # Keep delays relative: they are measured on the server's clock, which may differ from this one.
     calls.choose(new, options, 0)
-    return IntakeTask(new, tuple(option for option in _CHOSEN if options.get(option) is not None))
+    return IntakeTask(new, tuple(option for option in _TRACKED_OPTIONS if options.get(option) is not None))
 
 
 def leave_built(new: NewTask) -> IntakeTask:
     """Build the intake record for a task that already has its handler's defaults, so they are not applied again."""
-    return IntakeTask(new, tuple(option for option in _CHOSEN if option != "delay_s"))
+    return IntakeTask(new, tuple(option for option in _TRACKED_OPTIONS if option != "delay_s"))
 
 
 def leave_rows(calls: TaskBuilder, handler: str, options: Mapping[str, Any]) -> IntakeTask:
@@ -44,13 +44,13 @@ def leave_rows(calls: TaskBuilder, handler: str, options: Mapping[str, Any]) -> 
     Raises:
         InvalidInput: the handler name or an option is invalid, or an option applies only to single tasks.
     """
-    for option in _ROW_FINAL:
+    for option in _SINGLE_TASK_OPTIONS:
         if options.get(option):
             raise InvalidInput(option, f"a batch does not support {option}; use it on single tasks")
     return leave(calls, handler, b"{}", options)
 
 
-def arrive(left: IntakeTask, spec: HandlerSpec | None, max_payload_bytes: int, at_us: int) -> NewTask:
+def arrive(record: IntakeTask, spec: HandlerSpec | None, max_payload_bytes: int, at_us: int) -> NewTask:
     """Return the task of an intake record, with the handler's defaults for options that the caller did not set.
 
     `at_us` is the time at which the record was enqueued.
@@ -58,16 +58,16 @@ def arrive(left: IntakeTask, spec: HandlerSpec | None, max_payload_bytes: int, a
     Raises:
         InvalidInput: the arguments do not match the handler, or exceed `max_payload_bytes`.
     """
-    new = left.task
-    new.due_us = left.due_us(at_us)
+    new = record.task
+    new.due_us = record.due_us(at_us)
     if len(new.payload) > max_payload_bytes:
         reason = f"{len(new.payload)} bytes as JSON; this scheduler accepts at most {max_payload_bytes}"
         raise InvalidInput("arguments", reason)
     if spec is None:
         return new
     for option, value in spec.calls.items():
-        if option not in left.given and not (option == "delay_s" and "run_at" in left.given):
-            choose(new, option, value, at_us)
+        if option not in record.given and not (option == "delay_s" and "run_at" in record.given):
+            set_option(new, option, value, at_us)
     if spec.required or spec.accepts is not None:
         check_names(_NAMES.decode(new.payload), spec)
     return new

@@ -6,10 +6,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-REFUSALS: Final = (msgspec.DecodeError, ValueError, RecursionError)
+DECODE_ERRORS: Final = (msgspec.DecodeError, ValueError, RecursionError)
 """The exceptions that decoding raises for invalid JSON."""
 
-_REFUSAL: Final = re.compile(r"(?:JSON is malformed: )?(.*?)(?: \(byte (\d+)\))?(?: - at `.*)?", re.DOTALL)
+_ERROR_MESSAGE: Final = re.compile(r"(?:JSON is malformed: )?(.*?)(?: \(byte (\d+)\))?(?: - at `.*)?", re.DOTALL)
 
 
 class JsonFault(NamedTuple):
@@ -19,11 +19,11 @@ class JsonFault(NamedTuple):
     position: int | None
 
 
-def fault_of(text: str, refusal: Exception | None = None) -> JsonFault | None:
+def fault_of(text: str, decode_error: Exception | None = None) -> JsonFault | None:
     """Return the first error in `text`, or None if there is none.
 
-    `refusal` is the exception that a faster, stricter decoder raised. The standard library's decoder gives better
-    messages, so `refusal` is used only for invalid JSON that the standard library accepts.
+    `decode_error` is the exception that a faster, stricter decoder raised. The standard library's decoder gives better
+    messages, so `decode_error` is used only for invalid JSON that the standard library accepts.
     """
     try:
         json.loads(text, parse_constant=_refuse_constant)
@@ -33,13 +33,13 @@ def fault_of(text: str, refusal: Exception | None = None) -> JsonFault | None:
     except RecursionError:
         return JsonFault("nested too deeply", None)
     except ValueError as error:
-        return JsonFault(str(error), _position(text, refusal))
-    if refusal is None:
+        return JsonFault(str(error), _position(text, decode_error))
+    if decode_error is None:
         return None
-    return JsonFault(_reason(refusal), _position(text, refusal))
+    return JsonFault(_reason(decode_error), _position(text, decode_error))
 
 
-def name_of(value: object) -> str:
+def json_type_name(value: object) -> str:
     """Return the value's JSON type for use in a message, such as "a number" or "null"."""
     if value is None or isinstance(value, bool):
         return {None: "null", True: "true", False: "false"}[value]
@@ -54,16 +54,16 @@ def _refuse_constant(name: str) -> object:
     raise ValueError(f"{name} is not a JSON number; use null or omit the field")
 
 
-def _reason(refusal: Exception) -> str:
-    if "surrogate" in str(refusal) or "truncated" in str(refusal):
+def _reason(decode_error: Exception) -> str:
+    if "surrogate" in str(decode_error) or "truncated" in str(decode_error):
         return r"an escape such as \ud800 is an unpaired surrogate; write the full pair or the character itself"
-    found = _REFUSAL.fullmatch(str(refusal))
-    reason = found[1] if found else str(refusal)
+    found = _ERROR_MESSAGE.fullmatch(str(decode_error))
+    reason = found[1] if found else str(decode_error)
     return reason[:1].lower() + reason[1:]
 
 
-def _position(text: str, refusal: Exception | None) -> int | None:
-    found = _REFUSAL.fullmatch(str(refusal))
+def _position(text: str, decode_error: Exception | None) -> int | None:
+    found = _ERROR_MESSAGE.fullmatch(str(decode_error))
     if found is None or found[2] is None:
         return None
     return len(text.encode()[: int(found[2])].decode(errors="ignore"))

@@ -20,12 +20,12 @@ from wsaios.kernel.limit import (
 from wsaios.kernel.task import GRADES
 from wsaios.planning.calls import mapping_of, name, seconds, unit_of, whole
 
-_MOST_TASKS: Final = 1_000_000
+_MAX_TASKS: Final = 1_000_000
 _SHORTEST_S: Final = 0.001
 _LONGEST_S: Final = 366 * 86_400.0
 _RATE: Final = re.compile(r"([0-9.]+(?:e[0-9]+)?)/([0-9.]*)\s*(ms|s|m|h|d)(?:,\s*burst=([0-9.]+(?:e[0-9]+)?))?")
 _SPANS: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86_400.0}
-_LEAST: Final = 1 / MILLION
+_MIN_AMOUNT: Final = 1 / MILLION
 
 
 def limits_of(given: object) -> list[Limit]:
@@ -37,10 +37,10 @@ def limits_of(given: object) -> list[Limit]:
     if isinstance(given, str | Mapping) or not isinstance(given, Iterable):
         raise InvalidInput("limits", f"must be a list of Limit(…), not {given!r:.80}")
     found: dict[str, Limit] = {}
-    for place, each in enumerate(given):
-        limit = limit_of(f"limits[{place}]", each)
+    for position, each in enumerate(given):
+        limit = limit_of(f"limits[{position}]", each)
         if limit.on in found:
-            raise InvalidInput(f"limits[{place}]", f"there are two limits for {limit.on!r}; merge them into one")
+            raise InvalidInput(f"limits[{position}]", f"there are two limits for {limit.on!r}; merge them into one")
         found[limit.on] = limit
     return list(found.values())
 
@@ -76,16 +76,18 @@ def limit_of(field: str, limit: object) -> Limit:
     for unit, most in mapping_of(f"{field}.running", limit.running).items():
         where = f"{field}.running[{unit!r}]"
         if unit_of(where, unit) == TASKS:
-            whole(where, int(most) if isinstance(most, float) and most.is_integer() else most, 0, _MOST_TASKS)
+            whole(where, int(most) if isinstance(most, float) and most.is_integer() else most, 0, _MAX_TASKS)
         else:
-            seconds(where, most, _LEAST, MOST_AMOUNT, what="number")
+            seconds(where, most, _MIN_AMOUNT, MOST_AMOUNT, what="number")
     for unit, rate in mapping_of(f"{field}.rates", limit.rates).items():
         where = f"{field}.rates[{unit!r}]"
         unit_of(where, unit)
         if not isinstance(rate, Rate):
             raise InvalidInput(where, f"must be Rate(amount, per_s), not {rate!r:.80}")
-        least = 1.0 if unit == REQUESTS else _LEAST
-        seconds(f"{where}.amount", rate.amount, least if rate.burst is None else _LEAST, MOST_AMOUNT, what="number")
+        least = 1.0 if unit == REQUESTS else _MIN_AMOUNT
+        seconds(
+            f"{where}.amount", rate.amount, least if rate.burst is None else _MIN_AMOUNT, MOST_AMOUNT, what="number"
+        )
         seconds(f"{where}.per_s", rate.per_s, _SHORTEST_S, _LONGEST_S)
         if rate.burst is not None:
             # An empty bucket must refill within the longest allowed window.
@@ -103,7 +105,7 @@ def of_handler(handler: str, running: object, rates: object, learn: object) -> L
     """
     if running is None and rates is None and learn in (None, False):
         return None
-    tasks = {} if running is None else {TASKS: float(whole("running", running, 1, _MOST_TASKS))}
+    tasks = {} if running is None else {TASKS: float(whole("running", running, 1, _MAX_TASKS))}
     found: dict[str, Rate] = {}
     for unit, rate in mapping_of("rates", rates or {}).items():
         found[unit] = rate_of(f"rates[{unit!r}]", rate) if isinstance(rate, str) else rate
@@ -194,7 +196,7 @@ def _check_learn(field: str, learn: object) -> None:
         return
     if not isinstance(learn, Learn):
         raise InvalidInput(field, f"must be Learn(…), not {learn!r:.80}")
-    whole(f"{field}.least", learn.least, 1, _MOST_TASKS)
-    whole(f"{field}.most", learn.most, learn.least, _MOST_TASKS)
+    whole(f"{field}.least", learn.least, 1, _MAX_TASKS)
+    whole(f"{field}.most", learn.most, learn.least, _MAX_TASKS)
     whole(f"{field}.start", learn.start, learn.least, learn.most)
     seconds(f"{field}.cut", learn.cut, 0.01, 0.99, what="number")

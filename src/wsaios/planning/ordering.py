@@ -10,9 +10,9 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.policy import PROFILES, AnyPolicy, FairShare, Mlfq, Ordering
 from wsaios.planning.calls import name, seconds
 
-_MOST_WEIGHT: Final = 1_000_000.0
+_MAX_WEIGHT: Final = 1_000_000.0
 _LONGEST_US: Final = 1 << 60
-_MOST_LEVELS: Final = 16
+_MAX_LEVELS: Final = 16
 _POSITIVE: Final = frozenset({"point_s", "age", "age_s", "slack_s", "max_depth", "horizon_s", "boost_s"})
 
 
@@ -59,11 +59,11 @@ def _policy(given: object) -> AnyPolicy:
 
 
 def _quanta(quanta: object) -> None:
-    if not isinstance(quanta, tuple) or not 1 <= len(quanta) <= _MOST_LEVELS:
-        raise InvalidInput("policy.quanta_ms", f"must be a tuple of 1 to {_MOST_LEVELS} numbers, not {quanta!r:.80}")
+    if not isinstance(quanta, tuple) or not 1 <= len(quanta) <= _MAX_LEVELS:
+        raise InvalidInput("policy.quanta_ms", f"must be a tuple of 1 to {_MAX_LEVELS} numbers, not {quanta!r:.80}")
     before = 0.0
-    for place, quantum in enumerate(quanta):
-        field = f"policy.quanta_ms[{place}]"
+    for position, quantum in enumerate(quanta):
+        field = f"policy.quanta_ms[{position}]"
         if seconds(field, quantum, 0.001, 1e9, what="number of ms") < before:
             raise InvalidInput(field, f"must be at least the previous quantum, {before:g} ms; lower levels run longer")
         before = quantum
@@ -74,7 +74,7 @@ def _fair(given: FairShare) -> FairShare:
         raise InvalidInput("fair_share.weights", f"must be a mapping of tenants to numbers, not {given.weights!r:.80}")
     for tenant, weight in given.weights.items():
         field = f"fair_share.weights[{tenant!r:.80}]"
-        seconds(field, weight, 1 / _MOST_WEIGHT, _MOST_WEIGHT, what="number")
+        seconds(field, weight, 1 / _MAX_WEIGHT, _MAX_WEIGHT, what="number")
         name("fair_share.weights", tenant)
     return given
 

@@ -37,15 +37,15 @@ from wsaios.simulation.script import Script, ScriptedOutcome, fenced_result, tog
 
 _GROUP: Final = 3
 _PAUSE_US: Final = (1_000, 1_000_000)
-_LENT: Final = 6
+_MAX_PREFETCH: Final = 6
 
 
 class Phase(IntEnum):
-    """The stage that a call has reached. TOLD means that its outcome is reported but it still holds its slot."""
+    """The stage that a call has reached. REPORTED means that its outcome is reported but it still holds its slot."""
 
     WAITING = 0
     RUNNING = 1
-    TOLD = 2
+    REPORTED = 2
     OVER = 3
 
 
@@ -64,7 +64,7 @@ class SimCall(msgspec.Struct, eq=False):
     named: set[AttemptRef] = msgspec.field(default_factory=set)
     hung: bool = False
     stubborn: bool = False
-    rests: bool = False
+    suspended: bool = False
     turn: int = 0
     since_us: int = 0
     span_us: int | None = None
@@ -118,8 +118,8 @@ class SimEngine:
         self._seen: set[AttemptRef] = set()
         self._lost: list[Work] = []
         self._queues: dict[str, deque[SimCall]] = {}
-        self._at_work: Counter[str] = Counter()
-        self._lent: dict[str, set[str]] = {}
+        self._active: Counter[str] = Counter()
+        self._prefetching: dict[str, set[str]] = {}
         self._released = False
         self.occupied: Counter[str] = Counter()
 
@@ -161,24 +161,24 @@ class SimEngine:
         """Ask coroutine calls to yield. A call that has not started yields as soon as it starts."""
         for ref in refs:
             call = self._calls.get(ref)
-            if call is not None and call.kind == "async" and not call.rests and call.phase <= Phase.RUNNING:
+            if call is not None and call.kind == "async" and not call.suspended and call.phase <= Phase.RUNNING:
                 call.quantum_us = 0
                 if call.phase == Phase.RUNNING:
-                    self._plan(now_us, partial(self._rest, call.turn), call)
+                    self._plan(now_us, partial(self._suspend, call.turn), call)
 
     def resume(self, resumed: Sequence[Resumed], now_us: int) -> None:
         """Resume suspended calls."""
         for ref, quantum_us in resumed:
             call = self._calls.get(ref)
-            if call is not None and call.rests:
-                call.rests, call.quantum_us = False, quantum_us
+            if call is not None and call.suspended:
+                call.suspended, call.quantum_us = False, quantum_us
                 self.occupied[call.work.lane] += 1
-                self._at_work[call.work.lane] += 1
-                self._go(call, now_us)
+                self._active[call.work.lane] += 1
+                self._start_turn(call, now_us)
 
     def bereft(self, now_us: int) -> None:
         """Simulate the loss of the ledger's owner: resume every suspended call and let it run to completion."""
-        self.resume([Resumed(call.refs[0], None) for call in self._running if call.rests], now_us)
+        self.resume([Resumed(call.refs[0], None) for call in self._running if call.suspended], now_us)
 
     def release(self, now_us: int) -> None:
         """Let all current and future calls that wait for a release finish."""
@@ -186,8 +186,8 @@ class SimEngine:
         for call in set(self._calls.values()):
             if call.phase != Phase.WAITING and call.takes_us is None and not call.hung:
                 call.span_us = 0
-                if not call.rests:
-                    self._plan(now_us, self._free if call.phase == Phase.TOLD else self._end, call)
+                if not call.suspended:
+                    self._plan(now_us, self._free if call.phase == Phase.REPORTED else self._end, call)
 
     def calm(self, now_us: int) -> None:
         """Stop injecting faults. Lost submissions and withheld reports are now reported, without duplicates."""
@@ -210,7 +210,15 @@ class SimEngine:
         self._pipe = FaultyChannel(self._injector)
         self._agenda.clear()
         self._lost.clear()
-        for part in (self._calls, self._running, self._seen, self._queues, self._at_work, self._lent, self.occupied):
+        for part in (
+            self._calls,
+            self._running,
+            self._seen,
+            self._queues,
+            self._active,
+            self._prefetching,
+            self.occupied,
+        ):
             part.clear()
 
     def running(self) -> list[AttemptRef]:
@@ -259,8 +267,8 @@ class SimEngine:
 
     def _advance(self, lane: str, now_us: int) -> None:
         queue = self._queues[lane]
-        while queue and (queue[0].kind == "async" or self._at_work[lane] < self._slots(lane)):
-            self._at_work[lane] += 1
+        while queue and (queue[0].kind == "async" or self._active[lane] < self._slots(lane)):
+            self._active[lane] += 1
             self._plan(now_us, self._begin, queue.popleft())
 
     def _slots(self, lane: str) -> int:
@@ -289,18 +297,18 @@ class SimEngine:
             call.stubborn = call.stubborn or self._injector.roll(Fault.STUCK)
         call.span_us = 0 if call.takes_us is None and self._released and not call.hung else call.takes_us
         call.limit_us = limit_us
-        self._go(call, now_us)
+        self._start_turn(call, now_us)
         if call.kind == "process" and self._injector.roll(Fault.GIVE_BACK):
-            self._give_back(call.work.lane, now_us)
+            self._withdraw_prefetch(call.work.lane, now_us)
 
-    def _go(self, call: SimCall, now_us: int) -> None:
+    def _start_turn(self, call: SimCall, now_us: int) -> None:
         """Start a turn, which lasts until the call finishes, times out or uses up its quantum."""
         call.turn += 1
         call.since_us = now_us
         span_us, limit_us, quantum_us = call.span_us, call.limit_us, call.quantum_us
         ends_us = min((each for each in (span_us, limit_us) if each is not None), default=None)
         if quantum_us is not None and (ends_us is None or quantum_us < ends_us):
-            self._plan(now_us + quantum_us, partial(self._rest, call.turn), call)
+            self._plan(now_us + quantum_us, partial(self._suspend, call.turn), call)
         elif limit_us is not None and (span_us is None or span_us > limit_us):
             self._plan(now_us + limit_us, partial(self._in_turn, call.turn, self._time_out), call)
         elif span_us is not None:
@@ -308,32 +316,32 @@ class SimEngine:
 
     def _in_turn(self, turn: int, step: Callable[[SimCall, int], None], call: SimCall, now_us: int) -> None:
         """Run `step`, unless the turn for which it was scheduled is over."""
-        if call.turn == turn and not call.rests:
+        if call.turn == turn and not call.suspended:
             step(call, now_us)
 
-    def _rest(self, turn: int, call: SimCall, now_us: int) -> None:
-        if call.turn != turn or call.rests or call.phase != Phase.RUNNING:
+    def _suspend(self, turn: int, call: SimCall, now_us: int) -> None:
+        if call.turn != turn or call.suspended or call.phase != Phase.RUNNING:
             return
         used_us = now_us - call.since_us
         call.span_us = None if call.span_us is None else max(0, call.span_us - used_us)
         call.limit_us = None if call.limit_us is None else max(0, call.limit_us - used_us)
-        call.rests = True
+        call.suspended = True
         self.occupied[call.work.lane] -= 1
-        self._at_work[call.work.lane] -= 1
+        self._active[call.work.lane] -= 1
         used_up = call.quantum_us is not None and 0 < call.quantum_us <= used_us
         self._pipe.send(Yielded(*call.refs[0], used_up), now_us)
 
     def recall(self, now_us: int) -> None:
         """Return the prefetched calls, which wait in excess of a lane's slots, to the scheduler."""
         for lane in sorted(self._queues):
-            self._shed(lane, now_us)
+            self._return_prefetched(lane, now_us)
 
-    def _give_back(self, lane: str, now_us: int) -> None:
-        for handler in sorted(self._lent.pop(lane, ())):
+    def _withdraw_prefetch(self, lane: str, now_us: int) -> None:
+        for handler in sorted(self._prefetching.pop(lane, ())):
             self._pipe.send(Prefetch(lane, handler, 0), now_us)
-        self._shed(lane, now_us)
+        self._return_prefetched(lane, now_us)
 
-    def _shed(self, lane: str, now_us: int) -> None:
+    def _return_prefetched(self, lane: str, now_us: int) -> None:
         queue = self._queues[lane]
         while queue and self.occupied[lane] > self._slots(lane):
             for ref in queue[-1].refs:
@@ -364,8 +372,8 @@ class SimEngine:
                 self._pipe.send(answer.end(attempt), now_us)
             lane, handler = call.work.lane, call.work.handler
             if call.kind == "process" and self._injector.roll(Fault.LEND):
-                self._lent.setdefault(lane, set()).add(handler)
-                self._pipe.send(Prefetch(lane, handler, self._injector.rng.randint(0, _LENT)), now_us)
+                self._prefetching.setdefault(lane, set()).add(handler)
+                self._pipe.send(Prefetch(lane, handler, self._injector.rng.randint(0, _MAX_PREFETCH)), now_us)
             self._leave(call, now_us)
 
     def _die(self, calls: Sequence[SimCall], now_us: int) -> None:
@@ -382,7 +390,7 @@ class SimEngine:
         if not stuck:
             self._leave(call, now_us)
             return
-        call.phase = Phase.TOLD
+        call.phase = Phase.REPORTED
         del self._running[call]
         if call.hung or call.takes_us is not None:
             self._plan(now_us + self._injector.span_us(*_PAUSE_US), self._free, call)
@@ -392,7 +400,7 @@ class SimEngine:
             self._pipe.send(Ended(attempt.task, attempt.fence, verdict, failure=failure, freed=freed), now_us)
 
     def _free(self, call: SimCall, now_us: int) -> None:
-        if call.phase == Phase.TOLD:
+        if call.phase == Phase.REPORTED:
             for ref in call.refs:
                 self._pipe.send(Freed(ref.task, ref.fence), now_us)
             self._leave(call, now_us)
@@ -401,11 +409,11 @@ class SimEngine:
         lane = call.work.lane
         if call.phase == Phase.WAITING and call in self._queues[lane]:
             self._queues[lane].remove(call)
-        elif not call.rests:
-            self._at_work[lane] -= 1
+        elif not call.suspended:
+            self._active[lane] -= 1
         call.phase = Phase.OVER
         self._running.pop(call, None)
-        self.occupied[lane] -= not call.rests
+        self.occupied[lane] -= not call.suspended
         for ref in call.refs:
             del self._calls[ref]
         self._advance(lane, now_us)

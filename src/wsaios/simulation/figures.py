@@ -93,8 +93,8 @@ def result(
     classes = [_figures(ALL, everything, trace, run, seen, slo_ms)]
     if len(grades) > 1 and not trace.linked:
         for grade in grades:
-            places = [place for place in everything if trace.jobs[place].grade == grade]
-            classes.append(_figures(grade, places, trace, run, seen, slo_ms))
+            indexes = [index for index in everything if trace.jobs[index].grade == grade]
+            classes.append(_figures(grade, indexes, trace, run, seen, slo_ms))
     first = min(job.arrival_us for job in trace.jobs)
     last = max(run.end_us)
     # A micro-batch takes at least the mean service time of its rows.
@@ -114,18 +114,18 @@ def result(
 
 
 def _figures(
-    grade: str, places: Sequence[int], trace: Trace, run: ReplayResult, seen: JobTimes, slo_ms: float | None
+    grade: str, indexes: Sequence[int], trace: Trace, run: ReplayResult, seen: JobTimes, slo_ms: float | None
 ) -> Figures:
     jobs = trace.jobs
-    due = [(jobs[place].deadline_us, run.end_us[place]) for place in places]
+    due = [(jobs[index].deadline_us, run.end_us[index]) for index in indexes]
     dated = [(at, end) for at, end in due if at is not None]
-    within = None if slo_ms is None else sum(seen.completion[place] <= slo_ms * 1000 for place in places)
+    within = None if slo_ms is None else sum(seen.completion[index] <= slo_ms * 1000 for index in indexes)
     return Figures(
         grade,
-        len(places),
-        spread(seen.wait[place] / S for place in places),
-        spread(seen.completion[place] / S for place in places),
-        spread(_slowdown(seen.completion[place], jobs[place].least_us) for place in places),
+        len(indexes),
+        spread(seen.wait[index] / S for index in indexes),
+        spread(seen.completion[index] / S for index in indexes),
+        spread(_slowdown(seen.completion[index], jobs[index].least_us) for index in indexes),
         len(dated),
         sum(end <= at for at, end in dated),
         within,

@@ -30,7 +30,7 @@ from wsaios.ports.ledger import (
 from wsaios.simulation.trace import S
 
 _READY: Final = int(State.READY)
-_PLACE: Final = itemgetter(0, 1)
+_SORT_KEY: Final = itemgetter(0, 1)
 _SLACK: Final = 8192
 NEVER_US: Final = 1 << 62
 Row = tuple[int, int, Task]
@@ -52,14 +52,14 @@ class LeanLedger:
         self._room: dict[int, int] = {}
         self._children: dict[int, dict[int, None]] = {}
         self._waiting: dict[int, Task] = {}
-        self._asked: dict[type, Callable[[Any], Answer]] = {
+        self._query_handlers: dict[type, Callable[[Any], Answer]] = {
             ReadyAfter: self._ready_after,
             DueAfter: self._due_after,
             ExpiringAfter: lambda _: Answer(),
             IdempotencyOf: lambda _: Answer(),
-            ById: lambda asked: self._by_id(asked.ids),
-            DependentsOf: lambda asked: self._dependents((asked.parent,), asked.limit),
-            DependentsOfMany: lambda asked: self._dependents(asked.parents, asked.limit),
+            ById: lambda query: self._by_id(query.ids),
+            DependentsOf: lambda query: self._dependents((query.parent,), query.limit),
+            DependentsOfMany: lambda query: self._dependents(query.parents, query.limit),
         }
 
     def open(self, now_us: int, facts: list[tuple[str, str, Any]]) -> RecoveryState:
@@ -85,11 +85,11 @@ class LeanLedger:
             self._wait(commit.updated)
         if not commit.questions:
             return Committed()
-        told = Committed([self._asked[type(question)](question) for question in commit.questions])
-        named = {row.shard for each in told.answers for row in each.tasks}
-        named |= {row.shard for each in told.answers for row in each.outcomes}
-        told.shards = [self._shards[number] for number in sorted(named)]
-        return told
+        done = Committed([self._query_handlers[type(question)](question) for question in commit.questions])
+        named = {row.shard for each in done.answers for row in each.tasks}
+        named |= {row.shard for each in done.answers for row in each.outcomes}
+        done.shards = [self._shards[number] for number in sorted(named)]
+        return done
 
     def _wait(self, tasks: Iterable[Task]) -> None:
         for task in tasks:
@@ -104,26 +104,26 @@ class LeanLedger:
     def _sweep(self, shard: int) -> list[Row]:
         """Drop the rows that are no longer ready, sort the rest, and remove the duplicates that requeuing creates."""
         rows = [row for row in self._ready.get(shard, ()) if row[2].state == _READY]
-        rows.sort(key=_PLACE)
-        rows = [next(same) for _, same in groupby(rows, key=_PLACE)]
+        rows.sort(key=_SORT_KEY)
+        rows = [next(same) for _, same in groupby(rows, key=_SORT_KEY)]
         self._ready[shard] = rows
         self._room[shard] = _SLACK + 2 * len(rows)
         return rows
 
-    def _ready_after(self, asked: ReadyAfter) -> Answer:
-        place, found = (asked.key, asked.id), []
-        for row in self._sweep(asked.shard):
-            if row[:2] > place:
+    def _ready_after(self, query: ReadyAfter) -> Answer:
+        sort_key, found = (query.key, query.id), []
+        for row in self._sweep(query.shard):
+            if row[:2] > sort_key:
                 found.append(row[2])
-                if len(found) == asked.limit:
+                if len(found) == query.limit:
                     break
         return Answer(tasks=found)
 
-    def _due_after(self, asked: DueAfter) -> Answer:
+    def _due_after(self, query: DueAfter) -> Answer:
         self._waiting = {number: task for number, task in self._waiting.items() if task.due_us is not None}
         due = sorted((task.due_us or 0, number) for number, task in self._waiting.items())
-        first = bisect_right(due, (asked.due_us, asked.id))
-        return Answer(tasks=[self._waiting[number] for _, number in due[first : first + asked.limit]])
+        first = bisect_right(due, (query.due_us, query.id))
+        return Answer(tasks=[self._waiting[number] for _, number in due[first : first + query.limit]])
 
     def _by_id(self, ids: Sequence[int]) -> Answer:
         live = [self._live[number] for number in ids if number in self._live]
@@ -139,24 +139,24 @@ class LeanCall(msgspec.Struct, eq=False):
     """A replayed call, which runs in turns separated by suspensions.
 
     Attributes:
-        again_us: for each attempt, the delay after which it asks to be retried, or None if it succeeds.
+        retry_after_us: for each attempt, the delay after which it asks to be retried, or None if it succeeds.
         left_us: the remaining run time.
         since_us: when the call last started, resumed or yielded.
         turn: the number of the current turn.
-        rests: whether the call is suspended.
+        suspended: whether the call is suspended.
         quantum_us: the quantum of its MLFQ level.
-        sunk: how many times it has used up its quantum.
+        quanta_used: how many times it has used up its quantum.
     """
 
     ref: AttemptRef
     attempts: Sequence[Attempt]
-    again_us: Sequence[int | None]
+    retry_after_us: Sequence[int | None]
     left_us: int
     since_us: int
     turn: int = 0
-    rests: bool = False
+    suspended: bool = False
     quantum_us: int | None = None
-    sunk: int = 0
+    quanta_used: int = 0
 
 
 class _Next(IntEnum):
@@ -197,7 +197,7 @@ class LeanEngine:
         while agenda:
             at_us, _, call, turn, what = agenda[0]
             quantum_us = call.quantum_us
-            if what != _Next.USED_UP or call.turn != turn or quantum_us is None or call.sunk < self._lowest:
+            if what != _Next.USED_UP or call.turn != turn or quantum_us is None or call.quanta_used < self._lowest:
                 return
             if not ends_us and at_us + quantum_us < until_us:
                 if waits():
@@ -211,49 +211,49 @@ class LeanEngine:
             heappop(agenda)
             self._plan(last_us, call, what)
 
-    def take(self, work: Work, service_us: int, now_us: int, again_us: Sequence[int | None]) -> None:
-        """Start a call. `again_us` has one entry per attempt of `work`."""
+    def take(self, work: Work, service_us: int, now_us: int, retry_after_us: Sequence[int | None]) -> None:
+        """Start a call. `retry_after_us` has one entry per attempt of `work`."""
         ref = AttemptRef(work.attempts[0].task, work.attempts[0].fence)
-        call = self._calls[ref] = LeanCall(ref, work.attempts, again_us, service_us, now_us)
-        self._go(call, work.quantum_us)
+        call = self._calls[ref] = LeanCall(ref, work.attempts, retry_after_us, service_us, now_us)
+        self._start_turn(call, work.quantum_us)
 
     def resume(self, resumed: Sequence[Resumed], now_us: int) -> None:
         """Resume suspended calls."""
         for ref, quantum_us in resumed:
             call = self._calls[ref]
             self.yields += now_us > call.since_us
-            call.rests, call.since_us = False, now_us
-            self._go(call, quantum_us)
+            call.suspended, call.since_us = False, now_us
+            self._start_turn(call, quantum_us)
 
     def preempt(self, refs: Sequence[AttemptRef], now_us: int) -> None:
         """Make the calls yield immediately."""
         for ref in refs:
             call = self._calls.get(ref)
-            if call is not None and not call.rests:
+            if call is not None and not call.suspended:
                 self._plan(now_us, call, _Next.ASKED)
 
     def reports(self, now_us: int) -> list[Report]:
         """Return the reports for all events up to `now_us`."""
-        told: list[Report] = []
+        reports: list[Report] = []
         agenda = self._agenda
         while agenda and agenda[0][0] <= now_us:
             at_us, _, call, turn, what = heappop(agenda)
-            if call.turn != turn or call.rests:
+            if call.turn != turn or call.suspended:
                 continue
             self.turns.append(call.since_us)
             self.turns.append(at_us)
             if what != _Next.END:
                 call.left_us -= at_us - call.since_us
-                call.since_us, call.rests = at_us, True
-                call.sunk += what == _Next.USED_UP
-                told.append(Yielded(*call.ref, used_up=what == _Next.USED_UP))
+                call.since_us, call.suspended = at_us, True
+                call.quanta_used += what == _Next.USED_UP
+                reports.append(Yielded(*call.ref, used_up=what == _Next.USED_UP))
             else:
                 call.turn += 1
                 del self._calls[call.ref]
-                told.extend(map(_end, call.attempts, call.again_us))
-        return told
+                reports.extend(map(_end, call.attempts, call.retry_after_us))
+        return reports
 
-    def _go(self, call: LeanCall, quantum_us: int | None) -> None:
+    def _start_turn(self, call: LeanCall, quantum_us: int | None) -> None:
         call.turn += 1
         call.quantum_us = quantum_us
         if quantum_us is not None and quantum_us < call.left_us:
@@ -266,8 +266,8 @@ class LeanEngine:
         heappush(self._agenda, (at_us, self._number, call, call.turn, what))
 
 
-def _end(attempt: Attempt, again_us: int | None) -> Ended:
-    if again_us is None:
+def _end(attempt: Attempt, retry_after_us: int | None) -> Ended:
+    if retry_after_us is None:
         return Ended(attempt.task, attempt.fence, Verdict.SUCCEEDED)
     # Add half a microsecond because the conversion back to microseconds truncates.
-    return Ended(attempt.task, attempt.fence, Verdict.RETRY_AFTER, retry_after_s=(again_us + 0.5) / S)
+    return Ended(attempt.task, attempt.fence, Verdict.RETRY_AFTER, retry_after_s=(retry_after_us + 0.5) / S)

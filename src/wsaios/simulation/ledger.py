@@ -39,7 +39,7 @@ class SimLedger:
         self._who = ""
         self._epoch = 0
         self._client = False
-        self._sound = False
+        self._usable = False
         self._faults: deque[CommitFault] = deque()
         self._readers: WeakSet[SimReads] = WeakSet()
 
@@ -49,7 +49,7 @@ class SimLedger:
 
     def crash(self) -> None:
         """Simulate a crash: the ownership lock is released and committed data remains."""
-        self._sound = False
+        self._usable = False
         self._who = ""
         self.tables.owner = ""
 
@@ -74,12 +74,12 @@ class SimLedger:
             if fault != CommitFault.LOST:
                 done.purged_rows = self._write(batch)
             if fault is not None:
-                self._sound = False
+                self._usable = False
                 raise LedgerUnavailable(self.name, "simulated fault: the commit may or may not have been written")
         tables = self.tables
-        done.answers = [answer(tables, question) for question in batch.questions]
-        told = zip(batch.questions, done.answers, strict=True)
-        others = [each for question, each in told if not isinstance(question, ReadyAfter)]
+        done.answers = [answer(tables, query) for query in batch.questions]
+        pairs = zip(batch.questions, done.answers, strict=True)
+        others = [each for query, each in pairs if not isinstance(query, ReadyAfter)]
         named = {task.shard for each in others for task in each.tasks}
         named |= {outcome.shard for each in others for outcome in each.outcomes}
         done.shards = [tables.shards[number] for number in sorted(named)]
@@ -132,7 +132,7 @@ class SimLedger:
         tables = self.tables
         tables.epoch = self._epoch = tables.epoch + 1
         tables.clock_us = max(tables.clock_us, now_us)
-        self._sound = True
+        self._usable = True
         unfinished = tables.unfinished()
         forget_shards(tables, lambda shard: shard.batch not in unfinished)
         live = tables.live.values()
@@ -150,7 +150,7 @@ class SimLedger:
             running=[clone(task) for task in sorted(live, key=lambda task: task.id) if task.state == State.RUNNING],
             runs=[clone(run) for _, run in sorted(tables.runs.items()) if not RunState(run.state).ended],
             releases=sorted(tables.releases),
-            facts=[(*place, msgspec.json.decode(text)) for place, (text, _) in sorted(tables.facts.items())],
+            facts=[(*fact_key, msgspec.json.decode(text)) for fact_key, (text, _) in sorted(tables.facts.items())],
         )
 
     def _write(self, batch: Commit) -> int:
@@ -166,7 +166,7 @@ class SimLedger:
     def _ready(self) -> None:
         if not self._who:
             raise LedgerUnavailable(self.name, "it is not open; call open() first")
-        if not self._sound:
+        if not self._usable:
             raise LedgerUnavailable(
                 self.name, "an earlier commit failed; nothing is written until the ledger is reopened"
             )

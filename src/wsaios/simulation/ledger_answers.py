@@ -41,71 +41,71 @@ R = TypeVar("R", Task, Outcome, Batch, Run)
 
 def answer(tables: Tables, question: Query) -> Answer:
     """Answer a query from the current contents of the tables."""
-    return _ASKED[type(question)](tables, question)
+    return _QUERY_HANDLERS[type(question)](tables, question)
 
 
-def _ready(tables: Tables, asked: ReadyAfter) -> Answer:
-    after = (asked.key, asked.id)
-    rows = (t for t in _in(tables, {State.READY}) if t.shard == asked.shard and (t.key, t.id) > after)
-    return Answer(tasks=_first(rows, asked.limit, lambda task: (task.key, task.id)))
+def _ready(tables: Tables, query: ReadyAfter) -> Answer:
+    after = (query.key, query.id)
+    rows = (t for t in _in(tables, {State.READY}) if t.shard == query.shard and (t.key, t.id) > after)
+    return Answer(tasks=_first(rows, query.limit, lambda task: (task.key, task.id)))
 
 
-def _due(tables: Tables, asked: DueAfter) -> Answer:
-    after = (asked.due_us, asked.id)
+def _due(tables: Tables, query: DueAfter) -> Answer:
+    after = (query.due_us, query.id)
     rows = ((t.due_us, t) for t in _in(tables, {State.PENDING, State.RETRYING}) if t.due_us is not None)
-    return Answer(tasks=_timed(((at, task) for at, task in rows if (at, task.id) > after), asked.limit))
+    return Answer(tasks=_timed(((at, task) for at, task in rows if (at, task.id) > after), query.limit))
 
 
-def _expiring(tables: Tables, asked: ExpiringAfter) -> Answer:
-    after = (asked.expires_us, asked.id)
+def _expiring(tables: Tables, query: ExpiringAfter) -> Answer:
+    after = (query.expires_us, query.id)
     rows = ((t.expires_us, t) for t in _in(tables, WAITING) if t.expires_us is not None)
-    return Answer(tasks=_timed(((at, task) for at, task in rows if (at, task.id) > after), asked.limit))
+    return Answer(tasks=_timed(((at, task) for at, task in rows if (at, task.id) > after), query.limit))
 
 
-def _live(tables: Tables, asked: LiveAfter) -> Answer:
-    return Answer(tasks=_first((t for t in tables.live.values() if asked.after < t.id <= asked.upto), asked.limit, _id))
+def _live(tables: Tables, query: LiveAfter) -> Answer:
+    return Answer(tasks=_first((t for t in tables.live.values() if query.after < t.id <= query.upto), query.limit, _id))
 
 
-def _by_id(tables: Tables, asked: ById) -> Answer:
-    return Answer(tasks=_among(tables.live, asked.ids), outcomes=_among(tables.outcomes, asked.ids))
+def _by_id(tables: Tables, query: ById) -> Answer:
+    return Answer(tasks=_among(tables.live, query.ids), outcomes=_among(tables.outcomes, query.ids))
 
 
-def _ended(tables: Tables, asked: EndedAfter) -> Answer:
-    rows = (o for o in tables.outcomes.values() if asked.after < o.id <= asked.upto and o.state in asked.states)
-    return Answer(outcomes=_first(rows, asked.limit, _id))
+def _ended(tables: Tables, query: EndedAfter) -> Answer:
+    rows = (o for o in tables.outcomes.values() if query.after < o.id <= query.upto and o.state in query.states)
+    return Answer(outcomes=_first(rows, query.limit, _id))
 
 
-def _dependents(tables: Tables, asked: DependentsOf) -> Answer:
-    links = nsmallest(asked.limit, (link for link in tables.links if link[0] == asked.parent))
+def _dependents(tables: Tables, query: DependentsOf) -> Answer:
+    links = nsmallest(query.limit, (link for link in tables.links if link[0] == query.parent))
     return Answer(links=links, tasks=_among(tables.live, [child for _, child in links]))
 
 
-def _dependents_of_many(tables: Tables, asked: DependentsOfMany) -> Answer:
-    links = nsmallest(asked.limit, (link for link in tables.links if link[0] in asked.parents))
+def _dependents_of_many(tables: Tables, query: DependentsOfMany) -> Answer:
+    links = nsmallest(query.limit, (link for link in tables.links if link[0] in query.parents))
     return Answer(links=links, tasks=_among(tables.live, sorted({child for _, child in links})))
 
 
-def _keys(tables: Tables, asked: IdempotencyOf) -> Answer:
-    keys = [tables.keys[pair] for pair in asked.pairs if pair in tables.keys]
-    return Answer(keys=[row for row in keys if row.until_us > asked.now_us])
+def _keys(tables: Tables, query: IdempotencyOf) -> Answer:
+    keys = [tables.keys[pair] for pair in query.pairs if pair in tables.keys]
+    return Answer(keys=[row for row in keys if row.until_us > query.now_us])
 
 
-def _batch(tables: Tables, asked: BatchById) -> Answer:
-    return Answer(batches=_among(tables.batches, [asked.id]))
+def _batch(tables: Tables, query: BatchById) -> Answer:
+    return Answer(batches=_among(tables.batches, [query.id]))
 
 
-def _runs(tables: Tables, asked: RunsById) -> Answer:
-    return Answer(runs=_among(tables.runs, asked.ids))
+def _runs(tables: Tables, query: RunsById) -> Answer:
+    return Answer(runs=_among(tables.runs, query.ids))
 
 
-def _runs_before(tables: Tables, asked: RunsBefore) -> Answer:
-    rows = (r for r in tables.runs.values() if r.id < asked.before and (not asked.states or r.state in asked.states))
-    return Answer(runs=_first(rows, asked.limit, lambda run: -run.id))
+def _runs_before(tables: Tables, query: RunsBefore) -> Answer:
+    rows = (r for r in tables.runs.values() if r.id < query.before and (not query.states or r.state in query.states))
+    return Answer(runs=_first(rows, query.limit, lambda run: -run.id))
 
 
-def _steps(tables: Tables, asked: StepsOf) -> Answer:
-    place = (asked.run, asked.number, asked.item)
-    keys = nsmallest(asked.limit, (key for key in tables.steps if key[0] == asked.run and key > place))
+def _steps(tables: Tables, query: StepsOf) -> Answer:
+    after = (query.run, query.number, query.item)
+    keys = nsmallest(query.limit, (key for key in tables.steps if key[0] == query.run and key > after))
     rows = [clone(tables.steps[key]) for key in keys]
     for row in rows:
         outcome = tables.outcomes.get(row.task)
@@ -113,19 +113,19 @@ def _steps(tables: Tables, asked: StepsOf) -> Answer:
     return Answer(steps=rows)
 
 
-def _results(tables: Tables, asked: ResultsOf) -> Answer:
-    outcomes = (tables.outcomes[number] for number in sorted(set(asked.ids)) if number in tables.outcomes)
-    told = [row.id for row in outcomes if row.state == State.SUCCEEDED and row.id in tables.results]
-    return Answer(results=[clone(tables.results[number]) for number in told])
+def _results(tables: Tables, query: ResultsOf) -> Answer:
+    outcomes = (tables.outcomes[number] for number in sorted(set(query.ids)) if number in tables.outcomes)
+    succeeded = [row.id for row in outcomes if row.state == State.SUCCEEDED and row.id in tables.results]
+    return Answer(results=[clone(tables.results[number]) for number in succeeded])
 
 
-def _definition(tables: Tables, asked: DefinitionOf) -> Answer:
-    found = tables.definitions.get(asked.version)
+def _definition(tables: Tables, query: DefinitionOf) -> Answer:
+    found = tables.definitions.get(query.version)
     return Answer(definitions=[] if found is None else [found])
 
 
-def _fact(tables: Tables, asked: FactOf) -> Answer:
-    found = tables.facts.get((asked.component, asked.key))
+def _fact(tables: Tables, query: FactOf) -> Answer:
+    found = tables.facts.get((query.component, query.key))
     return Answer(facts=[] if found is None else [msgspec.json.decode(found[0])])
 
 
@@ -133,7 +133,7 @@ def _paused(tables: Tables, _: PausedKeys) -> Answer:
     return Answer(facts=sorted(key for component, key in tables.facts if component == "pause"))
 
 
-_ASKED: Final[dict[type, Callable[[Tables, Any], Answer]]] = {
+_QUERY_HANDLERS: Final[dict[type, Callable[[Tables, Any], Answer]]] = {
     ReadyAfter: _ready,
     DueAfter: _due,
     ExpiringAfter: _expiring,

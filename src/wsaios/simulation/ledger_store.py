@@ -112,7 +112,7 @@ class CommitApplier:
         self._add(tables.history, (((task, part), text) for task, part, text in batch.spilled), "part of a history")
         tables.checkpoints.update((row.id, clone(row)) for row in batch.saved)
         self._end(batch.ended, batch.results)
-        self._hang(batch)
+        self._put_links(batch)
         self._put_keys(batch)
         self._put_facts(batch)
         self._put_runs(batch)
@@ -189,7 +189,7 @@ class CommitApplier:
             tables.live.pop(row.id, None)
             tables.checkpoints.pop(row.id, None)
 
-    def _hang(self, batch: Commit) -> None:
+    def _put_links(self, batch: Commit) -> None:
         tables = self._tables
         tables.links.update(dict.fromkeys(batch.links))
         for link in batch.links_done:
@@ -236,11 +236,11 @@ class CommitApplier:
                 raise self._fail("the task of a step is inconsistent with its state")
             tables.steps[step.key] = clone(step)
 
-    def _take(self, places: list[int]) -> None:
-        for place in places:
-            if place not in self._tables.intake:
-                raise self._fail(f"row {place} of the intake does not exist")
-            del self._tables.intake[place]
+    def _take(self, positions: list[int]) -> None:
+        for position in positions:
+            if position not in self._tables.intake:
+                raise self._fail(f"row {position} of the intake does not exist")
+            del self._tables.intake[position]
 
     def _purge(self, ranges: list[tuple[int, int]], limit: int) -> int:
         tables = self._tables
@@ -289,9 +289,9 @@ def prune(tables: Tables, before_us: int, limit: int, held: Collection[int] | No
     over = sorted((row.until_us, pair) for pair, row in tables.keys.items() if row.until_us <= tables.clock_us)[:limit]
     for _, pair in over:
         del tables.keys[pair]
-    logged = sorted((at_us, place) for place, (_, at_us) in tables.fact_log.items() if at_us < before_us)[:limit]
-    for _, place in logged:
-        del tables.fact_log[place]
+    logged = sorted((at_us, position) for position, (_, at_us) in tables.fact_log.items() if at_us < before_us)[:limit]
+    for _, position in logged:
+        del tables.fact_log[position]
     removed = runs + len(free) + len(over) + len(logged)
     if held is not None:
         removed += forget_shards(tables, lambda shard: shard.id not in held and shard.batch not in unfinished, limit)

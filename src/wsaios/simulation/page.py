@@ -13,8 +13,8 @@ from wsaios.simulation.replay import ReplayResult
 from wsaios.simulation.trace import S, Trace
 
 _COLOURS: Final = ("#2563eb", "#d97706", "#059669", "#dc2626", "#7c3aed", "#0891b2", "#be185d", "#4d7c0f")
-_WIDE: Final = 640
-_HIGH: Final = 260
+_WIDTH: Final = 640
+_HEIGHT: Final = 260
 _LEFT: Final = 58
 _BOTTOM: Final = 34
 _BINS: Final = 120
@@ -42,10 +42,10 @@ def page(trace: Trace, slots: int, results: Sequence[Result], runs: Sequence[Rep
     """Return the complete HTML document."""
     named = list(zip(results, runs, strict=True))
     policy = f"'sha256-{b64encode(sha256(_STYLE.encode()).digest()).decode()}'"
-    drawings = [
-        _drawing("Cumulative distribution of waits", "wait, s", [_shares(r.policy, trace, u) for r, u in named]),
-        _drawing("Mean wait by time of arrival", "time, s", [_over_time(r.policy, trace, u) for r, u in named]),
-        _drawing("Fraction of slots in use", "time, s", [_taken(r.policy, trace, u, slots) for r, u in named]),
+    charts = [
+        _chart("Cumulative distribution of waits", "wait, s", [_shares(r.policy, trace, u) for r, u in named]),
+        _chart("Mean wait by time of arrival", "time, s", [_over_time(r.policy, trace, u) for r, u in named]),
+        _chart("Fraction of slots in use", "time, s", [_utilisation(r.policy, trace, u, slots) for r, u in named]),
     ]
     title = escape(trace.name.rsplit("/", 1)[-1])
     return (
@@ -54,7 +54,7 @@ def page(trace: Trace, slots: int, results: Sequence[Result], runs: Sequence[Rep
         f'<meta name="viewport" content="width=device-width"><title>Simulation of {title}</title>'
         f"<style>{_STYLE}</style></head><body><h1>Simulation of {title}</h1>"
         f"<p>{len(trace.jobs):,} requests on {slots:,} slots. Times in seconds.</p>"
-        f"{_table(results)}<section>{''.join(drawings)}</section>"
+        f"{_table(results)}<section>{''.join(charts)}</section>"
         "<p>Wait: time without a slot. Slowdown: completion time divided by service time. Fairness: Jain's index of "
         "the tenants' mean slowdowns. Bound: a lower bound on the makespan under any order.</p></body></html>\n"
     )
@@ -67,13 +67,13 @@ def _table(results: Sequence[Result]) -> str:
     )
     lines = ["<table><tr>", *(f"<th>{name.replace('|', ' ')}</th>" for name in header.split()), "</tr>"]
     for each in results:
-        for place, row in enumerate(each.classes):
+        for index, row in enumerate(each.classes):
             wait, done = row.wait_s, row.completion_s
             numbers = (wait.mean, wait.p50, wait.p95, wait.p99, wait.longest, done.mean, done.p50, done.p95, done.p99)
             cells = [each.policy, row.grade, f"{row.count:,}", *(f"{number:,.3f}" for number in numbers)]
             cells += [f"{row.slowdown.mean:,.2f}", f"{row.deadlines_met:,} of {row.deadlines:,}"]
-            whole = [f"{each.fairness:.3f}", f"{each.utilisation:.1%}", f"{each.preemptions:,}"]
-            cells += [*whole, f"{each.makespan_s:,.1f}", f"{each.bound_s:,.1f}"] if not place else [""] * 5
+            totals = [f"{each.fairness:.3f}", f"{each.utilisation:.1%}", f"{each.preemptions:,}"]
+            cells += [*totals, f"{each.makespan_s:,.1f}", f"{each.bound_s:,.1f}"] if not index else [""] * 5
             lines += ["<tr>", *(f"<td>{escape(cell)}</td>" for cell in cells), "</tr>"]
     return "".join([*lines, "</table>"])
 
@@ -81,7 +81,7 @@ def _table(results: Sequence[Result]) -> str:
 def _shares(name: str, trace: Trace, run: ReplayResult) -> Curve:
     ordered = sorted(waits(trace, run).wait)
     steps = [round(part * (len(ordered) - 1) / _BINS) for part in range(_BINS + 1)]
-    return Curve(name, [(ordered[place] / S, (place + 1) / len(ordered)) for place in steps])
+    return Curve(name, [(ordered[index] / S, (index + 1) / len(ordered)) for index in steps])
 
 
 def _over_time(name: str, trace: Trace, run: ReplayResult) -> Curve:
@@ -89,55 +89,55 @@ def _over_time(name: str, trace: Trace, run: ReplayResult) -> Curve:
     first, span = min(seen.ready), max(seen.ready) - min(seen.ready)
     sums, counts = [0] * _BINS, [0] * _BINS
     for ready, wait in zip(seen.ready, seen.wait, strict=True):
-        place = min(_BINS - 1, (ready - first) * _BINS // (span or 1))
-        sums[place] += wait
-        counts[place] += 1
+        index = min(_BINS - 1, (ready - first) * _BINS // (span or 1))
+        sums[index] += wait
+        counts[index] += 1
     points = [
-        ((place + 0.5) * span / _BINS / S, total / count / S)
-        for place, (total, count) in enumerate(zip(sums, counts, strict=True))
+        ((index + 0.5) * span / _BINS / S, total / count / S)
+        for index, (total, count) in enumerate(zip(sums, counts, strict=True))
         if count
     ]
     return Curve(name, points)
 
 
-def _taken(name: str, trace: Trace, run: ReplayResult, slots: int) -> Curve:
+def _utilisation(name: str, trace: Trace, run: ReplayResult, slots: int) -> Curve:
     first = min(job.arrival_us for job in trace.jobs)
     width = max(1, (max(run.end_us) - first) // _BINS + 1)
     busy = [0] * _BINS
-    for place in range(0, len(run.turns), 2):
-        at, end = run.turns[place] - first, run.turns[place + 1] - first
+    for index in range(0, len(run.turns), 2):
+        at, end = run.turns[index] - first, run.turns[index + 1] - first
         while at < end:
             until = min(end, (at // width + 1) * width)
             busy[at // width] += until - at
             at = until
-    return Curve(name, [((place + 0.5) * width / S, used / width / slots) for place, used in enumerate(busy)])
+    return Curve(name, [((index + 0.5) * width / S, used / width / slots) for index, used in enumerate(busy)])
 
 
-def _drawing(title: str, across: str, curves: Sequence[Curve]) -> str:
+def _chart(title: str, across: str, curves: Sequence[Curve]) -> str:
     points = [point for curve in curves for point in curve.points]
     most_x, most_y = (max((point[axis] for point in points), default=0.0) or 1.0 for axis in (0, 1))
     body = []
     for part in range(5):
         x, y = _x(part / 4), _y(part / 4)
-        body.append(f'<path d="M{_LEFT} {y:.1f}H{_WIDE - 10}" stroke="#e5e7eb"/>')
+        body.append(f'<path d="M{_LEFT} {y:.1f}H{_WIDTH - 10}" stroke="#e5e7eb"/>')
         body.append(f'<text x="{_LEFT - 6}" y="{y + 4:.1f}" text-anchor="end">{most_y * part / 4:.3g}</text>')
-        body.append(f'<text x="{x:.1f}" y="{_HIGH - 16}" text-anchor="middle">{most_x * part / 4:.4g}</text>')
-    body.append(f'<text x="{_WIDE / 2:g}" y="{_HIGH - 2}" text-anchor="middle">{escape(across)}</text>')
+        body.append(f'<text x="{x:.1f}" y="{_HEIGHT - 16}" text-anchor="middle">{most_x * part / 4:.4g}</text>')
+    body.append(f'<text x="{_WIDTH / 2:g}" y="{_HEIGHT - 2}" text-anchor="middle">{escape(across)}</text>')
     for number, curve in enumerate(curves):
         colour = _COLOURS[number % len(_COLOURS)]
-        places = [f"{_x(x / most_x):.1f} {_y(y / most_y):.1f}" for x, y in curve.points]
-        body.append(f'<path d="M{"L".join(places)}" fill="none" stroke="{colour}" stroke-width="1.8"/>')
-        high = _HIGH + 14 + 16 * (number // 4)
+        coordinates = [f"{_x(x / most_x):.1f} {_y(y / most_y):.1f}" for x, y in curve.points]
+        body.append(f'<path d="M{"L".join(coordinates)}" fill="none" stroke="{colour}" stroke-width="1.8"/>')
+        high = _HEIGHT + 14 + 16 * (number // 4)
         body.append(f'<rect x="{_LEFT + number % 4 * 145}" y="{high - 9}" width="10" height="10" fill="{colour}"/>')
         body.append(f'<text x="{_LEFT + 15 + number % 4 * 145}" y="{high}">{escape(curve.name[:20])}</text>')
-    high = _HIGH + 20 + 16 * ((len(curves) + 3) // 4)
-    view = f'viewBox="0 0 {_WIDE} {high}" role="img" aria-label="{escape(title)}"'
+    high = _HEIGHT + 20 + 16 * ((len(curves) + 3) // 4)
+    view = f'viewBox="0 0 {_WIDTH} {high}" role="img" aria-label="{escape(title)}"'
     return f"<figure><figcaption>{escape(title)}</figcaption><svg {view}>{''.join(body)}</svg></figure>"
 
 
 def _x(part: float) -> float:
-    return _LEFT + part * (_WIDE - _LEFT - 10)
+    return _LEFT + part * (_WIDTH - _LEFT - 10)
 
 
 def _y(part: float) -> float:
-    return _HIGH - _BOTTOM - part * (_HIGH - _BOTTOM - 10)
+    return _HEIGHT - _BOTTOM - part * (_HEIGHT - _BOTTOM - 10)

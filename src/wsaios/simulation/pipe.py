@@ -19,7 +19,7 @@ class FaultyChannel:
     def __init__(self, injector: FaultInjector) -> None:
         self._injector = injector
         self._number = count()
-        self._under_way: list[tuple[int, int, bool, Report]] = []
+        self._in_flight: list[tuple[int, int, bool, Report]] = []
         self._withheld: list[Report] = []
         self._over: dict[int, list[int]] = {}
 
@@ -43,20 +43,20 @@ class FaultyChannel:
     def receive(self, now_us: int) -> list[Report]:
         """Return the reports that have arrived by `now_us`."""
         reports: list[Report] = []
-        while self._under_way and self._under_way[0][0] <= now_us:
-            reports.append(heappop(self._under_way)[3])
+        while self._in_flight and self._in_flight[0][0] <= now_us:
+            reports.append(heappop(self._in_flight)[3])
         if len(reports) > 1 and self._injector.roll(Fault.REORDER):
             self._injector.rng.shuffle(reports)
         return reports
 
     def next_us(self) -> int | None:
         """Return when the next report arrives, or None if none is in flight."""
-        return self._under_way[0][0] if self._under_way else None
+        return self._in_flight[0][0] if self._in_flight else None
 
     def calm(self, now_us: int) -> None:
         """Release the withheld reports, and drop the duplicate and stale reports that are in flight."""
-        self._under_way = [entry for entry in self._under_way if entry[2]]
-        heapify(self._under_way)
+        self._in_flight = [entry for entry in self._in_flight if entry[2]]
+        heapify(self._in_flight)
         withheld, self._withheld = self._withheld, []
         for report in withheld:
             self._push(now_us, report, genuine=True)
@@ -64,7 +64,7 @@ class FaultyChannel:
     @property
     def empty(self) -> bool:
         """Whether no report is in flight or withheld."""
-        return not self._under_way and not self._withheld
+        return not self._in_flight and not self._withheld
 
     def _send_stale(self, report: Ended, now_us: int) -> None:
         # Use only attempts that their worker has finished: a stale outcome for a running attempt would free a slot that
@@ -76,4 +76,4 @@ class FaultyChannel:
             self._push(now_us + self._injector.span_us(*_LATE_US), stale, genuine=False)
 
     def _push(self, due_us: int, report: Report, *, genuine: bool) -> None:
-        heappush(self._under_way, (due_us, next(self._number), genuine, report))
+        heappush(self._in_flight, (due_us, next(self._number), genuine, report))

@@ -21,7 +21,7 @@ from wsaios.simulation.lean import NEVER_US, LeanEngine, LeanLedger
 from wsaios.simulation.trace import Progress, Trace, TraceJob
 
 LANE: Final = "default"
-_TOLD: Final = 4096
+_PROGRESS_EVERY: Final = 4096
 
 
 class ReplaySettings(msgspec.Struct, frozen=True):
@@ -101,7 +101,7 @@ class Replay:
         )
         self._groups = _groups(trace)
         self._ids: list[int] = [0] * len(trace.jobs)
-        self._places: dict[int, int] = {}
+        self._indexes: dict[int, int] = {}
         self._tried: Counter[int] = Counter()
         count = bytes(8 * len(trace.jobs))
         self._run = ReplayResult(
@@ -116,16 +116,16 @@ class Replay:
         Raises:
             InvalidInput: a limit prevents some jobs from ever starting.
         """
-        core, ledger, told = self._core, self._ledger, _TOLD
+        core, ledger, next_progress = self._core, self._ledger, _PROGRESS_EVERY
         group, answer, now_us = next(self._groups, None), None, 0
         effects: Effects | None = None
         while True:
             events: list[Event] = []
             if effects is None or not effects.again:
-                came_us = self._jobs[group[0]].accepted_us if group is not None else NEVER_US
+                arrival_us = self._jobs[group[0]].accepted_us if group is not None else NEVER_US
                 due_us = NEVER_US if effects is None or effects.wake_us is None else effects.wake_us
-                self._engine.pass_over(min(came_us, due_us), self._waits)
-                next_us = min(came_us, self._engine.next_us(), due_us)
+                self._engine.pass_over(min(arrival_us, due_us), self._waits)
+                next_us = min(arrival_us, self._engine.next_us(), due_us)
                 if next_us == NEVER_US:
                     break
                 now_us, answer = max(now_us, next_us), None
@@ -133,17 +133,17 @@ class Replay:
                 reports = self._engine.reports(now_us)
                 if reports:
                     events.append(Reported(None, reports))
-                if group is not None and came_us == now_us:
-                    events.append(Submit(group, [self._task(self._jobs[place]) for place in group]))
+                if group is not None and arrival_us == now_us:
+                    events.append(Submit(group, [self._task(self._jobs[index]) for index in group]))
                     group = next(self._groups, None)
             effects = core.step(events, now_us, answer)
             core.handed(effects)
             answer = ledger.commit(effects.commit)
             core.committed(effects)
-            self._let_go(effects, now_us)
-            if self._ended >= told:
+            self._apply(effects, now_us)
+            if self._ended >= next_progress:
                 progress(self._ended)
-                told = self._ended + _TOLD
+                next_progress = self._ended + _PROGRESS_EVERY
         if self._ended < len(self._jobs):
             left = len(self._jobs) - self._ended
             raise InvalidInput("--limit", f"{left:,} of {len(self._jobs):,} requests never finish: {self._stuck}")
@@ -184,14 +184,14 @@ class Replay:
             return job.options
         return msgspec.structs.replace(own, concurrency_limit=MANY)
 
-    def _let_go(self, effects: Effects, now_us: int) -> None:
-        engine, run, places = self._engine, self._run, self._places
+    def _apply(self, effects: Effects, now_us: int) -> None:
+        engine, run, indexes = self._engine, self._run, self._indexes
         for reply in effects.replies:
             if reply.error is not None:
                 raise reply.error
-            for place, number in zip(reply.token, reply.value, strict=True):
-                self._ids[place] = number
-                places[number] = place
+            for index, number in zip(reply.token, reply.value, strict=True):
+                self._ids[index] = number
+                indexes[number] = index
         for work in effects.works:
             self._begin(work, now_us)
         if effects.preempts:
@@ -201,26 +201,26 @@ class Replay:
         for _, fields in effects.warnings:
             self._stuck = fields.get("reason", self._stuck)
         for closed in effects.closed:
-            run.end_us[places.pop(closed.outcome.id)] = now_us
+            run.end_us[indexes.pop(closed.outcome.id)] = now_us
         self._ended += len(effects.closed)
 
     def _begin(self, work: Work, now_us: int) -> None:
-        run, called = self._run, [self._places[attempt.task] for attempt in work.attempts]
-        times = [self._attempt(place) for place in called]
+        run, called = self._run, [self._indexes[attempt.task] for attempt in work.attempts]
+        times = [self._attempt(index) for index in called]
         longest_us = max(ran_us for ran_us, _ in times)
-        for place, (ran_us, _) in zip(called, times, strict=True):
-            run.start_us[place] = now_us
-            run.over_us[place] += longest_us - ran_us
+        for index, (ran_us, _) in zip(called, times, strict=True):
+            run.start_us[index] = now_us
+            run.over_us[index] += longest_us - ran_us
         run.order.extend(called)
         self._engine.take(work, longest_us, now_us, [again_us for _, again_us in times])
 
-    def _attempt(self, place: int) -> tuple[int, int | None]:
+    def _attempt(self, index: int) -> tuple[int, int | None]:
         """Return the duration of a job's next attempt and the backoff after it, which is None if it succeeds."""
-        job = self._jobs[place]
+        job = self._jobs[index]
         if not job.tries:
             return job.service_us, None
-        done = self._tried[place]
-        self._tried[place] += 1
+        done = self._tried[index]
+        self._tried[index] += 1
         if done < len(job.tries):
             return job.tries[done]
         return job.service_us - sum(ran_us for ran_us, _ in job.tries), None
@@ -234,8 +234,8 @@ def _spec(handler: str, setting: ReplaySettings) -> HandlerSpec:
 def _groups(trace: Trace) -> Iterator[tuple[int, ...]]:
     """Yield the indexes of jobs that are submitted together: those with the same time and dependency depth."""
     depths = [0] * len(trace.jobs)
-    for place, job in enumerate(trace.jobs):
+    for index, job in enumerate(trace.jobs):
         if job.parents:
-            depths[place] = 1 + max(depths[parent] for parent in job.parents)
-    for _, same in groupby(range(len(trace.jobs)), key=lambda place: (trace.jobs[place].accepted_us, depths[place])):
+            depths[index] = 1 + max(depths[parent] for parent in job.parents)
+    for _, same in groupby(range(len(trace.jobs)), key=lambda index: (trace.jobs[index].accepted_us, depths[index])):
         yield tuple(same)

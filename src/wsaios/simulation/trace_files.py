@@ -20,7 +20,7 @@ _NEEDED: Final = ("arrival", "service")
 _KNOWN: Final = (*_NEEDED, "class", "priority", "tenant", "deadline", "handler")
 _UNNAMED: Final = "(no class)"
 _LATEST_S: Final = 1e10
-_MOST_TOKENS: Final = 1_000_000_000
+_MAX_TOKENS: Final = 1_000_000_000
 
 
 def read_trace(source: str, reading: TraceOptions) -> Trace:
@@ -77,7 +77,9 @@ def _table(source: str, header: list[str], rows: Any) -> Trace:
             raise InputError(
                 source, f"{at} deadline", "must have the same format as arrival; write both in seconds or both as dates"
             )
-        priority = _whole(row.get("priority", "").strip() or "0", source, f"{at} priority", PRIORITY_MIN, PRIORITY_MAX)
+        priority = _integer(
+            row.get("priority", "").strip() or "0", source, f"{at} priority", PRIORITY_MIN, PRIORITY_MAX
+        )
         unnamed = _UNNAMED if "class" in header else "all"
         if "priority" in header:
             unnamed = f"priority {priority}"
@@ -100,8 +102,8 @@ def _requests(source: str, header: list[str], rows: Any, reading: TraceOptions) 
     for line, row in _dicts(source, header, rows):
         at = f"line {line}, field"
         moment = _moment_us(row["TIMESTAMP"], source, f"{at} TIMESTAMP")
-        context = _whole(row["ContextTokens"], source, f"{at} ContextTokens", 0, _MOST_TOKENS)
-        written = _whole(row["GeneratedTokens"], source, f"{at} GeneratedTokens", 0, _MOST_TOKENS)
+        context = _integer(row["ContextTokens"], source, f"{at} ContextTokens", 0, _MAX_TOKENS)
+        written = _integer(row["GeneratedTokens"], source, f"{at} GeneratedTokens", 0, _MAX_TOKENS)
         service = round(reading.base_us + reading.context_us * context + reading.generated_us * written)
         found.append((moment, service, context if reading.by == "context" else service))
     measures = sorted(measure for _, _, measure in found)
@@ -142,7 +144,7 @@ def _moment_us(text: str, source: str, where: str) -> int:
     return (since.days * 86_400 + since.seconds) * 1_000_000 + since.microseconds
 
 
-def _whole(text: str, source: str, where: str, low: int, high: int) -> int:
+def _integer(text: str, source: str, where: str, low: int, high: int) -> int:
     # ValueError also covers integers with more digits than Python will parse.
     with suppress(ValueError):
         if low <= (number := int(text)) <= high:
@@ -201,10 +203,10 @@ def _workflow(source: str, text: str, reading: TraceOptions) -> Trace:
                 where = f"task {step.id!r:.80}, field parents"
                 raise InputError(source, where, f"unknown task {parent!r:.80}; name a task in this file")
     kinds = {step.id: (step.name or step.id).rsplit("_", 1)[0] for step in steps.values()}
-    return _chained(source, steps, ran, kinds, ran if reading.by == "service" else _usual(ran, kinds))
+    return _chained(source, steps, ran, kinds, ran if reading.by == "service" else _mean_by_kind(ran, kinds))
 
 
-def _usual(ran: dict[str, int], kinds: dict[str, str]) -> dict[str, int]:
+def _mean_by_kind(ran: dict[str, int], kinds: dict[str, str]) -> dict[str, int]:
     """Return each task's expected run time: the mean for its kind, which is all that a scheduler can measure."""
     times: dict[str, list[int]] = {}
     for name, kind in kinds.items():
@@ -224,19 +226,19 @@ def _chained(
     level: dict[str, int] = {}
     for each in order:
         level[each] = 1 + max((level[parent] for parent in steps[each].parents), default=-1)
-    longest, ahead = _ways(order, steps, ran), _ways(order, steps, expected)
+    longest, ahead = _path_lengths(order, steps, ran), _path_lengths(order, steps, expected)
     names = sorted(steps, key=level.__getitem__)
-    places = {name: place for place, name in enumerate(names)}
+    indexes = {name: index for index, name in enumerate(names)}
     jobs = []
     for name in names:
-        before = tuple(sorted({places[parent] for parent in steps[name].parents}))
+        before = tuple(sorted({indexes[parent] for parent in steps[name].parents}))
         jobs.append(
             TraceJob(START_US, ran[name], kinds[name], handler=kinds[name], parents=before, path_us=ahead[name])
         )
     return Trace(source, "workflow", jobs, max(longest.values(), default=0))
 
 
-def _ways(order: list[str], steps: dict[str, _Step], times: dict[str, int]) -> dict[str, int]:
+def _path_lengths(order: list[str], steps: dict[str, _Step], times: dict[str, int]) -> dict[str, int]:
     """Return the length of the longest path from each task to the end, including the task itself."""
     ways = dict(times)
     for each in reversed(order):

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Outcome
-from wsaios.planning.callbacks import MOST_RESULT_BYTES, address, call_back
+from wsaios.planning.callbacks import MAX_RESULT_BYTES, address, call_back
 from wsaios.ports.events import Closed
 
 NOW_US = 1_800_000_000_000_000
@@ -50,7 +50,7 @@ def test_calls_to_one_host_share_a_key_and_others_do_not() -> None:
 
 @pytest.mark.parametrize("more", [0, 1])
 def test_only_a_small_result_is_sent_along(more: int) -> None:
-    result = b'"' + b"x" * (MOST_RESULT_BYTES - 2 + more) + b'"'
+    result = b'"' + b"x" * (MAX_RESULT_BYTES - 2 + more) + b'"'
     new = call_back(closed("https://a", result), "acme", NOW_US)
     data = msgspec.json.decode(msgspec.json.decode(new.payload)["body"])["data"]
     assert ("result" in data) is not more

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from wsaios.kernel.errors import InputError
 from wsaios.planning.inputs.rows import MAX_ROW_BYTES
 
-WIDE_MARKS: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)
+WIDE_BOMS: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)
 
 
 class ContentDigest:
@@ -51,7 +51,7 @@ class LineBlock(NamedTuple):
         return self.offset + sum(map(len, self.lines[:index]))
 
 
-def after_mark(chunks: Iterable[bytes], source: str) -> tuple[int, Iterator[bytes]]:
+def skip_bom(chunks: Iterable[bytes], source: str) -> tuple[int, Iterator[bytes]]:
     """Return the length of the UTF-8 byte order mark (0 or 3) and the chunks that follow it.
 
     Raises:
@@ -65,7 +65,7 @@ def after_mark(chunks: Iterable[bytes], source: str) -> tuple[int, Iterator[byte
             break
         head += chunk
     # Without a byte order mark, ASCII text in UTF-16 or UTF-32 has a NUL in its first two bytes.
-    if head.startswith(WIDE_MARKS) or (len(head) > 1 and b"\0" in head[:2]):
+    if head.startswith(WIDE_BOMS) or (len(head) > 1 and b"\0" in head[:2]):
         raise InputError(source, "byte 0", "this is UTF-16 or UTF-32; save the file as UTF-8")
     skipped = len(codecs.BOM_UTF8) if head.startswith(codecs.BOM_UTF8) else 0
     return skipped, chain((head[skipped:],), rest)
@@ -77,7 +77,7 @@ def line_blocks(chunks: Iterable[bytes], source: str) -> Iterator[LineBlock]:
     Raises:
         InputError: a line is longer than `MAX_ROW_BYTES`.
     """
-    offset, rest = after_mark(chunks, source)
+    offset, rest = skip_bom(chunks, source)
     line = 1
     pending: list[bytes] = []
     pending_bytes = 0

@@ -66,9 +66,9 @@ def _is_blank(fields: list[str]) -> bool:
 
 
 def _header(fields: list[str], source: str, line: int) -> list[str]:
-    for place, field in enumerate(fields, 1):
+    for number, field in enumerate(fields, 1):
         if not field.strip():
-            raise InputError(source, f"line {line}", f"column {place} of the header has no name")
+            raise InputError(source, f"line {line}", f"column {number} of the header has no name")
     name, times = Counter(fields).most_common(1)[0]
     if times > 1:
         raise InputError(
@@ -77,11 +77,11 @@ def _header(fields: list[str], source: str, line: int) -> list[str]:
     return fields
 
 
-def _wrong_width(source: str, place: str, width: int, fields: list[str]) -> InputError:
+def _wrong_width(source: str, location: str, width: int, fields: list[str]) -> InputError:
     reason = f"{amount(len(fields), 'field')}, but the header has {width}"
     if len(fields) > width:
         reason += "; put quotes around values that contain a comma"
-    return InputError(source, place, reason)
+    return InputError(source, location, reason)
 
 
 def _reason(error: csv.Error, line: int, last_line: int) -> str:

@@ -7,12 +7,12 @@ from typing import Any, Final, NoReturn
 import msgspec
 
 from wsaios.kernel.errors import InputError
-from wsaios.planning.inputs.chunks import after_mark, as_text
+from wsaios.planning.inputs.chunks import as_text, skip_bom
 from wsaios.planning.inputs.repeated_keys import KEY_ENDS, repeated_key
 from wsaios.planning.inputs.rows import MAX_ROW_BYTES, Row
-from wsaios.planning.json_errors import REFUSALS, fault_of
+from wsaios.planning.json_errors import DECODE_ERRORS, fault_of
 
-_INK: Final = re.compile(rb"[^ \t\r\n]")
+_NON_SPACE: Final = re.compile(rb"[^ \t\r\n]")
 _BETWEEN: Final = re.compile(rb"[ \t\r\n]*+,[ \t\r\n]*+(?=\{)")
 # Skips complete strings and other non-bracket bytes, then matches one bracket. The quantifiers are possessive so that a
 # truncated string fails without backtracking.
@@ -49,18 +49,18 @@ class _Array:
     def __init__(self, chunks: Iterable[bytes], source: str) -> None:
         self.line = 1
         self._source = source
-        self._offset, self._chunks = after_mark(chunks, source)
+        self._offset, self._chunks = skip_bom(chunks, source)
         self._data = b""
         self._at = 0
         self._decode = msgspec.json.Decoder().decode
 
     def to_first(self) -> bool:
         """Move to the first object. Return False if the array is empty."""
-        found = self._next_ink()
+        found = self._peek()
         if found != b"[":
             self._refuse_start(found)
         self._at += 1
-        found = self._next_ink()
+        found = self._peek()
         if found not in {b"{", b"]"}:
             self._refuse_element(found, 1)
         return found == b"{"
@@ -71,13 +71,13 @@ class _Array:
         if between:
             self._advance(between.end())
             return True
-        found = self._next_ink()
+        found = self._peek()
         if found == b"]":
             return False
         if found != b",":
             self._refuse(found, f"after row {number}", "expected a comma or ]")
         self._at += 1
-        found = self._next_ink()
+        found = self._peek()
         if found != b"{":
             self._refuse_element(found, number + 1)
         return True
@@ -85,7 +85,7 @@ class _Array:
     def to_end(self) -> None:
         """Move from the closing bracket to the end of the file."""
         self._at += 1
-        found = self._next_ink()
+        found = self._peek()
         if found:
             self._refuse(found, "after the array", "nothing may follow the closing ]")
 
@@ -98,7 +98,7 @@ class _Array:
         if end and data.find(b"{", start + 1, end) < 0:
             try:
                 values: dict[str, Any] = self._decode(data[start:end])
-            except REFUSALS:
+            except DECODE_ERRORS:
                 pass
             else:
                 self._refuse_repeated(data[start:end], values, number)
@@ -111,9 +111,9 @@ class _Array:
         data = self._data[self._at : end]
         try:
             values: dict[str, Any] = self._decode(data)
-        except REFUSALS as refusal:
+        except DECODE_ERRORS as decode_error:
             text = as_text(data, self._source, self._offset + self._at, self.line)
-            raise self._broken(text, number, refusal) from refusal
+            raise self._broken(text, number, decode_error) from decode_error
         self._refuse_repeated(data, values, number)
         self._advance(end)
         return values
@@ -141,10 +141,10 @@ class _Array:
             else:
                 depth -= 1
 
-    def _next_ink(self) -> bytes:
+    def _peek(self) -> bytes:
         # Skip whitespace and return the next byte, or b"" at the end of the file.
         while True:
-            found = _INK.search(self._data, self._at)
+            found = _NON_SPACE.search(self._data, self._at)
             self._advance(found.start() if found else len(self._data))
             if found:
                 return found[0]
@@ -209,11 +209,11 @@ class _Array:
         reason = "the file ends inside this row" if at_end else f"the row is longer than {MAX_ROW_BYTES >> 20} MiB"
         raise InputError(self._source, f"row {number}, line {self.line}", f"{reason}; is a }} or a quote missing?")
 
-    def _broken(self, text: str, number: int, refusal: Exception | None) -> InputError:
-        fault = fault_of(text, refusal)
+    def _broken(self, text: str, number: int, decode_error: Exception | None) -> InputError:
+        fault = fault_of(text, decode_error)
         line = self.line
         if fault is None or fault.position is None:
-            reason = f"invalid JSON: {fault.reason if fault else refusal}"
+            reason = f"invalid JSON: {fault.reason if fault else decode_error}"
         else:
             before = text[: fault.position]
             line += before.count("\n")

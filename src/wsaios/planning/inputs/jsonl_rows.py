@@ -8,7 +8,7 @@ from wsaios.kernel.errors import InputError
 from wsaios.planning.inputs.chunks import as_text, line_blocks
 from wsaios.planning.inputs.repeated_keys import KEY_ENDS, repeated_key
 from wsaios.planning.inputs.rows import Row
-from wsaios.planning.json_errors import REFUSALS, fault_of, name_of
+from wsaios.planning.json_errors import DECODE_ERRORS, fault_of, json_type_name
 
 
 def jsonl_rows(chunks: Iterable[bytes], source: str) -> Iterator[Row]:
@@ -23,13 +23,13 @@ def jsonl_rows(chunks: Iterable[bytes], source: str) -> Iterator[Row]:
         for line, data in enumerate(block.lines, block.line):
             try:
                 values = decode(data)
-            except REFUSALS as refusal:
+            except DECODE_ERRORS as decode_error:
                 if not data.strip():
                     continue
                 offset = block.offset_of(line - block.line)
-                raise _broken(as_text(data, source, offset, line), source, line, refusal) from refusal
+                raise _broken(as_text(data, source, offset, line), source, line, decode_error) from decode_error
             if type(values) is not dict:
-                reason = f'this is {name_of(values)}; each line must be an object such as {{"text": "…"}}'
+                reason = f'this is {json_type_name(values)}; each line must be an object such as {{"text": "…"}}'
                 raise InputError(source, f"line {line}", reason)
             if data.count(KEY_ENDS) != len(values) and (key := repeated_key(data, values)) is not None:
                 raise InputError(source, f"line {line}", f"duplicate key {key!r:.80} in one object")
@@ -37,8 +37,8 @@ def jsonl_rows(chunks: Iterable[bytes], source: str) -> Iterator[Row]:
             yield Row(number, line, values)
 
 
-def _broken(text: str, source: str, line: int, refusal: Exception) -> InputError:
-    fault = fault_of(text.rstrip("\r\n"), refusal)
+def _broken(text: str, source: str, line: int, decode_error: Exception) -> InputError:
+    fault = fault_of(text.rstrip("\r\n"), decode_error)
     if fault is None or fault.position is None:
-        return InputError(source, f"line {line}", f"invalid JSON: {fault.reason if fault else refusal}")
+        return InputError(source, f"line {line}", f"invalid JSON: {fault.reason if fault else decode_error}")
     return InputError(source, f"line {line}, column {fault.position + 1}", f"invalid JSON: {fault.reason}")

@@ -8,9 +8,9 @@ import msgspec
 
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.planning.inputs.rows import Row
-from wsaios.planning.json_errors import name_of
+from wsaios.planning.json_errors import json_type_name
 
-_NAMED_AT_MOST: Final = 20
+_MAX_LISTED: Final = 20
 _OTHER_SEPARATORS: Final = frozenset(";\t|")
 
 
@@ -70,7 +70,7 @@ def row_id(row: Row, column: str, *, source: str) -> str | int:
     elif type(found) is int:
         return found
     elif found is not None:
-        what = "a decimal number" if type(found) is float else name_of(found)
+        what = "a decimal number" if type(found) is float else json_type_name(found)
         reason = f"the id in column {column!r} must be a string or an integer, not {what}"
         raise InputError(source, row.place, reason)
     raise InputError(source, row.place, f"the id in column {column!r} is empty")
@@ -86,6 +86,6 @@ def missing_column(row: Row, column: str, source: str, hint: str = "") -> InputE
 def listed(names: Iterable[str]) -> str:
     """Return the names quoted and comma-separated. A long list is truncated."""
     every = list(names)
-    text = ", ".join(map(repr, islice(every, _NAMED_AT_MOST)))
-    more = len(every) - _NAMED_AT_MOST
+    text = ", ".join(map(repr, islice(every, _MAX_LISTED)))
+    more = len(every) - _MAX_LISTED
     return f"{text} and {more} more" if more > 0 else text or "none"

@@ -95,7 +95,7 @@ def read_rows(chunks: Iterable[bytes], *, source: str, kind: Kind) -> Iterator[R
     yield from rows
 
 
-def entries(chunks: Iterable[bytes], intake: RowSelection) -> Iterator[InputEntry]:
+def entries(chunks: Iterable[bytes], selection: RowSelection) -> Iterator[InputEntry]:
     """Yield an entry for each row up to the limit. Ids are not checked for duplicates.
 
     Without a mapping, the id column is passed as an argument only if the handler accepts one of that name.
@@ -104,14 +104,14 @@ def entries(chunks: Iterable[bytes], intake: RowSelection) -> Iterator[InputEntr
         InputError: `read_rows` fails, a column or id is missing, the arguments do not match the handler, or they
             exceed 1 MiB of JSON.
     """
-    source, id_column, mapping = intake.source, intake.id_column, intake.mapping
-    required, accepted = intake.required, intake.accepted
+    source, id_column, mapping = selection.source, selection.id_column, selection.mapping
+    required, accepted = selection.required, selection.accepted
     if mapping.pairs:
-        _check_arguments(mapping, intake)
+        _check_arguments(mapping, selection)
     drops_id = id_column is not None and not mapping.pairs and accepted is not None and id_column not in accepted
     encode = msgspec.json.Encoder().encode_into
     payload = bytearray()
-    for row in islice(read_rows(chunks, source=source, kind=intake.kind), intake.limit):
+    for row in islice(read_rows(chunks, source=source, kind=selection.kind), selection.limit):
         identity = row.number if id_column is None else row_id(row, id_column, source=source)
         if mapping.pairs:
             arguments = mapping.apply(row, source=source)
@@ -120,7 +120,7 @@ def entries(chunks: Iterable[bytes], intake: RowSelection) -> Iterator[InputEntr
             if drops_id:
                 arguments = {name: value for name, value in arguments.items() if name != id_column}
             if not (arguments.keys() >= required and (accepted is None or arguments.keys() <= accepted)):
-                raise _wrong_columns(row, arguments.keys(), intake)
+                raise _wrong_columns(row, arguments.keys(), selection)
         encode(arguments, payload)
         if len(payload) > MAX_PAYLOAD_BYTES:
             reason = f"the arguments are {len(payload):,} bytes as JSON; the limit is {MAX_PAYLOAD_BYTES:,}"
@@ -128,7 +128,7 @@ def entries(chunks: Iterable[bytes], intake: RowSelection) -> Iterator[InputEntr
         yield InputEntry(row.number, row.line, identity, arguments)
 
 
-def check(open_chunks: Callable[[], Iterable[bytes]], intake: RowSelection) -> CheckedInput:
+def check(open_chunks: Callable[[], Iterable[bytes]], selection: RowSelection) -> CheckedInput:
     """Check in one pass that every row up to the limit can become a task.
 
     Each call of `open_chunks` must start at the beginning of the input. A second pass is made only to identify a
@@ -139,43 +139,44 @@ def check(open_chunks: Callable[[], Iterable[bytes]], intake: RowSelection) -> C
     """
     content = ContentDigest(open_chunks())
     count = 0
-    if intake.id_column is None:
-        for _ in entries(content, intake):
+    if selection.id_column is None:
+        for _ in entries(content, selection):
             count += 1
     else:
         hashes = IdHashes()
-        for entry in entries(content, intake):
+        for entry in entries(content, selection):
             hashes.add(entry.id)
             count += 1
         suspects = hashes.suspects()
         if suspects:
-            _refuse_repeat(open_chunks(), intake, suspects)
+            _refuse_repeat(open_chunks(), selection, suspects)
     return CheckedInput(count, content.whole())
 
 
-def _refuse_repeat(chunks: Iterable[bytes], intake: RowSelection, suspects: set[int]) -> None:
-    repeat = repeat_among(((entry.number, entry.id) for entry in entries(chunks, intake)), suspects)
+def _refuse_repeat(chunks: Iterable[bytes], selection: RowSelection, suspects: set[int]) -> None:
+    repeat = repeat_among(((entry.number, entry.id) for entry in entries(chunks, selection)), suspects)
     if repeat is not None:
-        reason = f"id {repeat.id!r} in column {intake.id_column!r} already appears in row {repeat.first}"
-        raise InputError(intake.source, f"row {repeat.second}", reason)
+        reason = f"id {repeat.id!r} in column {selection.id_column!r} already appears in row {repeat.first}"
+        raise InputError(selection.source, f"row {repeat.second}", reason)
 
 
-def _check_arguments(mapping: ColumnMapping, intake: RowSelection) -> None:
+def _check_arguments(mapping: ColumnMapping, selection: RowSelection) -> None:
     given = {argument for argument, _ in mapping.pairs}
-    lacking = sorted(intake.required - given)
+    lacking = sorted(selection.required - given)
     if lacking:
         raise InvalidInput("--map", f"the handler also needs {listed(lacking)}; map a column to each")
-    unknown = [] if intake.accepted is None else sorted(given - intake.accepted)
+    unknown = [] if selection.accepted is None else sorted(given - selection.accepted)
     if unknown:
         raise InvalidInput(
-            "--map", f"the handler has no argument {listed(unknown)}; it takes {listed(sorted(intake.accepted or ()))}"
+            "--map",
+            f"the handler has no argument {listed(unknown)}; it takes {listed(sorted(selection.accepted or ()))}",
         )
 
 
-def _wrong_columns(row: Row, columns: AbstractSet[str], intake: RowSelection) -> InputError:
-    lacking = sorted(intake.required - columns)
+def _wrong_columns(row: Row, columns: AbstractSet[str], selection: RowSelection) -> InputError:
+    lacking = sorted(selection.required - columns)
     if lacking:
-        return missing_column(row, lacking[0], intake.source, f"; use --map {lacking[0]}=COLUMN to choose one")
-    unknown = sorted(columns - (intake.accepted or frozenset()))
+        return missing_column(row, lacking[0], selection.source, f"; use --map {lacking[0]}=COLUMN to choose one")
+    unknown = sorted(columns - (selection.accepted or frozenset()))
     reason = f"the handler has no argument {listed(unknown)}; choose what to pass with --map argument=column"
-    return InputError(intake.source, row.place, reason)
+    return InputError(selection.source, row.place, reason)

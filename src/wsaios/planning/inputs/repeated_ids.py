@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 _BUCKETS: Final = 256
-_SUSPECTS_ENOUGH: Final = 100_000
+_MAX_SUSPECTS: Final = 100_000
 
 
 class Repeat(NamedTuple):
@@ -37,7 +37,7 @@ class IdHashes:
         """Return the hashes that occur more than once, up to about 100,000. If there are none, all ids differ."""
         found: set[int] = set()
         for bucket in self._buckets:
-            if len(set(bucket)) < len(bucket) and len(found) < _SUSPECTS_ENOUGH:
+            if len(set(bucket)) < len(bucket) and len(found) < _MAX_SUSPECTS:
                 found.update(digest for digest, times in Counter(bucket).items() if times > 1)
         return found
 

@@ -20,12 +20,12 @@ def repeated_key(data: bytes, values: dict[str, Any]) -> str | None:
         return None
     found: list[str] = []
 
-    def look(pairs: list[tuple[str, object]]) -> None:
+    def collect(pairs: list[tuple[str, object]]) -> None:
         seen = set[str]()
         for key, _ in pairs:
             if key in seen:
                 found.append(key)
             seen.add(key)
 
-    json.loads(data, object_pairs_hook=look, parse_int=str, parse_float=str)
+    json.loads(data, object_pairs_hook=collect, parse_int=str, parse_float=str)
     return found[0] if found else None

@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 from wsaios.kernel.trigger import LATE_US, CatchUp
 from wsaios.planning.triggers.cron import Cron
 
-_COUNTED: Final = 100
+_MAX_COUNTED: Final = 100
 """The maximum number of missed times to count, so that a year of missed minutes does not delay startup."""
 
 
@@ -28,7 +28,7 @@ def due(cron: Cron, after_us: int, now_us: int, catch_up: CatchUp, limit: int) -
         return Due([], 0)
     if first >= late_us:
         return Due(list(cron.between(after_us, now_us)), 0)
-    found = cron.latest(after_us, now_us, max(_COUNTED, limit if catch_up == "all" else 0))
+    found = cron.latest(after_us, now_us, max(_MAX_COUNTED, limit if catch_up == "all" else 0))
     if catch_up == "all":
         fires = found[-limit:]
     elif catch_up == "one":

@@ -22,9 +22,9 @@ from wsaios.planning.workflow.template import expressions_in, filled, prepared
 MAX_ROWS: Final = 10_000
 """A firing is a single commit, so its size is limited to avoid delaying other commits."""
 _AFTER: Final = ("deadline_after_s", "expires_after_s")
-_NOT_HERE: Final = ("run_at", "deadline", "expires_at", "idempotency_key", "depends_on", "traceparent")
-_RUNS: Final = ("priority", "tenant", "callback")
-_CALLS: Final = TaskBuilder(MAX_PAYLOAD_BYTES)
+_UNSUPPORTED_OPTIONS: Final = ("run_at", "deadline", "expires_at", "idempotency_key", "depends_on", "traceparent")
+_RUN_OPTIONS: Final = ("priority", "tenant", "callback")
+_BUILDER: Final = TaskBuilder(MAX_PAYLOAD_BYTES)
 _encode: Final = msgspec.json.Encoder().encode
 
 
@@ -125,7 +125,7 @@ def call_of(ready: PreparedTarget, moment: Occurrence, name: str, spec: HandlerS
     start = ready.start
     assert isinstance(start, StartTask)  # noqa: S101  # checked by the caller
     takes = spec.accepts if spec is not None else None
-    return _call(start.handler, _handed(ready, moment, name, takes), start.options, spec, now_us)
+    return _call(start.handler, _values_for(ready, moment, name, takes), start.options, spec, now_us)
 
 
 def rows_of(
@@ -145,7 +145,7 @@ def rows_of(
     encoded = []
     for number, row in enumerate(rows, start=1):
         try:
-            encoded.append(_CALLS.encode(row, spec))
+            encoded.append(_BUILDER.encode(row, spec))
         except InvalidInput as error:
             raise InvalidInput(f"row {number}, {error.field}", error.reason) from error
     return template, encoded
@@ -158,7 +158,7 @@ def run_of(ready: PreparedTarget, moment: Occurrence, name: str, plan: WorkflowP
         InvalidInput: the input is not a JSON mapping, or an option is invalid.
         ExpressionFailed: an expression cannot be evaluated.
     """
-    values = _handed(ready, moment, name, plan.definition.input)
+    values = _values_for(ready, moment, name, plan.definition.input)
     if not isinstance(values, dict):
         raise InvalidInput("input", f"must be a mapping of names to values, not {type(values).__name__}")
     return chosen(NewRun(plan, _encode(checked(values, "input")).decode()), ready.start.options)
@@ -176,7 +176,7 @@ def check_run(new: NewRun) -> NewRun:
     return new
 
 
-def _handed(ready: PreparedTarget, moment: Occurrence, name: str, takes: Collection[str] | None) -> Any:
+def _values_for(ready: PreparedTarget, moment: Occurrence, name: str, takes: Collection[str] | None) -> Any:
     """Return the declared values, evaluated, or else the event's data or the fields of the state change.
 
     The fields of a state change are limited to the names in `takes`, unless that is None.
@@ -194,20 +194,20 @@ def _check_run(start: StartWorkflow) -> None:
     if start.input is not None and not isinstance(start.input, dict):
         raise InvalidInput("input", f"must be a mapping of names to values, not {type(start.input).__name__}")
     for option in start.options:
-        if option not in _RUNS:
-            raise InvalidInput(option, f"unknown option for a triggered run; valid options: {', '.join(_RUNS)}")
+        if option not in _RUN_OPTIONS:
+            raise InvalidInput(option, f"unknown option for a triggered run; valid options: {', '.join(_RUN_OPTIONS)}")
     chosen(NewRun(None, ""), start.options)
 
 
 def _call(
     handler: str, arguments: Mapping[str, object], options: Mapping[str, Any], spec: HandlerSpec | None, now_us: int
 ) -> NewTask:
-    for option in _NOT_HERE:
+    for option in _UNSUPPORTED_OPTIONS:
         if options.get(option) is not None:
-            known = ", ".join(sorted({*CALLS, *TRIES, *_AFTER} - {*_NOT_HERE}))
+            known = ", ".join(sorted({*CALLS, *TRIES, *_AFTER} - {*_UNSUPPORTED_OPTIONS}))
             raise InvalidInput(option, f"not supported for triggered tasks; valid options: {known}")
     plain = {key: value for key, value in options.items() if key not in _AFTER}
-    new = _CALLS.build(handler, arguments, plain, spec, now_us)
+    new = _BUILDER.build(handler, arguments, plain, spec, now_us)
     deadline_s, expires_s = (options.get(option) for option in _AFTER)
     if deadline_s is not None:
         new.deadline_us = now_us + int(seconds("deadline_after_s", deadline_s) * 1e6)

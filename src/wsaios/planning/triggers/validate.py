@@ -23,7 +23,7 @@ from wsaios.planning.calls import whole
 from wsaios.planning.triggers.cron import Cron, zone_of
 from wsaios.planning.triggers.targets import PreparedTarget, check_names, given_of, prepare
 
-MOST_CAUGHT_UP: Final = 1000
+MAX_CATCH_UP: Final = 1000
 _MAX_BYTES: Final = 1 << 20
 _ROOTS: Final[dict[type, tuple[str, ...]]] = {
     OnCron: ("trigger",),
@@ -53,7 +53,7 @@ def armed(spec: TriggerSpec, languages: TriggerParsers) -> CompiledTrigger:
     when, cron, where = spec.when, None, None
     if isinstance(when, OnCron):
         _one_of("catch_up", when.catch_up, get_args(CatchUp))
-        whole("catch_up_limit", when.catch_up_limit, 1, MOST_CAUGHT_UP)
+        whole("catch_up_limit", when.catch_up_limit, 1, MAX_CATCH_UP)
         cron = Cron(when.expression, zone_of(when.tz, languages.zones))
     elif isinstance(when, OnTime):
         whole("at", when.at_us, 0, 1 << 62)

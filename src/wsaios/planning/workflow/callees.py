@@ -23,12 +23,12 @@ def check_callees(definition: Definition, find: Find, findings: Findings) -> Non
             return error
 
     for number, step in enumerate(definition.steps):
-        for place, name in enumerate((handler_of(step), *step.then)):
+        for position, name in enumerate((handler_of(step), *step.then)):
             callee = found(name)
             if isinstance(callee, CallerError):
-                at: Path = ("then", place - 1) if place else ("model" if step.model else "handler",)
+                at: Path = ("then", position - 1) if position else ("model" if step.model else "handler",)
                 findings.append(Finding(("steps", number, *at), "unknown-handler", f"step {step.id!r}: {callee}", name))
-            elif callee is not None and not place and step.http is None:
+            elif callee is not None and not position and step.http is None:
                 try:
                     check_names(step.args, callee)
                 except InvalidInput as error:

@@ -14,7 +14,7 @@ from wsaios.planning.workflow.definition import Definition, canonical, version_o
 from wsaios.planning.workflow.finding import Finding, Findings, Path, TextSpan
 from wsaios.planning.workflow.formats.json_text import locate_json, read_json
 from wsaios.planning.workflow.formats.yaml_text import locate_yaml, read_yaml
-from wsaios.planning.workflow.pause import undisturbed
+from wsaios.planning.workflow.pause import gc_paused
 from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.planning.workflow.rules import check_rules
 from wsaios.planning.workflow.shape import check_shape
@@ -62,7 +62,7 @@ def check_text(
     """
     findings = Findings()
     text = _decoded(data, findings)
-    with undisturbed(len(data)):
+    with gc_paused(len(data)):
         plan = None if findings else _checked(text, form, findings, language, handlers, find)
         if plan is None or findings:
             raise InvalidDefinition(source, _flaws(text, source, form, findings))

@@ -51,7 +51,7 @@ class Findings(list[Finding]):
         super().__init__()
         self._suggested = 0
 
-    def meant(self, name: str, known: Iterable[str]) -> str:
+    def suggest(self, name: str, known: Iterable[str]) -> str:
         """Return the known name closest to `name`, or an empty string."""
         self._suggested += 1
         if self._suggested > _SUGGESTED:

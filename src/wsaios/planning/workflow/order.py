@@ -106,24 +106,24 @@ def _groups(left: list[int], children: Links, done: set[int]) -> list[set[int]]:
     for root in left:
         if root in index:
             continue
-        way = [(root, iter(children[root]))]
+        path = [(root, iter(children[root]))]
         index[root] = low[root] = len(index)
         stack.append(root)
         on_stack.add(root)
-        while way:
-            number, rest = way[-1]
+        while path:
+            number, rest = path[-1]
             child = next((each for each in rest if each not in done), None)
             if child is None:
-                way.pop()
-                if way:
-                    low[way[-1][0]] = min(low[way[-1][0]], low[number])
+                path.pop()
+                if path:
+                    low[path[-1][0]] = min(low[path[-1][0]], low[number])
                 if low[number] == index[number]:
                     groups.append(_popped(stack, on_stack, number))
             elif child not in index:
                 index[child] = low[child] = len(index)
                 stack.append(child)
                 on_stack.add(child)
-                way.append((child, iter(children[child])))
+                path.append((child, iter(children[child])))
             elif child in on_stack:
                 low[number] = min(low[number], index[child])
     return groups
@@ -146,10 +146,10 @@ def _shortest(first: int, group: set[int], children: Links) -> list[int]:
             if child in group and child not in before:
                 before[child] = number
                 waiting.append(child)
-    way = [first]
-    while len(way) == 1 or way[-1] != first:
-        way.append(before[way[-1]])
-    return way[::-1]
+    path = [first]
+    while len(path) == 1 or path[-1] != first:
+        path.append(before[path[-1]])
+    return path[::-1]
 
 
 def unreached(
@@ -163,7 +163,7 @@ def unreached(
     targets = sorted({target for each in queries.values() for target in each})
     missing: set[tuple[int, int]] = set()
     for begin in range(0, len(targets), chunk):
-        bits = {target: 1 << place for place, target in enumerate(targets[begin : begin + chunk])}
+        bits = {target: 1 << position for position, target in enumerate(targets[begin : begin + chunk])}
         reach = [0] * len(parents)
         for number in order:
             mask = 0

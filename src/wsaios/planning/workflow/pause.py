@@ -9,7 +9,7 @@ _LARGE: Final = 1 << 20
 
 
 @contextmanager
-def undisturbed(size_bytes: int) -> Iterator[None]:
+def gc_paused(size_bytes: int) -> Iterator[None]:
     """Disable garbage collection inside the block if the input exceeds 1 MiB.
 
     Decoding creates no garbage, yet collection would take most of its time.

@@ -7,7 +7,7 @@ import msgspec
 
 from wsaios.planning.workflow.definition import Definition, Step, canonical, version_of
 from wsaios.planning.workflow.order import by_critical_path, children_of, ordered
-from wsaios.planning.workflow.pause import undisturbed
+from wsaios.planning.workflow.pause import gc_paused
 
 _DECODER: Final = msgspec.json.Decoder(Definition)
 
@@ -61,7 +61,7 @@ class WorkflowPlan(msgspec.Struct, frozen=True):
 
 def plan_of(content: bytes) -> WorkflowPlan:
     """Build the plan from canonical JSON that was already validated, such as a ledger's. This needs no extras."""
-    with undisturbed(len(content)):
+    with gc_paused(len(content)):
         return _plan_of(content)
 
 

@@ -12,7 +12,7 @@ from wsaios.planning.workflow.definition import Definition, Http, Step, handler_
 from wsaios.planning.workflow.finding import Finding, Findings, Path
 from wsaios.planning.workflow.inputs import check_declarations
 from wsaios.planning.workflow.order import StepOrder, children_of, cycles, ordered, unreached
-from wsaios.planning.workflow.template import Placeholder, holes
+from wsaios.planning.workflow.template import Placeholder, split_template
 
 MAX_DEPTH: Final = 100
 STEP_FIELDS: Final = ("result", "state")
@@ -20,13 +20,15 @@ RUN_FIELDS: Final = ("id", "workflow", "version", "tenant")
 EVENT_FIELDS: Final = ("name", "data")
 BASE: Final = frozenset({"input", "steps", "run"})
 _NAMES: Final = ("handler", "model", "lane", "concurrency_key")
-_UNSURE: Final = frozenset({"unknown-dependency", "duplicate-id", "duplicate-key", "unknown-field", "missing-field"})
-_WAYS: Final = frozenset({"id", "depends_on"})
+_GRAPH_FLAWS: Final = frozenset(
+    {"unknown-dependency", "duplicate-id", "duplicate-key", "unknown-field", "missing-field"}
+)
+_GRAPH_FIELDS: Final = frozenset({"id", "depends_on"})
 _FIELD: Final = 2
 _BARE: Final = {"when": "boolean", "foreach": "array", "filter": "boolean"}
 """The fields that hold a bare expression, without ``${ }``, and the type that each must yield."""
 _TYPES: Final = {bool: "boolean", list: "array", dict: "object", str: "string", int: "integer", float: "number"}
-_WHERE: Final = {
+_SCOPE_HINTS: Final = {
     "item": "'item' is available only in a step with foreach",
     "index": "'index' is available only in a step with foreach",
     "event": "'event' is available only in a step with wait_for",
@@ -58,22 +60,24 @@ def check_rules(
     children = children_of(parents)
     order = ordered(parents, children)
     if len(order.steps) < len(parents):
-        _tell_cycles(definition, cycles(parents, children), findings)
-    reading = _Reading(definition, index, findings, language)
+        _report_cycles(definition, cycles(parents, children), findings)
+    checker = _ExpressionChecker(definition, index, findings, language)
     for number, step in enumerate(definition.steps):
         _check_names(number, step, handlers, findings)
-        reading.step(number, step, parents[number])
-    reading.output()
-    if not any(_unsure(finding) for finding in findings):
-        for number, target in sorted(unreached(parents, order.steps, reading.asked)):
-            reading.tell_missing_way(number, target)
+        checker.step(number, step, parents[number])
+    checker.output()
+    if not any(_affects_graph(finding) for finding in findings):
+        for number, target in sorted(unreached(parents, order.steps, checker.indirect_reads)):
+            checker.report_missing_dependency(number, target)
     return Graph(index, parents, children, order)
 
 
-def _unsure(finding: Finding) -> bool:
+def _affects_graph(finding: Finding) -> bool:
     """Return whether the finding makes the dependency graph unreliable."""
     inside = len(finding.path) > _FIELD and finding.path[0] == "steps"
-    return finding.kind in _UNSURE or (finding.kind == "type" and (not inside or finding.path[_FIELD] in _WAYS))
+    return finding.kind in _GRAPH_FLAWS or (
+        finding.kind == "type" and (not inside or finding.path[_FIELD] in _GRAPH_FIELDS)
+    )
 
 
 def _index(definition: Definition, findings: Findings) -> dict[str, int]:
@@ -90,19 +94,19 @@ def _parents(definition: Definition, index: dict[str, int], findings: Findings) 
     parents: list[list[int]] = []
     for number, step in enumerate(definition.steps):
         mine: list[int] = []
-        for place, name in enumerate(step.depends_on):
+        for position, name in enumerate(step.depends_on):
             parent = index.get(name)
             if parent is not None:
                 mine.append(parent)
                 continue
             message = f"step {step.id!r} depends on {name!r}, but no step has this id"
-            path: Path = ("steps", number, "depends_on", place)
-            findings.append(Finding(path, "unknown-dependency", message, name, findings.meant(name, index)))
+            path: Path = ("steps", number, "depends_on", position)
+            findings.append(Finding(path, "unknown-dependency", message, name, findings.suggest(name, index)))
         parents.append(mine)
     return parents
 
 
-def _tell_cycles(definition: Definition, found: list[list[int]], findings: Findings) -> None:
+def _report_cycles(definition: Definition, found: list[list[int]], findings: Findings) -> None:
     for cycle in found[:_CYCLES_SHOWN]:
         names = [definition.steps[number].id for number in reversed(cycle)]
         if len(names) > _SHOWN:
@@ -116,15 +120,15 @@ def _tell_cycles(definition: Definition, found: list[list[int]], findings: Findi
 
 def _check_names(number: int, step: Step, handlers: Collection[str] | None, findings: Findings) -> None:
     handler = step.handler
-    for place, called in enumerate((handler, *step.then)):
+    for position, called in enumerate((handler, *step.then)):
         if handlers is None or not called or called in handlers or ":" in called:
             continue
         if not called.startswith(MODEL):
             message = f"step {step.id!r} calls the handler {called!r}, which is not registered"
-            path: Path = ("steps", number, "then", place - 1) if place else ("steps", number, "handler")
-            findings.append(Finding(path, "unknown-handler", message, called, findings.meant(called, handlers)))
+            path: Path = ("steps", number, "then", position - 1) if position else ("steps", number, "handler")
+            findings.append(Finding(path, "unknown-handler", message, called, findings.suggest(called, handlers)))
     if step.then or step.foreach:
-        _check_way(number, step, findings)
+        _check_stages(number, step, findings)
     if step.wait_for is not None and "${" in step.wait_for.event:
         message = f"the event of step {step.id!r} must be a literal name; use filter to select among events"
         findings.append(Finding(("steps", number, "wait_for", "event"), "type", message, "event"))
@@ -140,7 +144,7 @@ def _check_names(number: int, step: Step, handlers: Collection[str] | None, find
             findings.append(Finding(("steps", number, name), "type", message, name))
 
 
-def _check_way(number: int, step: Step, findings: Findings) -> None:
+def _check_stages(number: int, step: Step, findings: Findings) -> None:
     if step.wait_for and not handler_of(step):
         for field, why in (("foreach", "nothing to do for each element"), ("then", "no result to pass on")):
             if getattr(step, field):
@@ -154,17 +158,17 @@ def _check_way(number: int, step: Step, findings: Findings) -> None:
         findings.append(Finding(("steps", number, "then"), "type", message, "then", at_key=True))
 
 
-class _Reading:
+class _ExpressionChecker:
     """Checks every expression in a definition.
 
-    `asked` maps each step to the steps that it reads without depending on them directly.
+    `indirect_reads` maps each step to the steps that it reads without depending on them directly.
     """
 
     def __init__(
         self, definition: Definition, index: dict[str, int], findings: Findings, language: Expressions
     ) -> None:
-        self.asked: dict[int, list[int]] = {}
-        self._places: dict[tuple[int, int], tuple[Path, Placeholder, Reference]] = {}
+        self.indirect_reads: dict[int, list[int]] = {}
+        self._locations: dict[tuple[int, int], tuple[Path, Placeholder, Reference]] = {}
         self._definition, self._index = definition, index
         self._findings, self._language = findings, language
 
@@ -196,9 +200,9 @@ class _Reading:
     def _value(self, path: Path, value: Any, names: frozenset[str], number: int, known: Container[int]) -> None:
         for where, text in self._texts(path, value):
             try:
-                parts = holes(text)
+                parts = split_template(text)
             except InvalidExpression as error:
-                self._wrong(where, Placeholder(text, 0), error)
+                self._report_invalid(where, Placeholder(text, 0), error)
                 continue
             for part in parts:
                 if not isinstance(part, str):
@@ -224,14 +228,16 @@ class _Reading:
                     waiting.append(((*where, key), item))
         return texts
 
-    def _one(self, path: Path, hole: Placeholder, names: frozenset[str], number: int, known: Container[int]) -> None:
+    def _one(
+        self, path: Path, placeholder: Placeholder, names: frozenset[str], number: int, known: Container[int]
+    ) -> None:
         try:
-            expression = self._language.compile(hole.source)
+            expression = self._language.compile(placeholder.source)
         except InvalidExpression as error:
-            self._wrong(path, hole, error)
+            self._report_invalid(path, placeholder, error)
             return
         for reference in expression.references:
-            self._reference(path, hole, reference, names, number, known)
+            self._reference(path, placeholder, reference, names, number, known)
         if path[-1] in _BARE and path[0] == "steps" and path[_FIELD] not in {"args", "http"}:
             self._check_type(path, expression)
 
@@ -246,71 +252,85 @@ class _Reading:
             message = f"{field} needs a value of type {_BARE[field]}, but {_short(source)} is of type {found}"
             self._findings.append(Finding(path, "type", message, field))
 
-    def _wrong(self, path: Path, hole: Placeholder, error: InvalidExpression) -> None:
-        hint = "; write it without ${ }" if hole.source.startswith("${") and path[-1] in _BARE else ""
-        message = f"expression {_short(hole.source)}: {error.reason}{hint}"
+    def _report_invalid(self, path: Path, placeholder: Placeholder, error: InvalidExpression) -> None:
+        hint = "; write it without ${ }" if placeholder.source.startswith("${") and path[-1] in _BARE else ""
+        message = f"expression {_short(placeholder.source)}: {error.reason}{hint}"
         offset = error.position or 0
-        self._findings.append(Finding(path, "expression", message, error.name, "", part=hole.source, offset=offset))
+        self._findings.append(
+            Finding(path, "expression", message, error.name, "", part=placeholder.source, offset=offset)
+        )
 
     def _reference(
-        self, path: Path, hole: Placeholder, found: Reference, names: frozenset[str], number: int, known: Container[int]
+        self,
+        path: Path,
+        placeholder: Placeholder,
+        found: Reference,
+        names: frozenset[str],
+        number: int,
+        known: Container[int],
     ) -> None:
         root, rest = found.path[0], found.path[1:]
         if root not in names:
-            reason = _WHERE.get(root, f"unknown variable {root!r}; available variables: {', '.join(sorted(names))}")
-            self._tell(path, hole, found, reason, root, self._findings.meant(root, names))
+            reason = _SCOPE_HINTS.get(
+                root, f"unknown variable {root!r}; available variables: {', '.join(sorted(names))}"
+            )
+            self._report(path, placeholder, found, reason, root, self._findings.suggest(root, names))
         elif root == "input" and rest and rest[0] not in self._definition.input:
             declared = self._definition.input
-            self._tell(path, hole, found, f"no input {rest[0]!r} is declared", rest[0], self._meant(rest[0], declared))
+            self._report(
+                path, placeholder, found, f"no input {rest[0]!r} is declared", rest[0], self._suggest(rest[0], declared)
+            )
         elif root == "run" and rest and rest[0] not in RUN_FIELDS:
             reason = f"a run has no {rest[0]!r}; it has {', '.join(RUN_FIELDS)}"
-            self._tell(path, hole, found, reason, rest[0], self._meant(rest[0], RUN_FIELDS))
+            self._report(path, placeholder, found, reason, rest[0], self._suggest(rest[0], RUN_FIELDS))
         elif root == "event" and (not rest or rest[0] not in EVENT_FIELDS):
             reason = f"an event has {' and '.join(EVENT_FIELDS)}; its payload is in event.data"
-            name, meant = (rest[0], f"data.{rest[0]}") if rest else (root, "event.data")
-            self._tell(path, hole, found, reason, name, meant)
+            name, suggestion = (rest[0], f"data.{rest[0]}") if rest else (root, "event.data")
+            self._report(path, placeholder, found, reason, name, suggestion)
         elif root == "steps":
-            self._step(path, hole, found, number, known)
+            self._step(path, placeholder, found, number, known)
 
-    def _step(self, path: Path, hole: Placeholder, found: Reference, number: int, known: Container[int]) -> None:
+    def _step(self, path: Path, placeholder: Placeholder, found: Reference, number: int, known: Container[int]) -> None:
         rest = found.path[1:]
         if not rest:
-            self._tell(path, hole, found, 'name the step: steps.ID.result or steps["ID"].result', "steps")
+            self._report(path, placeholder, found, 'name the step: steps.ID.result or steps["ID"].result', "steps")
             return
         target = self._index.get(rest[0])
         if target is None:
             dashed = next((each for each in self._index if each.startswith(f"{rest[0]}-")), "")
             hint = f'; write an id that contains - as steps["{dashed}"]' if dashed else ""
             reason = f"no step has the id {rest[0]!r}{hint}"
-            self._tell(path, hole, found, reason, rest[0], "" if dashed else self._meant(rest[0], self._index))
+            self._report(
+                path, placeholder, found, reason, rest[0], "" if dashed else self._suggest(rest[0], self._index)
+            )
             return
         if len(rest) > 1 and rest[1] not in STEP_FIELDS:
             reason = f"a step has no {rest[1]!r}; it has {' and '.join(STEP_FIELDS)}"
-            self._tell(path, hole, found, reason, rest[1], self._meant(rest[1], STEP_FIELDS))
-        if number >= 0 and target not in known and (number, target) not in self._places:
-            self._places[number, target] = (path, hole, found)
-            self.asked.setdefault(number, []).append(target)
+            self._report(path, placeholder, found, reason, rest[1], self._suggest(rest[1], STEP_FIELDS))
+        if number >= 0 and target not in known and (number, target) not in self._locations:
+            self._locations[number, target] = (path, placeholder, found)
+            self.indirect_reads.setdefault(number, []).append(target)
 
-    def _meant(self, name: str, known: Collection[str]) -> str:
-        return self._findings.meant(name, known)
+    def _suggest(self, name: str, known: Collection[str]) -> str:
+        return self._findings.suggest(name, known)
 
-    def _tell(
-        self, path: Path, hole: Placeholder, found: Reference, reason: str, name: str, suggestion: str = ""
+    def _report(
+        self, path: Path, placeholder: Placeholder, found: Reference, reason: str, name: str, suggestion: str = ""
     ) -> None:
-        message = f"expression {_short(hole.source)}: {reason}"
-        finding = Finding(path, "reference", message, name, suggestion, part=hole.source, offset=found.position)
+        message = f"expression {_short(placeholder.source)}: {reason}"
+        finding = Finding(path, "reference", message, name, suggestion, part=placeholder.source, offset=found.position)
         self._findings.append(finding)
 
-    def tell_missing_way(self, number: int, target: int) -> None:
+    def report_missing_dependency(self, number: int, target: int) -> None:
         """Report that a step reads another step that it does not depend on, and that may not have finished."""
-        path, hole, found = self._places[number, target]
+        path, placeholder, found = self._locations[number, target]
         step, other = self._definition.steps[number].id, self._definition.steps[target].id
         reason = (
             "a step cannot read itself"
             if number == target
             else f"step {step!r} does not depend on {other!r}, directly or indirectly; add it to depends_on"
         )
-        self._tell(path, hole, found, reason, other)
+        self._report(path, placeholder, found, reason, other)
 
 
 def _call(http: Http) -> dict[str, Any]:

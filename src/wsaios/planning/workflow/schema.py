@@ -9,7 +9,7 @@ IDENTIFIER: Final = "^[A-Za-z_][A-Za-z0-9_]{0,99}$"
 STEP_ID: Final = "^[A-Za-z_][A-Za-z0-9_-]{0,99}$"
 NAME: Final = "^[A-Za-z0-9_][A-Za-z0-9_.-]{0,99}$"
 _LONGEST_S: Final = 100_000_000_000
-_MOST: Final = 1_000_000
+_MAX_COUNT: Final = 1_000_000
 
 
 def _text(description: str, most: int = 200) -> dict[str, Any]:
@@ -55,14 +55,14 @@ _WAIT_FOR: Final = _object(
     },
     "An event, such as a human approval, that the step waits for after its dependencies have finished.",
 )
-_TRYING: Final[dict[str, Any]] = {
-    "max_attempts": _number("integer", 1, _MOST, "Maximum number of attempts (default: 3)."),
+_ATTEMPT_OPTIONS: Final[dict[str, Any]] = {
+    "max_attempts": _number("integer", 1, _MAX_COUNT, "Maximum number of attempts (default: 3)."),
     "timeout_s": _number("number", 0.001, _LONGEST_S, "Time limit for one attempt, in seconds."),
     "backoff_initial_s": _number("number", 0, _LONGEST_S, "Maximum seconds before the first retry (default: 1)."),
     "backoff_factor": _number("number", 1, 1000, "Factor by which the backoff grows with each retry (default: 2)."),
     "backoff_max_s": _number("number", 0, _LONGEST_S, "Maximum seconds before any retry (default: 300)."),
     "delivery": {"enum": ["at_least_once", "at_most_once"], "description": "With at_most_once, a task never repeats."},
-    "concurrency_limit": _number("integer", 1, _MOST, "Maximum running tasks per concurrency_key (default: 1)."),
+    "concurrency_limit": _number("integer", 1, _MAX_COUNT, "Maximum running tasks per concurrency_key (default: 1)."),
 }
 
 
@@ -91,7 +91,7 @@ _STEP: Final = _object(
         },
         "when": _text(f"The step is skipped unless this is true: {_EXPRESSION}.", 4_000),
         "foreach": _text(f"Run one task per element of this list: {_EXPRESSION}. args can read item and index.", 4_000),
-        "max_parallel": _number("integer", 1, _MOST, "Maximum foreach tasks running at once (default: no limit)."),
+        "max_parallel": _number("integer", 1, _MAX_COUNT, "Maximum foreach tasks running at once (default: no limit)."),
         "then": {
             "type": "array",
             "items": _text("The name of a handler, MODULE:FUNCTION or model/NAME."),
@@ -106,7 +106,7 @@ _STEP: Final = _object(
         "concurrency_key": _text("Steps with the same key wait for each other."),
         "resources": _amounts("tasks", "Resources that each task holds while it runs, such as gpu: 0.5."),
         "costs": _amounts("requests", "Amounts that each task consumes from rate limits, such as tokens: 500."),
-        **_TRYING,
+        **_ATTEMPT_OPTIONS,
     },
     "One step. It calls a handler, sends an HTTP request, calls a model, or only waits for an event.",
 ) | {

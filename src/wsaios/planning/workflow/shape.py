@@ -6,7 +6,7 @@ from typing import Any, Final, Protocol
 
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.views import amount
-from wsaios.planning.json_errors import name_of
+from wsaios.planning.json_errors import json_type_name
 from wsaios.planning.workflow.definition import WORK
 from wsaios.planning.workflow.finding import MAX_FINDINGS, Finding, Findings, Path
 from wsaios.planning.workflow.schema import NAME, SCHEMA, STEP_ID
@@ -29,12 +29,12 @@ _PATTERNS: Final = {
     STEP_ID: "must begin with a letter or _ and consist of at most 100 letters, digits, - and _",
 }
 _UNITS: Final = "unit names consist of letters, digits and _, such as gpu or tokens; {} are counted automatically"
-_CALLED: Final = {
+_NAMING_RULES: Final = {
     "input": "input names consist of letters, digits and _, and must not begin with a digit",
     "resources": _UNITS.format("tasks"),
     "costs": _UNITS.format("requests"),
 }
-_ELSEWHERE: Final = {
+_FOREIGN_FIELDS: Final = {
     "retries": "max_attempts",
     "attempts": "max_attempts",
     "timeout": "timeout_s",
@@ -69,11 +69,11 @@ def check_shape(value: Any, findings: Findings) -> bool:
     if schema.is_valid(value):
         return True
     if not isinstance(value, dict):
-        findings.append(Finding((), "type", f"a definition must be a mapping, not {_named(value)}"))
+        findings.append(Finding((), "type", f"a definition must be a mapping, not {_type_name(value)}"))
         return False
     errors = iter(schema.iter_errors(value))
     for error in islice(errors, MAX_FINDINGS):
-        findings.extend(_found(error, value, findings))
+        findings.extend(_findings_for(error, value, findings))
     if next(errors, None) is not None:
         message = f"more fields are invalid; only the first {MAX_FINDINGS:,} are reported"
         findings.append(Finding((), "limit", message))
@@ -94,38 +94,38 @@ def validator(schema: Mapping[str, Any]) -> Validator:
     return made
 
 
-def _found(error: Any, whole: Any, findings: Findings) -> list[Finding]:
+def _findings_for(error: Any, document: Any, findings: Findings) -> list[Finding]:
     path: Path = tuple(error.instance_path)
-    kind, told = error.kind.name, error.kind.value
-    value = _at(whole, path)
+    kind, detail = error.kind.name, error.kind.value
+    value = _at(document, path)
     last = str(path[-1]) if path else "definition"
     if kind == "additionalProperties":
         known = _properties(error.schema_path)
-        return [_unknown(path, name, known, findings) for name in told]
+        return [_unknown(path, name, known, findings) for name in detail]
     if "dependentRequired" in error.schema_path:
         return [Finding((*path, "max_parallel"), "type", "max_parallel requires foreach", "max_parallel", at_key=True)]
     if kind == "required":
-        name = str(told)
-        return [Finding(path, "missing-field", f"{_what(path, whole)} needs {name!r}", name)]
+        name = str(detail)
+        return [Finding(path, "missing-field", f"{_describe(path, document)} needs {name!r}", name)]
     if kind == "oneOf":
-        return _no_work(path, value, whole)
+        return _no_work(path, value, document)
     if kind == "propertyNames":
-        return [Finding(path, "type", _CALLED.get(last, _CALLED["input"]), last)]
-    return [Finding(path, "type", f"{_field(path)} {_said(kind, error, value)}", last)]
+        return [Finding(path, "type", _NAMING_RULES.get(last, _NAMING_RULES["input"]), last)]
+    return [Finding(path, "type", f"{_field(path)} {_explain(kind, error, value)}", last)]
 
 
 def _unknown(path: Path, name: str, known: list[str], findings: Findings) -> Finding:
     message = f"unknown field {name!r}"
-    meant = _ELSEWHERE.get(name, "")
-    suggestion = meant if meant in known else findings.meant(name, known)
+    equivalent = _FOREIGN_FIELDS.get(name, "")
+    suggestion = equivalent if equivalent in known else findings.suggest(name, known)
     return Finding((*path, name), "unknown-field", message, name, suggestion, at_key=True)
 
 
-def _no_work(path: Path, step: Any, whole: Any) -> list[Finding]:
+def _no_work(path: Path, step: Any, document: Any) -> list[Finding]:
     if not isinstance(step, dict):
         return []
     given = [name for name in WORK if name in step]
-    what = _what(path, whole)
+    what = _describe(path, document)
     if not given:
         return [Finding(path, "missing-field", f"{what} needs one of handler, http, model or wait_for")]
     message = f"{what} has {' and '.join(given)}; keep only one of them"
@@ -141,7 +141,7 @@ def _field(path: Path) -> str:
     return f"{what} number {last + 1}"
 
 
-def _said(kind: str, error: Any, value: Any) -> str:
+def _explain(kind: str, error: Any, value: Any) -> str:
     if kind in _BOUNDS:
         return _BOUNDS[kind].format(f"{error.kind.limit:,}")
     if kind in _COUNTS:
@@ -149,7 +149,7 @@ def _said(kind: str, error: Any, value: Any) -> str:
         return f"must have at {side} {amount(error.kind.limit, noun)}"
     if kind == "type":
         wanted = " or ".join(_TYPES.get(each, each) for each in error.kind.types)
-        return f"must be {wanted}, not {_named(value)}"
+        return f"must be {wanted}, not {_type_name(value)}"
     if kind in {"enum", "anyOf"}:
         options = (
             ", ".join(map(str, error.kind.options)) if kind == "enum" else f"{', '.join(_TYPES)} or a list of them"
@@ -160,8 +160,8 @@ def _said(kind: str, error: Any, value: Any) -> str:
     return "contains a duplicate element" if kind == "uniqueItems" else str(error.message)
 
 
-def _named(value: Any) -> str:
-    return {"an array": "a list", "an object": "a mapping"}.get(name := name_of(value), name)
+def _type_name(value: Any) -> str:
+    return {"an array": "a list", "an object": "a mapping"}.get(name := json_type_name(value), name)
 
 
 def _short(value: Any) -> str:
@@ -169,22 +169,22 @@ def _short(value: Any) -> str:
     return text if len(text) <= 80 else f"{text[:79]}…"  # noqa: PLR2004  # about one line
 
 
-def _what(path: Path, whole: Any) -> str:
+def _describe(path: Path, document: Any) -> str:
     """Describe the element at `path` for use in a message."""
     if not path:
         return "a definition"
     if path[0] == "steps" and len(path) > 1:
-        step = _at(whole, path[:2])
+        step = _at(document, path[:2])
         name = step.get("id") if isinstance(step, dict) else None
         named = f"step {name!r}" if isinstance(name, str) else f"step number {int(path[1]) + 1}"
         return named if len(path) == 2 else f"{path[-1]} of {named}"  # noqa: PLR2004  # ("steps", number)
     return repr(path[-1])
 
 
-def _at(whole: Any, path: Path) -> Any:
+def _at(document: Any, path: Path) -> Any:
     for part in path:
-        whole = whole[part]
-    return whole
+        document = document[part]
+    return document
 
 
 def _properties(schema_path: list[Any]) -> list[str]:

@@ -53,7 +53,7 @@ class Template(NamedTuple):
         return "".join(part if isinstance(part, str) else written(part.evaluate(context)) for part in self.parts)
 
 
-def holes(text: str) -> list[str | Placeholder]:
+def split_template(text: str) -> list[str | Placeholder]:
     """Split a string into literal parts and placeholders.
 
     Raises:
@@ -101,7 +101,7 @@ def template(text: str, compiled: Compile) -> Template | str:
     """
     if "${" not in text:
         return text
-    parts = tuple(part if isinstance(part, str) else compiled(part.source) for part in holes(text))
+    parts = tuple(part if isinstance(part, str) else compiled(part.source) for part in split_template(text))
     if all(isinstance(part, str) for part in parts):
         return "".join(map(str, parts))
     return Template(parts, whole=len(parts) == 1)

@@ -6,7 +6,7 @@ from typing import Any, Final
 from wsaios.planning.workflow.finding import Finding
 
 # Substitutes for invalid fields, so that expressions that rely on them are not reported too.
-_STAND_INS: Final[dict[str, Any]] = {"foreach": "[]", "wait_for": {"event": "unknown"}}
+_SUBSTITUTES: Final[dict[str, Any]] = {"foreach": "[]", "wait_for": {"event": "unknown"}}
 _STEP: Final = 2
 
 
@@ -19,8 +19,8 @@ def usable(value: Any, findings: Iterable[Finding]) -> Any:
         if finding.path and finding.path[0] == "steps" and len(finding.path) > _STEP:
             _, number, field, *_ = finding.path
             left["steps"][number].pop(field, None)
-            if field in _STAND_INS:
-                left["steps"][number][field] = _STAND_INS[str(field)]
+            if field in _SUBSTITUTES:
+                left["steps"][number][field] = _SUBSTITUTES[str(field)]
         elif len(finding.path) > 1 and finding.path[0] == "input" and isinstance(left.get("input"), dict):
             left["input"] = {**left["input"], finding.path[1]: {}}
         elif finding.path and finding.path[0] != "steps":

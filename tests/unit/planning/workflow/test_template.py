@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from wsaios.expressions import Cel
 from wsaios.kernel.errors import InvalidExpression
-from wsaios.planning.workflow.template import Placeholder, expressions_in, filled, holes, prepared
+from wsaios.planning.workflow.template import Placeholder, expressions_in, filled, prepared, split_template
 
 CONTEXT: dict[str, Any] = {"input": {"n": 3, "text": "x", "list": [1, {"a": None}], "evil": "${input.n} $${ ${"}}
 
@@ -56,13 +56,13 @@ def test_values_are_filled_at_any_depth_and_keys_are_no_templates() -> None:
 @pytest.mark.parametrize("text", ["${", "a ${input.n", "${{}", "${'}'"])
 def test_a_hole_that_is_not_closed_is_refused(text: str) -> None:
     with pytest.raises(InvalidExpression, match="not closed"):
-        holes(text)
+        split_template(text)
 
 
 @given(st.lists(st.sampled_from(["${input.n}", "${ 'a}' }", "$${", "text", "}", "{", "$ ", " "]), max_size=8))
 def test_the_parts_of_a_text_are_all_of_it_and_holes_know_their_place(parts: list[str]) -> None:
     text = "".join(parts)
-    found = [part for part in holes(text) if isinstance(part, Placeholder)]
+    found = [part for part in split_template(text) if isinstance(part, Placeholder)]
     expected = [part.strip("${ }") for part in parts if part.startswith("${")]
     assert [hole.source.rstrip("}") for hole in found] == [each.rstrip("}") for each in expected]
     assert all(text.startswith(hole.source, hole.position) for hole in found)

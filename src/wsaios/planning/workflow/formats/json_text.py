@@ -32,11 +32,11 @@ def read_json(text: str, findings: Findings) -> Any:
         # The standard library accepts unpaired surrogates; msgspec rejects them.
         if "\\u" in text:
             msgspec.json.decode(text)
-    except (ValueError, RecursionError, msgspec.DecodeError) as refusal:
-        fault = fault_of(text, refusal)
-        reason = fault.reason if fault else str(refusal)
-        kind: FlawKind = "limit" if isinstance(refusal, RecursionError) else "syntax"
-        position = fault.position if fault and fault.position is not None else _elsewhere(text, reason)
+    except (ValueError, RecursionError, msgspec.DecodeError) as decode_error:
+        fault = fault_of(text, decode_error)
+        reason = fault.reason if fault else str(decode_error)
+        kind: FlawKind = "limit" if isinstance(decode_error, RecursionError) else "syntax"
+        position = fault.position if fault and fault.position is not None else _estimate_offset(text, reason)
         findings.append(Finding((), kind, f"invalid JSON: {reason}", offset=position))
         return None
     if repeated:
@@ -110,11 +110,11 @@ def _finite(text: str) -> float:
     return value
 
 
-def _elsewhere(text: str, reason: str) -> int:
+def _estimate_offset(text: str, reason: str) -> int:
     """Estimate the offset of an error that the decoder reported without a position."""
     name = reason.partition(" ")[0]
     if name not in {"NaN", "Infinity", "-Infinity"}:
         suspicious = _SUSPICIOUS.search(text)
         return suspicious.start() if suspicious else 0
-    place = next((found for found in _TOKEN.finditer(text) if found[3] == name), None)
-    return place.start(3) if place else 0
+    token = next((found for found in _TOKEN.finditer(text) if found[3] == name), None)
+    return token.start(3) if token else 0

@@ -6,11 +6,11 @@ from typing import Final
 from wsaios.planning.workflow.definition import Step
 from wsaios.planning.workflow.plan import WorkflowPlan
 
-MOST_STEPS: Final = 200
+MAX_STEPS: Final = 200
 _ESCAPED: Final = {ord(char): f"#{ord(char)};" for char in '"#<>&`[]{}()|\\;'}
 
 
-def mermaid(plan: WorkflowPlan, most: int = MOST_STEPS) -> Iterator[str]:
+def mermaid(plan: WorkflowPlan, most: int = MAX_STEPS) -> Iterator[str]:
     """Yield the lines of a flowchart of the first `most` steps in topological order. One node counts the rest.
 
     A conditional step has a dashed border, a fan-out step has a double border, and a step that waits for an event is a

@@ -15,7 +15,7 @@ from wsaios.planning.workflow.finding import Finding, Findings, Path, TextSpan
 MAX_BYTES: Final = 16 << 20
 MAX_VALUES: Final = 2_000_000
 MAX_DEPTH: Final = 100
-_CHARS: Final = 32
+_CHARS_PER_VALUE: Final = 32
 """Each run of this many characters counts as one more value towards `MAX_VALUES`."""
 _INTEGER: Final = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
 _FLOAT: Final = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
@@ -27,7 +27,7 @@ _WORDS: Final[dict[str, bool | None]] = {
 }
 _PLAIN_FROM: Final = frozenset("+-.0123456789")
 _TEXT_TAGS: Final = frozenset({None, "!", "tag:yaml.org,2002:str"})
-_MOST_DIGITS: Final = 4_300
+_MAX_DIGITS: Final = 4_300
 
 
 class _Refused(Exception):
@@ -58,8 +58,8 @@ def _syntax(error: Exception) -> Finding:
     mark = getattr(error, "problem_mark", None) or getattr(error, "context_mark", None)
     parts = [getattr(error, "context", None), getattr(error, "problem", None) or getattr(error, "reason", None)]
     reason = ", ".join(str(part) for part in parts if part) or "the text cannot be parsed"
-    place = mark.index if mark is not None else getattr(error, "position", 0)
-    return Finding((), "syntax", f"invalid YAML: {reason}", offset=place)
+    offset = mark.index if mark is not None else getattr(error, "position", 0)
+    return Finding((), "syntax", f"invalid YAML: {reason}", offset=offset)
 
 
 class _Open:
@@ -111,7 +111,7 @@ class _Reader:
         if frame is not None and frame.is_mapping and frame.key is None:
             self._key(frame, value, event)
             return
-        self._put(value, event.anchor, 1 + len(text) // _CHARS)
+        self._put(value, event.anchor, 1 + len(text) // _CHARS_PER_VALUE)
 
     def begin_mapping(self, event: Any) -> None:
         self._begin(event, {})
@@ -154,23 +154,24 @@ class _Reader:
         self._open.append(_Open(into, event.anchor, self._count))
 
     def _key(self, frame: _Open, value: Any, event: Any) -> None:
-        place = event.start_mark.index
+        offset = event.start_mark.index
         if not isinstance(value, str):
             message = f"a key must be a string, but {event.value!r} is not; put it in quotes"
-            self._findings.append(Finding((), "type", message, str(event.value), offset=place))
+            self._findings.append(Finding((), "type", message, str(event.value), offset=offset))
             value = str(event.value)
         if value in frame.into:
             message = f"duplicate key {value!r}"
-            self._findings.append(Finding((), "duplicate-key", message, value, offset=place))
+            self._findings.append(Finding((), "duplicate-key", message, value, offset=offset))
         if event.anchor:
-            self._anchors[event.anchor] = (value, 1 + len(value) // _CHARS)
-        self._count += len(value) // _CHARS
+            self._anchors[event.anchor] = (value, 1 + len(value) // _CHARS_PER_VALUE)
+        self._count += len(value) // _CHARS_PER_VALUE
         frame.key = value
 
     def _put(self, value: Any, anchor: str | None, size: int, event: Any = None) -> None:
         self._count += size
         if self._count > MAX_VALUES:
-            message = f"more than {MAX_VALUES:,} values with aliases expanded ({_CHARS} characters count as one value)"
+            counting = f"{_CHARS_PER_VALUE} characters count as one value"
+            message = f"more than {MAX_VALUES:,} values with aliases expanded ({counting})"
             raise _Refused(Finding((), "limit", message, offset=event.start_mark.index if event else 0))
         if anchor:
             self._anchors[anchor] = (value, size)
@@ -190,7 +191,7 @@ class _Reader:
         if text[0] not in _PLAIN_FROM:
             return text
         if _INTEGER.fullmatch(text):
-            if len(text) > _MOST_DIGITS:
+            if len(text) > _MAX_DIGITS:
                 self._refuse(event, "limit", f"a number with {len(text):,} digits is too long")
             return int(text, 0) if text[:2] in {"0o", "0x"} else int(text)
         if _NO_NUMBER.fullmatch(text) or (_FLOAT.fullmatch(text) and math.isinf(float(text))):
