@@ -25,7 +25,7 @@ def _sim(desk: Desk) -> SimLedger:
 @pytest.mark.parametrize("fault, written", [(CommitFault.LOST, []), (CommitFault.APPLIED, [1])])
 def test_a_commit_fails_before_or_after_it_is_written(desk: Desk, fault: CommitFault, written: list[int]) -> None:
     _sim(desk).fail_next(fault)
-    with pytest.raises(LedgerUnavailable, match="nobody knows"):
+    with pytest.raises(LedgerUnavailable, match="may or may not have been written"):
         desk.add(task(1))
     with pytest.raises(LedgerUnavailable, match="reopen"):
         desk.ask(ALL)

@@ -81,25 +81,25 @@ def test_classes_get_priorities_and_deadlines_and_more_speed_brings_arrivals_tog
     "text, where, what",
     [
         ("arrival,size\n", "line 1", "no column service"),
-        ("arrival,service,sise\n", "line 1", "'sise' is none of"),
-        ("arrival,service\n1,2\n1\n", "line 3", "has 1 fields, and the header 2"),
+        ("arrival,service,sise\n", "line 1", "'sise' is not one of"),
+        ("arrival,service\n1,2\n1\n", "line 3", "has 1 fields, but the header has 2"),
         ("arrival,service\nsoon,2\n", "line 2, field arrival", "not 'soon'"),
         ("arrival,service\n1e15,2\n", "line 2, field arrival", "must be seconds from"),
-        ("arrival,service,deadline\n2026-06-01,2,60\n", "line 2, field deadline", "both in seconds, or both as dates"),
-        ("arrival,service\n1,-2\n", "line 2, field service", "must be seconds"),
+        ("arrival,service,deadline\n2026-06-01,2,60\n", "line 2, field deadline", "both in seconds or both as dates"),
+        ("arrival,service\n1,-2\n", "line 2, field service", "must be a number of seconds"),
         ("arrival,service\n1,nan\n", "line 2, field service", "not 'nan'"),
         (TABLE + "1,2,,700,,,\n", "line 2, field priority", "from -100 to 100, not '700'"),
         (TABLE + "1,2,,--5,,,\n", "line 2, field priority", "from -100 to 100, not '--5'"),
         (TABLE + "1,2,,,,later,\n", "line 2, field deadline", "not 'later'"),
-        ('arrival,service\n1,"2\n', "line 2", "is no CSV"),
+        ('arrival,service\n1,"2\n', "line 2", "invalid CSV"),
         (REQUESTS + "yesterday,1,2", "line 2, field TIMESTAMP", "not 'yesterday'"),
         (REQUESTS + "2023-11-16 18:17:03,1,-2", "line 2, field GeneratedTokens", "not '-2'"),
         ("{", "", "WfFormat 1.5"),
         ('{"workflow": {}}', "", "missing required field"),
         (instance([("a", []), ("a", [])]), "workflow.specification.tasks", "an id occurs twice"),
         (instance([("a", [])], {}), "workflow.execution.tasks", "'a' has no runtimeInSeconds"),
-        (instance([("a", [])], {"a": -1}), "task 'a', field runtimeInSeconds", "must be seconds"),
-        (instance([("a", ["z"])]), "task 'a', field parents", "no task 'z'"),
+        (instance([("a", [])], {"a": -1}), "task 'a', field runtimeInSeconds", "must be a number of seconds"),
+        (instance([("a", ["z"])]), "task 'a', field parents", "unknown task 'z'"),
         (instance([("a", ["b"]), ("b", ["a"])]), "workflow.specification.tasks", "a → b → a"),
     ],
 )
@@ -115,12 +115,12 @@ def test_what_cannot_be_read_or_holds_nothing_is_told(file: Path) -> None:
     with pytest.raises(InputError, match="cannot be read: No such file"):
         read_trace(str(file), TraceOptions())
     file.write_bytes(b"\xff\xfe\xff")
-    with pytest.raises(InputError, match="no text in UTF-8"):
+    with pytest.raises(InputError, match="not valid UTF-8"):
         read_trace(str(file), TraceOptions())
     file.write_text("arrival,service\n", encoding="utf-8")
     with pytest.raises(InputError, match="no requests"):
         adjusted(read_trace(str(file), TraceOptions()), TraceOptions())
     file.write_text("arrival,service,class\n1,1,a\n", encoding="utf-8")
     reading = TraceOptions(priorities={"b": 1})
-    with pytest.raises(InputError, match="class 'b': there is none, only a"):
+    with pytest.raises(InputError, match="class 'b': no such class; the trace has a"):
         adjusted(read_trace(str(file), reading), reading)

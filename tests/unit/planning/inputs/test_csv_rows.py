@@ -119,7 +119,7 @@ def test_a_line_without_an_end_is_refused_before_it_fills_the_memory() -> None:
             drawn.append(1)
             yield b"x" * (1 << 20)
 
-    with pytest.raises(Exception, match=r"input, line 1: longer than 16 MiB"):
+    with pytest.raises(Exception, match=r"input, line 1: the line is longer than 16 MiB"):
         list(read_rows(endless(), source="input", kind="csv"))
 
     assert len(drawn) <= (MAX_ROW_BYTES >> 20) + 2
@@ -170,7 +170,7 @@ def test_a_nul_byte_is_named_by_its_line(line: int, places: Sequence[float]) -> 
 
 @pytest.mark.parametrize("data", [b"", MARK, b"\n \n", b"id,text", b"id,text\r\n\r\n", MARK + b"id,text\n"])
 def test_a_file_without_data_rows_is_refused(data: bytes) -> None:
-    assert str(refusal(data, "csv")) == "input: there is no data row in it"
+    assert str(refusal(data, "csv")) == "input: the file has no data rows"
 
 
 @given(cuts)

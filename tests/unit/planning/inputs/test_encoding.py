@@ -39,7 +39,7 @@ def test_a_wrong_byte_is_named_by_its_exact_place(
 
     line = len((data[:start] + b"x").splitlines())
     assert error.where == f"byte {start}, line {line}"
-    assert f"0x{data[start]:02x} is not UTF-8" in error.reason
+    assert f"0x{data[start]:02x} is not valid UTF-8" in error.reason
 
 
 @given(kinds, cuts)
@@ -59,4 +59,4 @@ def test_wide_encodings_are_recognised(kind: Kind, encoding: str, places: Sequen
 def test_a_file_in_latin_1_is_refused() -> None:
     error = refusal("id,text\n1,Grüße\n".encode("latin-1"), "csv")
 
-    assert str(error).startswith("input, byte 12, line 2: 0xfc is not UTF-8 here")
+    assert str(error).startswith("input, byte 12, line 2: 0xfc is not valid UTF-8")

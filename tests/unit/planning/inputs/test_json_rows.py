@@ -55,7 +55,7 @@ def test_broken_json_is_named_by_its_row_and_line(count: int, data: st.DataObjec
     error = refusal(("[\n" + ",\n".join(lines) + "\n]").encode(), "json", places)
 
     assert error.where == f"row {broken + 1}, line {broken + 2}"
-    assert error.reason.startswith("broken JSON at byte ")
+    assert error.reason.startswith("invalid JSON at byte ")
 
 
 @given(st.integers(1, 10), st.data(), cuts)
@@ -75,7 +75,7 @@ def test_the_line_inside_a_row_of_many_lines_is_named(count: int, data: st.DataO
     "element, name",
     [
         ("[1]", "an array"),
-        ('"a"', "a text"),
+        ('"a"', "a string"),
         ("-1.5", "a number"),
         ("null", "null"),
         ("true", "true"),
@@ -93,22 +93,22 @@ def test_an_element_that_is_no_object_is_refused(element: str, name: str, before
 @pytest.mark.parametrize(
     "data, where, reason",
     [
-        (b'\n {"a": 1}', "line 2", "an object, not an array"),
-        (b'"a"', "line 1", "a text, not an array"),
-        (b"12", "line 1", "a number, not an array"),
-        (b"null", "line 1", "null, not an array"),
-        (b"id,text\n1,a", "line 1", "broken JSON at byte 0: 'i' at the start"),
-        (b'[{"a": 1}\n{"a": 2}]', "line 2", "broken JSON at byte 10: '{' after row 1; a comma or ] must follow"),
-        (b'[{"a": 1},\n]', "line 2", "broken JSON at byte 11: ']' where row 2 should begin"),
-        (b"[,]", "line 1", "broken JSON at byte 1: ',' where row 1 should begin"),
-        ("[{}, é]".encode(), "line 1", "broken JSON at byte 5: 'é' where row 2 should begin"),
-        (b'[{"a": 1}]\n\n[]', "line 3", "broken JSON at byte 12: '[' after the array; nothing may follow"),
-        (b"[]]", "line 1", "broken JSON at byte 2: ']' after the array"),
+        (b'\n {"a": 1}', "line 2", "expected an array, not an object"),
+        (b'"a"', "line 1", "expected an array of objects, not a string"),
+        (b"12", "line 1", "expected an array of objects, not a number"),
+        (b"null", "line 1", "expected an array of objects, not null"),
+        (b"id,text\n1,a", "line 1", "invalid JSON at byte 0: 'i' at the start"),
+        (b'[{"a": 1}\n{"a": 2}]', "line 2", "invalid JSON at byte 10: '{' after row 1; expected a comma or ]"),
+        (b'[{"a": 1},\n]', "line 2", "invalid JSON at byte 11: ']' where row 2 should begin"),
+        (b"[,]", "line 1", "invalid JSON at byte 1: ',' where row 1 should begin"),
+        ("[{}, é]".encode(), "line 1", "invalid JSON at byte 5: 'é' where row 2 should begin"),
+        (b'[{"a": 1}]\n\n[]', "line 3", "invalid JSON at byte 12: '[' after the array; nothing may follow"),
+        (b"[]]", "line 1", "invalid JSON at byte 2: ']' after the array"),
         (b"[\n", "line 2", "the file ends where row 1 should begin, before a ] closes the array"),
         (b'[{"a": 1}\n', "line 2", "the file ends after row 1, before a ] closes the array"),
         (b'[{"a": 1},', "line 1", "the file ends where row 2 should begin, before a ] closes the array"),
         (b'[{},\n{"a": {"b": 1}\n', "row 2, line 2", "the file ends inside this row"),
-        (b'[{},\n{"a": "b', "row 2, line 2", "broken JSON at byte 11: unterminated string"),
+        (b'[{},\n{"a": "b', "row 2, line 2", "invalid JSON at byte 11: unterminated string"),
     ],
 )
 @pytest.mark.parametrize("size", [1, 1000])
@@ -122,7 +122,7 @@ def test_what_is_not_one_whole_array_of_objects_is_refused(data: bytes, where: s
 @pytest.mark.parametrize(
     "element, reason",
     [
-        (r'{"a": "\ud800 b"}', "half a character"),
+        (r'{"a": "\ud800 b"}', "an unpaired surrogate"),
         ('{"a": -1e999}', "out of range"),
         ('{"a":' * 100_000 + "1" + "}" * 100_000, "nested too deeply"),
     ],
@@ -136,13 +136,13 @@ def test_json_that_python_would_take_but_nobody_can_use_is_refused(element: str,
 
 @pytest.mark.parametrize("data", [b"", MARK, b"\n \t", b"[]", MARK + b" [ \n ] "])
 def test_a_file_without_data_rows_is_refused(data: bytes) -> None:
-    assert str(refusal(data, "json")) in {"input: the file is empty", "input: there is no data row in it"}
+    assert str(refusal(data, "json")) in {"input: the file is empty", "input: the file has no data rows"}
 
 
 @pytest.mark.parametrize("row", ['{"a": 1, "a": 2}', '{"b": {}, "c": {"a": 1, "a": 2}}', '{"a" : 1, "a" : 2}'])
 def test_a_key_that_stands_twice_is_refused(row: str) -> None:
     error = refusal(f'[{{"a": "\\":"}},\n{row}]'.encode(), "json")
-    assert (error.where, error.reason) == ("row 2, line 2", "the key 'a' stands twice in one object")
+    assert (error.where, error.reason) == ("row 2, line 2", "duplicate key 'a' in one object")
 
 
 def test_a_row_that_never_ends_is_refused_before_it_fills_the_memory() -> None:

@@ -40,7 +40,7 @@ def test_broken_json_is_named_by_its_line(count: int, data: st.DataObject, place
     error = refusal("\n".join(lines).encode(), "jsonl", places)
 
     assert error.where.startswith(f"line {broken + 1}, column ")
-    assert error.reason.startswith("broken JSON: ")
+    assert error.reason.startswith("invalid JSON: ")
 
 
 @pytest.mark.parametrize(
@@ -66,8 +66,8 @@ def test_broken_json_says_column_and_reason(line: str, column: int, reason: str)
 @pytest.mark.parametrize(
     "line, reason",
     [
-        (r'{"a": "\ud800 b"}', "half a character"),
-        (r'{"a": "\udc00"}', "half a character"),
+        (r'{"a": "\ud800 b"}', "an unpaired surrogate"),
+        (r'{"a": "\udc00"}', "an unpaired surrogate"),
         ('{"a": 1e999}', "out of range"),
         ("[" * 100_000 + "]" * 100_000, "nested too deeply"),
     ],
@@ -83,7 +83,7 @@ def test_json_that_python_would_take_but_nobody_can_use_is_refused(line: str, re
     "line, name",
     [
         ("[1]", "an array"),
-        ('"a"', "a text"),
+        ('"a"', "a string"),
         ("1.5", "a number"),
         ("null", "null"),
         ("true", "true"),
@@ -105,9 +105,9 @@ def test_blank_lines_are_skipped_and_counted() -> None:
 
 def test_a_key_that_stands_twice_is_refused() -> None:
     error = refusal(b'{"a": 1}\n{"a": 1, "a": 2}', "jsonl")
-    assert (error.where, error.reason) == ("line 2", "the key 'a' stands twice in one object")
+    assert (error.where, error.reason) == ("line 2", "duplicate key 'a' in one object")
 
 
 @pytest.mark.parametrize("data", [b"", MARK, b"\n \r\n"])
 def test_a_file_without_data_rows_is_refused(data: bytes) -> None:
-    assert str(refusal(data, "jsonl")) == "input: there is no data row in it"
+    assert str(refusal(data, "jsonl")) == "input: the file has no data rows"

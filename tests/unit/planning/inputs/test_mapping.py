@@ -32,7 +32,7 @@ def test_a_mapping_without_both_names_is_refused(item: str) -> None:
 
 
 def test_an_argument_that_is_named_twice_is_refused() -> None:
-    with pytest.raises(InvalidInput, match="argument 'a' is named twice: 'x' and 'y'"):
+    with pytest.raises(InvalidInput, match="argument 'a' is mapped twice: 'x' and 'y'"):
         ColumnMapping.parse(["a=x", "a=y"])
 
 
@@ -40,7 +40,7 @@ def test_a_missing_column_names_those_there_are() -> None:
     with pytest.raises(InputError) as caught:
         ColumnMapping.parse(["text=body"]).apply(row(id=1, text="a"), source="f.csv")
 
-    assert str(caught.value) == "f.csv, row 3, line 5: no column 'body'; there are 'id', 'text'"
+    assert str(caught.value) == "f.csv, row 3, line 5: no column 'body'; available columns: 'id', 'text'"
 
 
 def test_of_many_columns_only_the_first_are_named() -> None:
@@ -63,13 +63,13 @@ def test_an_empty_id_is_refused(found: object) -> None:
 
 
 @pytest.mark.parametrize(
-    "found, name", [(1.5, "one with a fraction"), (True, "true"), ([1], "an array"), ({}, "an object")]
+    "found, name", [(1.5, "a decimal number"), (True, "true"), ([1], "an array"), ({}, "an object")]
 )
 def test_an_id_of_another_type_is_refused(found: object, name: str) -> None:
-    with pytest.raises(InputError, match=f"must be a text or a whole number, not {name}"):
+    with pytest.raises(InputError, match=f"must be a string or an integer, not {name}"):
         row_id(row(key=found), "key", source="f")
 
 
 def test_a_missing_id_column_names_those_there_are() -> None:
-    with pytest.raises(InputError, match="no column 'key'; there are 'a'"):
+    with pytest.raises(InputError, match="no column 'key'; available columns: 'a'"):
         row_id(row(a=1), "key", source="f")

@@ -59,7 +59,7 @@ def test_a_limit_reads_the_first_rows_and_leaves_the_rest_alone() -> None:
 
 @pytest.mark.parametrize("limit", [0, -1])
 def test_a_limit_below_one_is_refused(limit: int) -> None:
-    with pytest.raises(InvalidInput, match="it must be 1 or more"):
+    with pytest.raises(InvalidInput, match="must be a number of rows from 1 to"):
         RowSelection("f", "csv", limit=limit)
 
 
@@ -94,12 +94,12 @@ def test_a_repeated_id_names_both_rows(count: int, data: st.DataObject, numeric:
     with pytest.raises(InputError) as caught:
         check(opened(lines(*({"k": key} for key in keys))), RowSelection("f.jsonl", "jsonl", id_column="k"))
 
-    expected = f"f.jsonl, row {second}: id {keys[first - 1]!r} in column 'k' stands in row {first} already"
+    expected = f"f.jsonl, row {second}: id {keys[first - 1]!r} in column 'k' already appears in row {first}"
     assert str(caught.value) == expected
 
 
 def test_the_first_of_many_repeated_ids_is_named() -> None:
-    with pytest.raises(InputError, match="row 4: id 'b' in column 'k' stands in row 2 already"):
+    with pytest.raises(InputError, match="row 4: id 'b' in column 'k' already appears in row 2"):
         check(opened(b"k\na\nb\nc\nb\na\nc\n"), RowSelection("f", "csv", id_column="k"))
 
 
@@ -115,12 +115,12 @@ def test_an_empty_id_is_named_by_its_row() -> None:
 def test_a_row_that_lacks_a_mapped_column_is_named() -> None:
     data = lines({"a": 1, "b": 2}, {"b": 2})
 
-    with pytest.raises(InputError, match="f, row 2, line 2: no column 'a'; there are 'b'"):
+    with pytest.raises(InputError, match="f, row 2, line 2: no column 'a'; available columns: 'b'"):
         check(opened(data), RowSelection("f", "jsonl", ColumnMapping.parse(["x=a"])))
 
 
 def test_a_column_that_the_handler_needs_is_named() -> None:
-    with pytest.raises(InputError, match="f, row 1, line 2: no column 'text'; there are 'txt'"):
+    with pytest.raises(InputError, match="f, row 1, line 2: no column 'text'; available columns: 'txt'"):
         check(opened(b"txt\na\n"), RowSelection("f", "csv", required=frozenset({"text"})))
 
 
@@ -160,7 +160,7 @@ def test_arguments_that_are_too_large_are_named_by_their_row() -> None:
     data = lines({"a": "x"}, {"a": "x" * MAX_PAYLOAD_BYTES})
 
     with pytest.raises(
-        InputError, match=r"f, row 2, line 2: the arguments take 1,048,584 bytes of JSON; at most 1,048,576"
+        InputError, match=r"f, row 2, line 2: the arguments are 1,048,584 bytes as JSON; the limit is 1,048,576"
     ):
         check(opened(data), RowSelection("f", "jsonl"))
 

@@ -20,24 +20,42 @@ STEP = '{"id": "a", "handler": "m:f"'
             "steps",
             "field",
         ),
-        (HEAD + "- {id: a, handler: f, ⟦retries: 3}", "unknown-field", "retries", "max_attempts", "no field 'retries'"),
-        (HEAD + "- {id: a, ⟦handlr: f, model: m}", "unknown-field", "handlr", "handler", "no field 'handlr'"),
+        (
+            HEAD + "- {id: a, handler: f, ⟦retries: 3}",
+            "unknown-field",
+            "retries",
+            "max_attempts",
+            "unknown field 'retries'",
+        ),
+        (HEAD + "- {id: a, ⟦handlr: f, model: m}", "unknown-field", "handlr", "handler", "unknown field 'handlr'"),
         (HEAD + "- ⟦{handler: f}", "missing-field", "id", "", "step number 1 needs 'id'"),
         (HEAD + "- ⟦{id: a}", "missing-field", "", "", "needs one of handler, http, model"),
-        (HEAD + "- {id: a, handler: f, ⟦model: m}", "type", "model", "", "has handler and model; it does one"),
-        (HEAD + "- {id: a, handler: ⟦3}", "type", "handler", "", "must be a text, not a number"),
+        (HEAD + "- {id: a, handler: f, ⟦model: m}", "type", "model", "", "has handler and model; keep only one"),
+        (HEAD + "- {id: a, handler: ⟦3}", "type", "handler", "", "must be a string, not a number"),
         (HEAD + "- {id: a, handler: f, max_attempts: ⟦0}", "type", "max_attempts", "", "at least 1"),
-        (HEAD + "- {id: a, handler: f, timeout_s: ⟦soon}", "type", "timeout_s", "", "must be a number, not a text"),
+        (HEAD + "- {id: a, handler: f, timeout_s: ⟦soon}", "type", "timeout_s", "", "must be a number, not a string"),
         (HEAD + "- {id: a, handler: f, on_failure: ⟦stop}", "type", "on_failure", "", "one of fail, continue"),
         (HEAD + "- {id: ⟦9a, handler: f}", "type", "id", "", "must begin with a letter"),
         ("name: ⟦3d render\nsteps: [{id: a, handler: f}]", "type", "name", "", "begin with a letter, digit or _"),
-        (HEAD + "- {id: a, handler: f, ⟦max_parallel: 2}", "type", "max_parallel", "", "goes with foreach"),
+        (HEAD + "- {id: a, handler: f, ⟦max_parallel: 2}", "type", "max_parallel", "", "requires foreach"),
         (HEAD + "- {id: a, wait_for: {event: e}, ⟦foreach: '[1]'}", "type", "foreach", "", "nothing to do for each"),
-        (HEAD + "- {id: a, wait_for: {event: e}, ⟦then: [b]}", "type", "then", "", "no result to go on with"),
+        (HEAD + "- {id: a, wait_for: {event: e}, ⟦then: [b]}", "type", "then", "", "no result to pass on"),
         (HEAD + '- {id: a, lane: ⟦"x\\ny", handler: f}', "type", "lane", "", "printable"),
-        (HEAD + "- {id: a, handler: f, concurrency_key: ⟦'u-${run.id}'}", "type", "concurrency_key", "", "not filled"),
-        (HEAD + "- {id: a, wait_for: {event: ⟦'paid-${run.id}'}}", "type", "event", "", "choose among events with"),
-        (HEAD + "- {id: a, handler: f}\n- {id: ⟦a, handler: f}", "duplicate-id", "a", "", "step number 1 already"),
+        (
+            HEAD + "- {id: a, handler: f, concurrency_key: ⟦'u-${run.id}'}",
+            "type",
+            "concurrency_key",
+            "",
+            "must be a literal name",
+        ),
+        (HEAD + "- {id: a, wait_for: {event: ⟦'paid-${run.id}'}}", "type", "event", "", "use filter to select among"),
+        (
+            HEAD + "- {id: a, handler: f}\n- {id: ⟦a, handler: f}",
+            "duplicate-id",
+            "a",
+            "",
+            "already used by step number 1",
+        ),
         (
             HEAD + "- {id: ab, handler: f}\n- {id: b, handler: f, depends_on: [⟦a]}",
             "unknown-dependency",
@@ -46,7 +64,7 @@ STEP = '{"id": "a", "handler": "m:f"'
             "'b'",
         ),
         (HEAD + "- {id: a, handler: f, depends_on: ⟦[a]}", "cycle", "a", "", "each other: a → a"),
-        (HEAD + "- {id: a, handler: f, ⟦handler: g}", "duplicate-key", "handler", "", "there already"),
+        (HEAD + "- {id: a, handler: f, ⟦handler: g}", "duplicate-key", "handler", "", "duplicate key"),
         (HEAD + "- {id: a, handler: f, args: {⟦1: x}}", "type", "1", "", "put it in quotes"),
         (HEAD + "- {id: a, handler: f, when: input.x ⟦y}", "expression", "y", "", "not expected here"),
         (HEAD + "- {id: a, handler: f, when: '⟦${1 > 0}'}", "expression", "$", "", "write it without ${ }"),
@@ -57,7 +75,7 @@ STEP = '{"id": "a", "handler": "m:f"'
             "reference",
             "inputs",
             "input",
-            "no 'inputs' here",
+            "unknown variable 'inputs'",
         ),
         (HEAD + "- {id: a, handler: f, args: {x: '${⟦item}'}}", "reference", "item", "", "only in a step with foreach"),
         (HEAD + "- {id: a, handler: f, when: ⟦event.ok}", "reference", "event", "", "only in a step with wait_for"),
@@ -66,14 +84,14 @@ STEP = '{"id": "a", "handler": "m:f"'
             "reference",
             "ok",
             "data.ok",
-            "what it carries is in event.data",
+            "its payload is in event.data",
         ),
         (
             HEAD + "- {id: a, handler: f, wait_for: {event: e}, args: {x: '${⟦event}'}}",
             "reference",
             "event",
             "event.data",
-            "what it carries is in event.data",
+            "its payload is in event.data",
         ),
         (HEAD + "- {id: a, handler: f, when: 1 > 0 && ⟦run.idd == ''}", "reference", "idd", "id", "a run has no"),
         (HEAD + "- {id: a, handler: f, when: ⟦steps.b.result}", "reference", "b", "", "no step has the id"),
@@ -100,19 +118,19 @@ def test_a_flaw_is_told_with_its_place_and_its_name(
 @pytest.mark.parametrize(
     "text, told",
     [
-        ("a: [1,\n  b: ⟦}", "not YAML"),
-        ("⟦\ta: 1", "not YAML"),
+        ("a: [1,\n  b: ⟦}", "invalid YAML"),
+        ("⟦\ta: 1", "invalid YAML"),
         ("a: ⟦!!python/object:os.system x", "tag"),
-        ("a: ⟦.nan", "not a number that JSON can carry"),
-        ("a: [1, ⟦-.inf]", "not a number that JSON can carry"),
-        ("a: ⟦1e999", "not a number that JSON can carry"),
+        ("a: ⟦.nan", "cannot be represented as a JSON number"),
+        ("a: [1, ⟦-.inf]", "cannot be represented as a JSON number"),
+        ("a: ⟦1e999", "cannot be represented as a JSON number"),
         ("a: &x [⟦*x]", "contains itself"),
-        ("a: ⟦*x", "anchor 'x' is not there"),
+        ("a: ⟦*x", "anchor 'x' is not defined"),
         ("a: b\n⟦---\nc: d", "a second document"),
-        ("? ⟦[1]\n: 2", "must be a text"),
-        ("⟦- 1", "a definition is a mapping, not a list"),
-        ("⟦", "a definition is a mapping, not null"),
-        ('a: "\\ud8⟦00"', "not YAML"),
+        ("? ⟦[1]\n: 2", "must be a string"),
+        ("⟦- 1", "a definition must be a mapping, not a list"),
+        ("⟦", "a definition must be a mapping, not null"),
+        ('a: "\\ud8⟦00"', "invalid YAML"),
     ],
 )
 def test_what_is_no_yaml_that_json_can_carry_is_told(text: str, told: str) -> None:
@@ -131,7 +149,7 @@ def test_what_is_no_yaml_that_json_can_carry_is_told(text: str, told: str) -> No
         ('{"name": "n",\n "steps": ⟦[]}', "type", "at least 1 element"),
         ('{"name": "n",\r\n "steps": ⟦[]}', "type", "at least 1 element"),
         ('{"name": ⟦NaN}', "syntax", "NaN is not a JSON number"),
-        ('{"name": "⟦\\ud800"}', "syntax", "half a character"),
+        ('{"name": "⟦\\ud800"}', "syntax", "an unpaired surrogate"),
         ('{"name": 1⟦e999}', "syntax", "out of range"),
         ('{"name": "n", "steps": [' + STEP + ', "args": {"x": 1, ⟦"x": 2}}]}', "duplicate-key", "'x'"),
         ('{"name": "n", "steps": [' + STEP + "}, ⟦7]}", "type", "step number 2 must be a mapping"),
@@ -206,7 +224,7 @@ def test_a_step_reads_only_what_it_waits_for() -> None:
     assert plan(HEAD + steps + "- {id: d, handler: f, depends_on: [c], when: steps.a.result > 1}").order == [0, 1, 2, 3]
     found = flaws(HEAD + steps + "- {id: d, handler: f, depends_on: [a], when: steps.c.result > 1}")
     assert [(each.line, each.column, each.name) for each in found] == [(6, 46, "c")]
-    assert "step 'd' does not depend on 'c', neither directly nor by others" in str(found[0])
+    assert "step 'd' does not depend on 'c', directly or indirectly" in str(found[0])
     assert "cannot read itself" in str(flaws(HEAD + "- {id: a, handler: f, when: steps.a.result > 1}")[0])
 
 
@@ -219,7 +237,7 @@ def test_handlers_are_compared_only_where_they_are_known() -> None:
 def test_an_id_with_a_dash_is_read_by_index() -> None:
     text = HEAD + "- {id: a-b, handler: f}\n- {id: c, handler: f, depends_on: [a-b], args: {x: %s}}"
     assert plan(text % "'${steps[\"a-b\"].result}'").order == [0, 1]
-    assert 'written steps["a-b"]' in str(flaws(text % "'${steps.a.result}'")[0])
+    assert 'contains - as steps["a-b"]' in str(flaws(text % "'${steps.a.result}'")[0])
 
 
 def test_a_byte_that_is_not_utf_8_is_told() -> None:

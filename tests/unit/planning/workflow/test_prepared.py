@@ -159,5 +159,5 @@ def test_a_value_in_an_address_is_a_part_of_it_and_makes_no_other_one(url: str, 
 
 def test_a_value_that_leads_to_another_folder_is_refused() -> None:
     flow = plan("name: f\ninput: {name: {}}\nsteps:\n  - {id: a, http: {url: 'https://a.org/of/${input.name}/b'}}\n")
-    with pytest.raises(ExpressionFailed, match="lead to another address"):
+    with pytest.raises(ExpressionFailed, match="change the path of the URL"):
         PreparedStep(flow.steps[0], CEL).arguments({"input": {"name": ".."}})

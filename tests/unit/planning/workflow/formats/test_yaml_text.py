@@ -112,8 +112,8 @@ def nested_aliases(levels: int) -> str:
         ("a: " + "[" * 20_000 + "]" * 20_000, "nested more than 100 levels"),
         ("a: " + "{b: " * 20_000, "nested more than 100 levels"),
         ("a: &a {b: *a}", "contains itself"),
-        ("a: " + "9" * 5_000, "a number of 5,000 digits"),
-        ("x" * (MAX_BYTES + 1), "are the most in YAML"),
+        ("a: " + "9" * 5_000, "a number with 5,000 digits"),
+        ("x" * (MAX_BYTES + 1), "the limit for YAML is"),
     ],
     ids=["laughs", "more-laughs", "wide-laughs", "aliases", "lists", "mappings", "ring", "digits", "size"],
 )
