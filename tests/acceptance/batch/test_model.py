@@ -29,7 +29,7 @@ def test_no_row_is_lost_at_a_rate_limit(folder: Folder, handler: str, options: t
     "options, told",
     [
         (("--rate", "fast"), "--rate: must be AMOUNT/TIME, such as 60/m"),
-        (("--running", "0"), "running: must be a whole number from 1 to"),
+        (("--running", "0"), "running: must be an integer from 1 to"),
     ],
 )
 def test_a_bound_that_is_none_is_refused_before_anything_runs(

@@ -27,7 +27,7 @@ class Case:
 
 CASES = {
     "broken JSON": Case(
-        ("in.jsonl", "line 2", "broken JSON"), ("in.jsonl", *MAPPED), {"in.jsonl": '{"text": "a"}\n{"text": \n'}
+        ("in.jsonl", "line 2", "invalid JSON"), ("in.jsonl", *MAPPED), {"in.jsonl": '{"text": "a"}\n{"text": \n'}
     ),
     "not an array": Case(("in.json", "array"), ("in.json", *MAPPED), {"in.json": '{"text": "a"}'}),
     "a missing column": Case(("in.csv", "'body'", "'name', 'text'"), ("in.csv", *SHOUT, "--map", "text=body")),
@@ -65,7 +65,7 @@ CASES = {
         {"in.csv": "body\nb\n"},
     ),
     "an id with a fraction": Case(
-        ("row 1", "whole number", "fraction"),
+        ("row 1", "an integer", "decimal number"),
         ("in.jsonl", *MAPPED, "--id", "id"),
         {"in.jsonl": '{"id": 1.0, "text": "a"}\n'},
     ),

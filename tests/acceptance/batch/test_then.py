@@ -61,11 +61,11 @@ def test_a_killed_run_goes_on_between_two_handlers(folder: Folder) -> None:
 @pytest.mark.parametrize(
     "options, told",
     [
-        (("--then", "way:cut"), "--then: way:cut stands in it twice"),
+        (("--then", "way:cut"), "--then: way:cut appears twice"),
         (("--then", "way:gone"), "has no 'gone'; its functions are cut, last"),
         (("--then", "last"), "--then: 'last' is not of the form module:function"),
         (("--then", "way:last", "--overflow", "spill"), "--overflow: must be one of wait, reject, drop_oldest"),
-        (("--then", "way:last", "--buffer", "0"), "--buffer: must be a whole number from 1 to"),
+        (("--then", "way:last", "--buffer", "0"), "--buffer: must be an integer from 1 to"),
     ],
 )
 def test_what_cannot_be_handed_on_is_refused_before_anything_runs(

@@ -201,15 +201,15 @@ async def test_a_handler_finds_out_how_many_calls_a_service_takes(url: str) -> N
             "limits[0].on: must be one of lane:NAME, handler:NAME, tenant:NAME, key:NAME",
         ),
         ([Limit("tennant:a", {"tasks": 1})], "did you mean 'tenant'?"),
-        ([Limit("key:a"), Limit("key:a")], "limits[1]: there are two for 'key:a'"),
-        ([Limit("key:a", {"tasks": 1.5})], "limits[0].running['tasks']: must be a whole number from 0 to 1000000"),
-        ([Limit("key:a", {"g p u": 1})], "a unit is called by letters, digits and _"),
+        ([Limit("key:a"), Limit("key:a")], "limits[1]: there are two limits for 'key:a'"),
+        ([Limit("key:a", {"tasks": 1.5})], "limits[0].running['tasks']: must be an integer from 0 to 1000000"),
+        ([Limit("key:a", {"g p u": 1})], "a unit name consists of letters, digits and _"),
         ([Limit("key:a", {"gpu": -1})], "limits[0].running['gpu']: must be a number from 1e-06"),
         ([Limit("key:a", rates={"requests": 5})], "limits[0].rates['requests']: must be Rate(amount, per_s), not 5"),  # type: ignore[dict-item]
         ([Limit("key:a", rates={"requests": Rate(0.5, 1)})], "rates['requests'].amount: must be a number from 1 to"),
         ([Limit("key:a", rates={"requests": Rate(5, 0)})], "rates['requests'].per_s: must be a number of seconds"),
         ([Limit("key:a", rates={"requests": Rate(5, 1, 0.5)})], "rates['requests'].burst: must be a number from 1 to"),
-        ([Limit("key:a", learn=Learn(start=5, most=3))], "limits[0].learn.start: must be a whole number from 1 to 3"),
+        ([Limit("key:a", learn=Learn(start=5, most=3))], "limits[0].learn.start: must be an integer from 1 to 3"),
         ({"key:a": 1}, "limits: must be a list of Limit(…)"),
     ],
 )
@@ -222,14 +222,14 @@ def test_a_limit_that_could_not_hold_is_refused_by_name(url: str, limits: Any, t
 async def test_odd_asks_are_refused_and_change_nothing(scheduler: Scheduler) -> None:
     with pytest.raises(InvalidInput, match=r"rates\['requests'\]: must be AMOUNT/TIME, such as 60/m"):
         scheduler.add_handler("a", print, rates={"requests": "60"})
-    with pytest.raises(InvalidInput, match=r"running: must be a whole number from 1"):
+    with pytest.raises(InvalidInput, match=r"running: must be an integer from 1"):
         scheduler.add_handler("a", print, running=0)
-    with pytest.raises(InvalidInput, match=r"resources\['tasks'\]: tasks are counted by themselves"):
+    with pytest.raises(InvalidInput, match=r"resources\['tasks'\]: tasks are counted automatically"):
         scheduler.add_handler("a", print, resources={"tasks": 1})
     with pytest.raises(InvalidInput, match=r"lanes\['gpu'\].resources\['gpu'\]: must be a number from 0"):
         Scheduler(scheduler.url, settings=Settings(lanes=(LaneSpec("gpu", 1, resources={"gpu": -1.0}),)))
     await scheduler.start()
-    with pytest.raises(InvalidInput, match=r"costs\['requests'\]: requests are counted by themselves"):
+    with pytest.raises(InvalidInput, match=r"costs\['requests'\]: requests are counted automatically"):
         await scheduler.submit("a", costs={"requests": 2})
     with pytest.raises(InvalidInput, match=r"limit.on: there is no lane 'gpv'; there are default"):
         await scheduler.limit(Limit("lane:gpv", {"gpu": 1.0}))
@@ -289,7 +289,7 @@ def test_the_command_sets_shows_lists_and_removes_limits(ledger: Path) -> None:
         (["set", "tenant:a", "--running", "1", "--running", "2"], "running tasks: is set twice"),
         (["set", "tenant:a", "--rate", "60"], "rate requests: must be AMOUNT/TIME, such as 60/m, 100000/30s or 5/d"),
         (["set", "tenant:a", "--rate", "5/0s"], "per_s: must be a number of seconds from 0.001"),
-        (["set", "tenant:a", "--learn", "pace=3"], "has no value 'pace'; there are start, least, most, cut"),
+        (["set", "tenant:a", "--learn", "pace=3"], "unknown setting 'pace'; valid settings: start, least, most, cut"),
         (["show", "tenant:a"], "there is no limit for 'tenant:a'; there are none"),
     ],
 )

@@ -38,7 +38,7 @@ def test_a_value_that_takes_several_numbers_gets_them(ledger: Path) -> None:
         (["priority", "--set", "point_s=1,"], "set point_s: must be one number, such as point_s=60, not '1,'"),
         (["priority", "--set", "point_s=two"], "set point_s: must be one number, such as point_s=60, not 'two'"),
         (["priority", "--set", "point_s=1", "--set", "point_s=2"], "set point_s: is set twice"),
-        (["mlfq", "--set", "quanta_ms=8,,32"], "must be numbers with commas between, such as quanta_ms=8,32,128"),
+        (["mlfq", "--set", "quanta_ms=8,,32"], "must be comma-separated numbers, such as quanta_ms=8,32,128"),
         (["mlfq", "--set", "boost_s=1,2"], "set boost_s: must be one number"),
     ],
 )

@@ -268,7 +268,7 @@ async def test_callbacks_are_no_requests(tmp_path: Path) -> None:
                 await scheduler.result((await receiver.heard()).id, timeout_s=30)
     trace = recorded(url)
     assert [job.handler for job in trace.jobs] == ["quick"] * 3
-    assert "callbacks, 3 of them, which run in a lane of their own" in trace.left_out
+    assert "callbacks (3), which run in their own lane" in trace.left_out
 
 
 async def test_what_a_handler_says_of_a_key_is_told_to_a_replay(tmp_path: Path) -> None:
@@ -387,7 +387,7 @@ async def test_a_recorded_run_is_replayed_under_other_limits(tmp_path: Path) -> 
     assert was["slots"] == sum(LANES.values())
     assert was["policies"][0]["classes"][0]["wait_s"]["mean"] < now["policies"][0]["classes"][0]["wait_s"]["mean"]
     told = CliRunner().invoke(app, asked)
-    assert told.stderr.count("not replayed: what lanes and handlers say of themselves in code") == 1
+    assert told.stderr.count("not replayed: lane and handler settings made in code") == 1
     assert was["left_out"]
 
 

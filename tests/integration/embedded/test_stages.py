@@ -158,13 +158,13 @@ async def test_a_result_that_the_next_cannot_take_fails_at_once_and_says_why(sch
 @pytest.mark.parametrize(
     "then, told",
     [
-        (["both", "both"], "both stands in it twice"),
-        (["add"], "add stands in it twice"),
-        ([Stage("both", buffer=0)], r"then\[0\].buffer: must be a whole number from 1"),
+        (["both", "both"], "both appears twice"),
+        (["add"], "add appears twice"),
+        ([Stage("both", buffer=0)], r"then\[0\].buffer: must be an integer from 1"),
         ([Stage("both", overflow="drop-oldest")], r"then\[0\].overflow: must be one of wait, reject, drop_oldest"),  # type: ignore[arg-type]  # as a typo is
-        ([{"handler": "both", "overflow": "spill"}], r"then\[0\]: must be the name of a handler, or a Stage"),
-        ([7], r"then\[0\]: must be the name"),
-        ([f"h{n}" for n in range(20)], "20 handlers at most"),
+        ([{"handler": "both", "overflow": "spill"}], r"then\[0\]: must be a handler name or a Stage"),
+        ([7], r"then\[0\]: must be a handler name"),
+        ([f"h{n}" for n in range(20)], "at most 20 handlers"),
     ],
 )
 async def test_what_is_no_way_through_handlers_is_refused(scheduler: Scheduler, then: Any, told: str) -> None:

@@ -349,7 +349,9 @@ async def test_a_lane_that_cannot_run_the_handler_is_refused_at_submit(scheduler
     async with scheduler:
         for name, lane in (("plain", "default"), ("coroutine", "thread")):
             for submit in (scheduler.submit(name, lane=lane), scheduler.submit_many(name, [{}], lane=lane)):
-                with pytest.raises(errors.InvalidInput, match=f"lane {lane!r} runs .* it fits") as caught:
+                with pytest.raises(
+                    errors.InvalidInput, match=f"lane {lane!r} runs .* and cannot run handler .*; use "
+                ) as caught:
                     await submit
                 assert caught.value.field == "lane"
         with pytest.raises(errors.UnknownLane, match="default, process, thread"):

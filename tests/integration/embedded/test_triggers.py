@@ -181,18 +181,21 @@ def bare(url: str) -> Scheduler:
 
 def test_what_could_never_fire_is_refused_where_it_is_written(bare: Scheduler) -> None:
     refused: list[tuple[Callable[[], object], str]] = [
-        (lambda: bare.cron("61 * * * *", "h"), "cron: '61 \\* \\* \\* \\*' cannot be read: bad minute"),
-        (lambda: bare.cron("0 3 * * *", "h", tz="Europe/Nowhere"), "tz: there is no time zone 'Europe/Nowhere'"),
+        (lambda: bare.cron("61 * * * *", "h"), "cron: '61 \\* \\* \\* \\*' is invalid: bad minute"),
+        (lambda: bare.cron("0 3 * * *", "h", tz="Europe/Nowhere"), "tz: unknown time zone 'Europe/Nowhere'"),
         (lambda: bare.cron("0 3 * * *", "h", overlap="replace"), "overlap: must be one of allow, skip, queue"),
         (lambda: bare.cron("0 3 * * *", "h", catch_up="some"), "catch_up: must be one of none, one, all"),
-        (lambda: bare.cron("0 3 * * *", "h", catch_up_limit=0), "catch_up_limit: must be a whole number from 1"),
-        (lambda: bare.cron("0 3 * * *", "h", run_at=5), "run_at: what a trigger starts has none"),
-        (lambda: bare.cron("0 3 * * *", "h", prioritty=5), "prioritty: no such option of a trigger"),
-        (lambda: bare.cron("0 3 * * *", "h", priority="high"), "priority: must be a whole number"),
+        (lambda: bare.cron("0 3 * * *", "h", catch_up_limit=0), "catch_up_limit: must be an integer from 1"),
+        (lambda: bare.cron("0 3 * * *", "h", run_at=5), "run_at: not supported for triggered tasks"),
+        (lambda: bare.cron("0 3 * * *", "h", prioritty=5), "prioritty: unknown trigger option"),
+        (lambda: bare.cron("0 3 * * *", "h", priority="high"), "priority: must be an integer"),
         (lambda: bare.cron("0 3 * * *", ""), "handler: must be 1 to 200 printable characters"),
         (lambda: bare.cron("0 3 * * *", "h", [1]), "arguments: must be a mapping"),  # type: ignore[call-overload]
         (lambda: bare.cron("0 3 * * *", "h", {"x": object()}), "object is not a JSON value"),
-        (lambda: bare.cron("0 3 * * *", "h", {"x": "${ event.data }"}), "there is no 'event' here; there are trigger"),
+        (
+            lambda: bare.cron("0 3 * * *", "h", {"x": "${ event.data }"}),
+            "variable 'event'; available variables: trigger",
+        ),
         (lambda: bare.cron("0 3 * * *", "h", {"x": "${ 1 + }"}), "expression '1 \\+'"),
         (lambda: bare.cron("0 3 * * *", "h", {}, rows=[]), "rows: give either arguments or rows"),
         (lambda: bare.cron("0 3 * * *", "h", rows=[1]), "row 1: must be a mapping"),
@@ -202,10 +205,13 @@ def test_what_could_never_fire_is_refused_where_it_is_written(bare: Scheduler) -
         (lambda: bare.at(-5, "h"), "at: must be a number of seconds"),
         (lambda: bare.on_event("", "h"), "event: must be 1 to 200"),
         (lambda: bare.on_event("e", "h", where="size(event.data"), "expression"),
-        (lambda: bare.on_event("e", "h", where="evnt.data == 1"), "there is no 'evnt' here; there are trigger, event"),
-        (lambda: bare.on_change("a..b", "h"), "key: 'a..b' must be names with single dots"),
-        (lambda: bare.on_change("a*b", "h"), "stands only at the end"),
-        (lambda: bare.on_event("e", "h", {"x": "y" * (1 << 20)}), "1,048,576 are the most"),
+        (
+            lambda: bare.on_event("e", "h", where="evnt.data == 1"),
+            "unknown variable 'evnt'; available variables: trigger, event",
+        ),
+        (lambda: bare.on_change("a..b", "h"), "key: 'a..b' must consist of names separated by single dots"),
+        (lambda: bare.on_change("a*b", "h"), "is allowed only at the end"),
+        (lambda: bare.on_event("e", "h", {"x": "y" * (1 << 20)}), "the limit is 1,048,576"),
     ]
     for declare, told in refused:
         with pytest.raises(InvalidInput, match=told):

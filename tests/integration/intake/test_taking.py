@@ -142,7 +142,7 @@ async def test_what_a_scheduler_cannot_accept_fails_and_says_why(owner: Owner, c
 
 async def test_a_lane_of_another_kind_is_refused_when_the_task_is_taken_in(owner: Owner, client: AsyncClient) -> None:
     task = await client.submit("shout", {"text": "a"}, lane="process")
-    with pytest.raises(TaskFailed, match="lane 'process' runs functions that worker processes import, which") as caught:
+    with pytest.raises(TaskFailed, match="lane 'process' runs importable functions in processes and cannot") as caught:
         await task.result(timeout_s=20)
     assert caught.value.kind == "InvalidInput"
 
@@ -153,12 +153,12 @@ async def test_what_a_client_refuses_leaves_nothing(postgres: PostgresServer, ur
         (IdempotencyConflict, first.id, {"idempotency_key": "k"}),
         (InvalidInput, "no task task_0000000000001", {"depends_on": ["task_0000000000001"]}),
         (InvalidInput, "max_attempts", {"max_attempts": 0}),
-        (InvalidInput, "no such option", {"colour": "red"}),
+        (InvalidInput, "unknown option", {"colour": "red"}),
     ]
     for kind, message, options in refused:
         with pytest.raises(kind, match=message):
             await client.submit("echo", {"value": 2}, **options)
-    with pytest.raises(InvalidInput, match="a batch takes no idempotency_key"):
+    with pytest.raises(InvalidInput, match="a batch does not support idempotency_key"):
         await client.submit_many("echo", [{}], idempotency_key="k")
     assert len(await left(postgres, url)) == 1
 

@@ -218,7 +218,7 @@ async def test_a_static_method_and_a_lane_of_ones_own_work(tmp_path: Path) -> No
     served.add_handler("thread", handlers.double)
     async with served:
         assert await (await served.submit("inside")).result(timeout_s=LIMIT_S) == "inside"
-        with pytest.raises(errors.InvalidInput, match="it fits thread"):
+        with pytest.raises(errors.InvalidInput, match=r"cannot run handler .*; use thread"):
             await served.submit("thread", {"i": 1}, lane="heavy")
 
 

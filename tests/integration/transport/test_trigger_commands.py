@@ -117,7 +117,7 @@ def test_times_of_an_expression_need_no_ledger(tmp_path: Path, monkeypatch: pyte
         (["trigger", "add", "h", "--cron", "* * * * *", "--args", "{"], "--args: must be JSON"),
         (["trigger", "add", "h", "--cron", "* * * * *", "--args", "[1]"], "arguments: must be a mapping"),
         (["trigger", "add", "h", "--cron", "* * * * *", "--set", "x"], "must be OPTION=VALUE"),
-        (["trigger", "add", "h", "--cron", "* * * * *", "--set", "x=1"], "x: no such option of a trigger"),
+        (["trigger", "add", "h", "--cron", "* * * * *", "--set", "x=1"], "x: unknown trigger option"),
         (["trigger", "add", "h", "--at", "tomorrow"], "must be a time such as"),
         (["trigger", "add", "h", "--at", "2026-01-01T00:00"], "has no time zone"),
         (["trigger", "next"], "give the name of one, or --cron"),

@@ -140,7 +140,7 @@ async def test_times_that_could_not_be_shown_are_refused(owner: Owner, client: A
 async def test_a_reason_with_a_nul_is_refused(owner: Owner, client: AsyncClient) -> None:
     task = await client.submit("echo", {}, delay_s=3600)
     for target in ("all", "lane:default", task.id):
-        with pytest.raises(InvalidInput, match="reason: must be text without a NUL"):
+        with pytest.raises(InvalidInput, match="reason: must be a string without NUL"):
             await client.cancel(target, reason="a\0b")
     assert (await task.status()).state == "pending"
 

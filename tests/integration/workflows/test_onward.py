@@ -31,7 +31,7 @@ async def test_each_item_goes_through_several_handlers_at_its_own_pace(site: Sit
 
 async def test_a_step_cannot_go_through_one_handler_twice_nor_through_one_that_nobody_has(site: Site) -> None:
     scheduler = await site.open()
-    with pytest.raises(InvalidDefinition, match="step 'a': echo stands in it twice"):
+    with pytest.raises(InvalidDefinition, match="step 'a': echo appears twice"):
         await scheduler.run_workflow({"name": "x", "steps": [{"id": "a", "handler": "echo", "then": ["echo"]}]})
     with pytest.raises(UnknownHandler, match="gone"):
         await scheduler.run_workflow({"name": "x", "steps": [{"id": "a", "handler": "echo", "then": ["gone"]}]})

@@ -185,7 +185,7 @@ async def test_bad_input_begins_nothing(site: Site) -> None:
     scheduler = await site.open()
     with pytest.raises(InvalidInput, match="'limit'"):
         await scheduler.run_workflow(sums(), input={"limit": "many"})
-    with pytest.raises(InvalidInput, match="no such option of a run"):
+    with pytest.raises(InvalidInput, match="unknown run option"):
         await scheduler.run_workflow(sums(), lane="default")
     flow = Workflow("unknown")
     flow.step("one", handler="nobody")
@@ -531,8 +531,8 @@ async def test_a_step_asks_for_resources_and_costs_of_its_own(site: Site) -> Non
 @pytest.mark.parametrize(
     "asked, told",
     [
-        ({"resources": {"tasks": 1}}, "units are called by letters, digits and _"),
-        ({"costs": {"to ken": 1}}, "requests are counted by themselves"),
+        ({"resources": {"tasks": 1}}, "unit names consist of letters, digits and _"),
+        ({"costs": {"to ken": 1}}, "requests are counted automatically"),
         ({"resources": {"gpu": -1}}, "must be at least 0"),
         ({"costs": 3}, "must be a mapping"),
     ],

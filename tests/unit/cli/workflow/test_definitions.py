@@ -128,7 +128,7 @@ def test_a_long_text_counts_as_often_as_aliases_repeat_it(tmp_path: Path, seed: 
     levels = [f"  a{level}: &a{level} [{f'*a{level - 1}, ' * 10}]" for level in range(1, 6)]
     text = "\n".join([f"{RIGHT}output:", f"  a0: &a0 {seed.format('x' * 1000)}", *levels])
     (tmp_path / "bomb.yaml").write_text(text, encoding="utf-8")
-    assert "with its aliases it has more than" in run("check", str(tmp_path / "bomb.yaml")).stderr
+    assert "more than 2,000,000 values with aliases expanded" in run("check", str(tmp_path / "bomb.yaml")).stderr
 
 
 def test_a_file_may_be_named_like_the_id_of_a_run(right: str, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -268,7 +268,7 @@ def test_what_cannot_be_read_here_does_not_fire_and_says_why() -> None:
     alarm.until(hours(NOW_US, 2)[1])
     view = alarm.view()
     assert (view.state, view.fired, times(alarm)) == ("broken", 0, [])
-    assert "there is no time zone 'Europe/Atlantis'" in view.fault
+    assert "unknown time zone 'Europe/Atlantis'" in view.fault
     alarm.put(OnCron("0 * * * *", "Europe/Berlin"), start=AT)
     alarm.until(hours(NOW_US, 3)[2])
     assert len(times(alarm)) == 1
