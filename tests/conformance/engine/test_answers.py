@@ -103,7 +103,7 @@ async def test_what_a_handler_notes_is_reported_before_its_end(exact: Rig, lane:
     (ref,) = await exact.submit(exact.work("echo", lane, 1))
     await exact.ends([ref])
     told = [type(report).__name__ for report in exact.about(ref)]
-    assert told[-2:] == ["Noted", "Ended"]
+    assert told[-2:] == ["ProgressReport", "Ended"]
     assert (told[0] == "Started") == exact.engine.capabilities.reports_started
 
 
