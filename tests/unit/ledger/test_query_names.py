@@ -10,8 +10,8 @@ from wsaios.ledger.postgres.partitions import BY_DAY
 from wsaios.ledger.statements import migrations, statements
 from wsaios.ledger.transfer import TABLES
 
-FAMILIES = ("commit", "answers", "opening", "reads", "upkeep", "copy")
-ON_SERVERS = (*FAMILIES, "intake", "attention")
+FAMILIES = ("commit", "lookups", "recovery", "reads", "pruning", "copy")
+ON_SERVERS = (*FAMILIES, "intake", "watchdog")
 # SQLite looks into its own pages and at its JSON, and tells everything about a task in one row; on PostgreSQL types see
 # to the JSON, lock and lease are in the database, and what ended stands in partitions by day.
 # Copied rows are written there with COPY, which no statement says.
@@ -106,6 +106,6 @@ def test_every_statement_says_its_purpose_and_its_parameters(family: str) -> Non
 
 
 def test_parameters_are_numbered_and_casts_are_left_alone() -> None:
-    statement = named("answers")["ready_after"]
+    statement = named("lookups")["ready_after"]
     assert statement.parameters == ("shard", "key", "id", "limit")
     assert "(key, id) > ($2::bigint, $3::bigint)" in statement.text

@@ -12,7 +12,7 @@ NAMES = [entry.name.removesuffix(".sql") for entry in (files("wsaios.ledger") / 
 
 
 def test_every_statement_is_loaded_without_its_comments() -> None:
-    found = statements("sqlite", "commit", "answers")
+    found = statements("sqlite", "commit", "lookups")
     assert found["commit_begin"] == "BEGIN IMMEDIATE;"
     assert not any("--" in text for text in found.values())
     assert "ready_after" in found

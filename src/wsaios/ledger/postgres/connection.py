@@ -21,7 +21,7 @@ _PATIENCE_S: Final = 10.0
 
 @cache
 def _sql() -> Mapping[str, Statement]:
-    return named("opening", "intake", "reads", "answers", "commit")
+    return named("recovery", "intake", "reads", "lookups", "commit")
 
 
 class SharedConnection:

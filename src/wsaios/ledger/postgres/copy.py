@@ -43,7 +43,7 @@ class PostgresCopyEndpoint:
         self.remedy = f"run DROP SCHEMA {self._address.schema} CASCADE in its database"
         self._who = who
         self._failpoint = failpoint
-        self._sql = named("commit", "opening", "copy")
+        self._sql = named("commit", "recovery", "copy")
         self._bridge = Bridge()
         self._opened: Session | None = None
         self._epoch = 0

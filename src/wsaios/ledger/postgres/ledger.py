@@ -71,7 +71,7 @@ class PostgresLedger:
         self._failpoint = failpoint
         self._lock_wait_s = lock_wait_s
         self._lease_us = int(lease_s * 1e6)
-        self._sql = named("commit", "answers", "opening", "reads", "upkeep", "intake")
+        self._sql = named("commit", "lookups", "recovery", "reads", "pruning", "intake")
         self._witness = LeaseKeeper(partial(Session.open, self._address, self._sql, "reader"), lease_s)
         self._gate = threading.RLock()
         self._bridge = Bridge()

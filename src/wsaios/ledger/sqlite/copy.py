@@ -36,7 +36,7 @@ class SqliteCopyEndpoint:
         self._path: Path = place.path
         self._who = who
         self._failpoint = failpoint
-        self._sql: Mapping[str, str] = statements("sqlite", "commit", "opening", "copy")
+        self._sql: Mapping[str, str] = statements("sqlite", "commit", "recovery", "copy")
         self._lock = OwnerLock(self.name, place.lock)
         self._opened: apsw.Connection | None = None
         self._epoch = 0

@@ -86,7 +86,7 @@ class SqliteLedger:
         self._failpoint = failpoint
         self._lock_wait_s = lock_wait_s
         self._synchronous = synchronous
-        self._sql = statements("sqlite", "commit", "answers", "opening", "reads", "upkeep")
+        self._sql = statements("sqlite", "commit", "lookups", "recovery", "reads", "pruning")
         self._gate = threading.RLock()
         self._lock = None if self._location.path is None else OwnerLock(self.name, self._location.lock)
         self._holder: Holder | None = None

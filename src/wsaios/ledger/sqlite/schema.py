@@ -65,6 +65,6 @@ def refuse_half(connection: apsw.Connection, ledger: str) -> None:
     Raises:
         LedgerUnavailable: it is.
     """
-    sql = statements("sqlite", "opening")
+    sql = statements("sqlite", "recovery")
     if connection.execute(sql["copying_there"]).get:
         raise unfinished(ledger, connection.execute(sql["copying_source"]).get)

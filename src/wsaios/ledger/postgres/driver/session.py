@@ -62,7 +62,7 @@ def _numbered(text: str) -> Statement:
 
 @cache
 def _forgotten() -> str:
-    return named("attention")["forgotten"].text
+    return named("watchdog")["forgotten"].text
 
 
 class Session:
