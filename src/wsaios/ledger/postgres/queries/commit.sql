@@ -1,34 +1,35 @@
--- One statement for each family of a commit. Rows come as one array a column, so that no statement runs more than once.
--- An array that is cast from text is written by `_array` of rows.py; it stands only in `unnest`, where it is read once.
+-- One statement for each family (field) of a Commit. Rows are passed as one array per column, so that no statement runs
+-- more than once. Arrays cast from text are built by `_array` in postgres/rows.py; they appear only in `unnest`, where
+-- they are parsed once.
 
 -- name: commit_begin
--- Begin; what two transactions of owners could quarrel over is the owner's row, and the next statement takes it.
+-- Begin a write transaction. Two owners can conflict only on the owner row, which the next statement locks.
 BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE;
 
 -- name: commit_end
--- Make it durable.
+-- Commit the transaction.
 COMMIT;
 
 -- name: commit_undo
--- Forget what was written since commit_begin.
+-- Roll back everything since commit_begin.
 ROLLBACK;
 
 -- name: owner_advance
--- Hold the epoch, prolong the lease and raise the high-water marks; no row: the epoch is over.
--- epoch, id_high, now_us, lease_us
+-- Check the epoch, renew the lease and raise the high-water marks. Changes no row if the epoch is stale.
+-- Parameters: epoch, id_high, now_us, lease_us
 UPDATE owner SET
     id_high = greatest(id_high, :id_high::bigint), clock_us = greatest(clock_us, :now_us::bigint),
     lease_until_us = (extract(epoch FROM clock_timestamp()) * 1000000)::bigint + :lease_us::bigint
 WHERE epoch = :epoch::bigint;
 
 -- name: intake_remove
--- Take rows out of the intake.
--- places
+-- Delete rows from the intake by position.
+-- Parameters: places
 DELETE FROM intake WHERE place = ANY (:places::bigint[]);
 
 -- name: shards_add
--- New shards, without tasks yet.
--- ids, lanes, tenants, handlers, batches, concurrency_keys, grades
+-- Insert new, empty shards.
+-- Parameters: ids, lanes, tenants, handlers, batches, concurrency_keys, grades
 INSERT INTO shard (id, lane, tenant, handler, batch, concurrency_key, grade)
 SELECT * FROM unnest(
     :ids::bigint[], :lanes::text[], :tenants::text[], :handlers::text[], :batches::bigint[], :concurrency_keys::text[],
@@ -36,8 +37,9 @@ SELECT * FROM unnest(
 );
 
 -- name: batches_put
--- New batches, or what has become of them; each id once.
--- ids, states, handlers, tenants, created_us, sealed_us, rows, keeps, keys, ranges, ended, metas, unfinished
+-- Insert or update batches. Each id may appear only once.
+-- Parameters: ids, states, handlers, tenants, created_us, sealed_us, rows, keeps, keys, ranges, ended, metas,
+--     unfinished
 INSERT INTO batch (id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta, unfinished)
 SELECT * FROM unnest(
     :ids::bigint[], :states::smallint[], :handlers::text[], :tenants::text[], :created_us::bigint[], :sealed_us::bigint[],
@@ -49,15 +51,15 @@ ON CONFLICT (id) DO UPDATE SET
     ranges = excluded.ranges, ended = excluded.ended, meta = excluded.meta, unfinished = excluded.unfinished;
 
 -- name: outcomes_recall
--- Remove the outcomes of tasks that are replayed, each under a fence larger than the one it ended with.
--- ids, shards, fences
+-- Delete the outcomes of replayed tasks. The new fence must be higher than the one the task finished with.
+-- Parameters: ids, shards, fences
 DELETE FROM outcome USING unnest(:ids::text::bigint[], :shards::text::bigint[], :fences::text::bigint[])
     AS given (id, shard, fence)
 WHERE outcome.id = given.id AND outcome.shard = given.shard AND outcome.fence < given.fence;
 
 -- name: tasks_add
--- New live rows.
--- ids, shards, states, fences, keys, due_us, expires_us, bodies
+-- Insert live tasks.
+-- Parameters: ids, shards, states, fences, keys, due_us, expires_us, bodies
 INSERT INTO live (id, shard, state, fence, key, due_us, expires_us, body)
 SELECT * FROM unnest(
     :ids::text::bigint[], :shards::text::bigint[], :states::text::smallint[], :fences::text::bigint[], :keys::text::bigint[],
@@ -65,33 +67,33 @@ SELECT * FROM unnest(
 );
 
 -- name: shards_grow
--- Count the new tasks of shards, each once; a shard that does not exist changes no row.
--- ids, tasks
+-- Add to the task counts of shards. Each id may appear only once; an unknown shard changes no row.
+-- Parameters: ids, tasks
 UPDATE shard SET tasks = shard.tasks + given.tasks FROM unnest(:ids::bigint[], :tasks::bigint[]) AS given (id, tasks)
 WHERE shard.id = given.id;
 
 -- name: payloads_add
--- Arguments of new tasks.
--- ids, codecs, data
+-- Insert the arguments of new tasks.
+-- Parameters: ids, codecs, data
 INSERT INTO payload (id, codec, data) SELECT * FROM unnest(:ids::text::bigint[], :codecs::text::smallint[], :data::bytea[]);
 
 -- name: tasks_pass
--- Live tasks go on with another handler, which is another shard; only rows that still have the stored fence.
--- ids, stored_fences, were, shards
+-- Move live tasks to the shard of their next handler. Only rows that still have the stored fence change.
+-- Parameters: ids, stored_fences, were, shards
 UPDATE live SET shard = given.shard
 FROM unnest(:ids::bigint[], :stored_fences::bigint[], :were::bigint[], :shards::bigint[]) AS given (id, stored_fence, was, shard)
 WHERE live.id = given.id AND live.fence = given.stored_fence AND live.shard = given.was;
 
 -- name: payloads_change
--- New arguments of live tasks.
--- ids, codecs, data
+-- Replace the arguments of live tasks.
+-- Parameters: ids, codecs, data
 UPDATE payload SET codec = given.codec, data = given.data
 FROM unnest(:ids::text::bigint[], :codecs::text::smallint[], :data::bytea[]) AS given (id, codec, data)
 WHERE payload.id = given.id;
 
 -- name: tasks_change
--- What has become of live tasks; only rows that still have the stored fence, in the shard that they are in.
--- ids, shards, states, fences, keys, due_us, expires_us, bodies, stored_fences
+-- Update live tasks. Only rows that still have the stored fence and the given shard change.
+-- Parameters: ids, shards, states, fences, keys, due_us, expires_us, bodies, stored_fences
 UPDATE live SET
     state = given.state, fence = given.fence, key = given.key, due_us = given.due_us, expires_us = given.expires_us, body = given.body
 FROM unnest(
@@ -101,23 +103,23 @@ FROM unnest(
 WHERE live.id = given.id AND live.fence = given.stored_fence AND live.shard = given.shard;
 
 -- name: history_add
--- Older entries of long histories.
--- tasks, parts, entries
+-- Insert the older entries of long task histories.
+-- Parameters: tasks, parts, entries
 INSERT INTO history_part (task, part, entries) SELECT * FROM unnest(:tasks::bigint[], :parts::integer[], :entries::json[]);
 
 -- name: checkpoints_put
--- The latest checkpoint of running tasks, each once.
--- ids, codecs, data
+-- Store the latest checkpoint of running tasks. Each id may appear only once.
+-- Parameters: ids, codecs, data
 INSERT INTO checkpoint (id, codec, data) SELECT * FROM unnest(:ids::text::bigint[], :codecs::text::smallint[], :data::bytea[])
 ON CONFLICT (id) DO UPDATE SET codec = excluded.codec, data = excluded.data;
 
 -- name: checkpoints_any
--- Whether there is any checkpoint: most ledgers never have one, and then ending a task need not look for it.
+-- Check whether any checkpoint exists. Most ledgers have none, and then finishing a task skips checkpoints_remove.
 SELECT EXISTS (SELECT 1 FROM checkpoint);
 
 -- name: outcomes_add
--- How tasks ended: only those whose live row still has the stored fence, and each once.
--- ids, stored_fences, fences, states, shards, ended_us, keys, expires_us, codecs, failures, bodies, results
+-- Insert one outcome for each finished task whose live row still has the stored fence.
+-- Parameters: ids, stored_fences, fences, states, shards, ended_us, keys, expires_us, codecs, failures, bodies, results
 INSERT INTO outcome (id, fence, state, shard, ended_us, key, expires_us, codec, failure, body, result)
 SELECT
     given.id, given.fence, given.state, given.shard, given.ended_us, given.key, given.expires_us, given.codec, given.failure,
@@ -130,49 +132,49 @@ FROM unnest(
 JOIN live ON live.id = given.id AND live.fence = given.stored_fence AND live.shard = given.shard;
 
 -- name: tasks_remove
--- Live rows of tasks that ended.
--- ids
+-- Delete the live rows of finished tasks.
+-- Parameters: ids
 DELETE FROM live WHERE id = ANY (:ids::bigint[]);
 
 -- name: checkpoints_remove
--- Checkpoints of tasks that ended.
--- ids
+-- Delete the checkpoints of the given tasks.
+-- Parameters: ids
 DELETE FROM checkpoint WHERE id = ANY (:ids::bigint[]);
 
 -- name: links_add
--- Dependents of parents; one that is there already stays.
--- parents, children
+-- Insert dependency links, ignoring those that exist.
+-- Parameters: parents, children
 INSERT INTO link (parent, child) SELECT * FROM unnest(:parents::bigint[], :children::bigint[]) ON CONFLICT DO NOTHING;
 
 -- name: links_remove
--- Links whose child was told.
--- parents, children
+-- Delete the links whose child has been notified that its parent finished.
+-- Parameters: parents, children
 DELETE FROM link USING unnest(:parents::bigint[], :children::bigint[]) AS given (parent, child)
 WHERE link.parent = given.parent AND link.child = given.child;
 
 -- name: releases_add
--- Parents that ended and whose dependents are still to be told.
--- ids
+-- Record finished parents whose dependents have yet to be notified.
+-- Parameters: ids
 INSERT INTO release (parent) SELECT * FROM unnest(:ids::bigint[]) ON CONFLICT DO NOTHING;
 
 -- name: releases_remove
--- Parents whose dependents were all told.
--- ids
+-- Delete the records of parents whose dependents have all been notified.
+-- Parameters: ids
 DELETE FROM release WHERE parent = ANY (:ids::bigint[]);
 
 -- name: keys_put
--- Idempotency keys, each once; one that is still in force for another task is left, and then changes no row.
--- What has no digest says only that a client sent it: there the latest word counts.
--- tenants, keys, tasks, digests, until_us, now_us
+-- Store idempotency keys; each may appear only once. An unexpired key of another task is kept and changes no row. A key
+-- without a digest only records that a client sent the task, so the latest write wins.
+-- Parameters: tenants, keys, tasks, digests, until_us, now_us
 INSERT INTO idempotency (tenant, key, task, digest, until_us)
 SELECT * FROM unnest(:tenants::bytea[], :keys::bytea[], :tasks::bigint[], :digests::text[], :until_us::bigint[])
 ON CONFLICT (tenant, key) DO UPDATE SET task = excluded.task, digest = excluded.digest, until_us = excluded.until_us
 WHERE idempotency.until_us <= :now_us::bigint OR idempotency.task = excluded.task OR idempotency.digest = '';
 
 -- name: facts_put
--- Facts in the order of their changes, NULL for removed, with their log; a fact that comes back goes on counting where its log ends.
--- A statement may touch a row once only, so the versions are counted here: SQLite has triggers for that.
--- components, keys, texts, now_us
+-- Apply and log fact changes in order; a NULL value is a removal. A recreated fact continues from its last logged
+-- version. A statement may change a row only once, so versions are computed here (SQLite uses triggers).
+-- Parameters: components, keys, texts, now_us
 WITH given AS (
     SELECT component, key, value, row_number() OVER steps AS step, count(*) OVER (PARTITION BY component, key) AS steps
     FROM unnest(:components::bytea[], :keys::bytea[], :texts::json[]) WITH ORDINALITY AS rows (component, key, value, place)
@@ -198,20 +200,21 @@ SELECT component, key, value, version, :now_us::bigint FROM made WHERE later = 0
 ON CONFLICT (component, digest) DO UPDATE SET value = excluded.value, version = excluded.version, changed_us = excluded.changed_us;
 
 -- name: facts_remove
--- Facts that were set to nothing; their log stays.
--- components, keys
+-- Delete the facts whose value was set to NULL. Their log is kept.
+-- Parameters: components, keys
 DELETE FROM fact USING unnest(:components::bytea[], :keys::bytea[]) AS given (component, key)
 WHERE fact.component = given.component AND fact.digest = sha256(given.key) AND fact.value IS NULL;
 
 -- name: definitions_add
--- Definitions by the hash of their content; one that is there is the same.
--- versions, names, created_us, contents
+-- Insert workflow definitions. The version is a hash of the content, so an existing row is identical.
+-- Parameters: versions, names, created_us, contents
 INSERT INTO definition (version, name, created_us, content)
 SELECT * FROM unnest(:versions::text[], :names::text[], :created_us::bigint[], :contents::bytea[]) ON CONFLICT DO NOTHING;
 
 -- name: runs_put
--- New runs, or what has become of them; each id once.
--- ids, states, versions, names, tenants, priorities, created_us, ended_us, tries, inputs, outputs, failures, callbacks
+-- Insert or update runs. Each id may appear only once.
+-- Parameters: ids, states, versions, names, tenants, priorities, created_us, ended_us, tries, inputs, outputs,
+--     failures, callbacks
 INSERT INTO run (id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure, callback)
 SELECT * FROM unnest(
     :ids::bigint[], :states::smallint[], :versions::text[], :names::text[], :tenants::text[], :priorities::bigint[],
@@ -223,14 +226,14 @@ ON CONFLICT (id) DO UPDATE SET
     tries = excluded.tries, output = excluded.output, failure = excluded.failure;
 
 -- name: steps_remove
--- Steps that are done again.
--- runs, numbers, items
+-- Delete the rows of steps that will run again.
+-- Parameters: runs, numbers, items
 DELETE FROM step USING unnest(:runs::bigint[], :numbers::integer[], :items::integer[]) AS given (run, number, item)
 WHERE step.run = given.run AND step.number = given.number AND step.item = given.item;
 
 -- name: steps_put
--- Steps that begin, or what has become of them; each key once.
--- runs, numbers, items, tasks, states, at_us, datas, failures
+-- Insert or update steps. Each key may appear only once.
+-- Parameters: runs, numbers, items, tasks, states, at_us, datas, failures
 INSERT INTO step (run, number, item, task, state, at_us, data, failure)
 SELECT * FROM unnest(
     :runs::bigint[], :numbers::integer[], :items::integer[], :tasks::bigint[], :states::smallint[], :at_us::bigint[],
@@ -240,32 +243,34 @@ ON CONFLICT (run, number, item) DO UPDATE SET
     task = excluded.task, state = excluded.state, at_us = excluded.at_us, data = excluded.data, failure = excluded.failure;
 
 -- name: purge_choose
--- Live tasks in ranges of ids of one slot each, as (id, shard): other slots have ids between them.
--- firsts, lasts, limit
+-- Select the live tasks in the given id ranges. Each range belongs to one id slot; ids of other slots inside it are
+-- skipped.
+-- Returns: (id, shard)
+-- Parameters: firsts, lasts, limit
 SELECT DISTINCT live.id, live.shard FROM unnest(:firsts::bigint[], :lasts::bigint[]) AS given (first, last)
 JOIN live ON live.id BETWEEN given.first AND given.last AND (live.id >> 12) & 1023 = (given.first >> 12) & 1023
 ORDER BY live.id LIMIT :limit::bigint;
 
 -- name: payloads_remove
--- Arguments of tasks that are gone.
--- ids
+-- Delete the arguments of deleted tasks.
+-- Parameters: ids
 DELETE FROM payload WHERE id = ANY (:ids::bigint[])
     AND id >= (SELECT min(id) FROM unnest(:ids::bigint[]) AS given (id))
     AND id <= (SELECT max(id) FROM unnest(:ids::bigint[]) AS given (id));
 
 -- name: history_remove
--- Older entries of tasks that are gone.
--- ids
+-- Delete the older history entries of deleted tasks.
+-- Parameters: ids
 DELETE FROM history_part WHERE task = ANY (:ids::bigint[])
     AND task >= (SELECT min(id) FROM unnest(:ids::bigint[]) AS given (id))
     AND task <= (SELECT max(id) FROM unnest(:ids::bigint[]) AS given (id));
 
 -- name: links_remove_child
--- Links to tasks that are gone.
--- ids
+-- Delete the links whose child was deleted.
+-- Parameters: ids
 DELETE FROM link WHERE child = ANY (:ids::bigint[]);
 
 -- name: links_remove_parent
--- Links from tasks that are gone.
--- ids
+-- Delete the links whose parent was deleted.
+-- Parameters: ids
 DELETE FROM link WHERE parent = ANY (:ids::bigint[]);

@@ -1,31 +1,32 @@
--- Copying a ledger from or to another one: rows by their keys, in the form of ledger/transfer.py, and how far a copy has come.
--- Rows are written with COPY, so no statement here adds any.
+-- Statements for copying a ledger: pages of rows in the format of ledger/transfer.py, and the progress of the copy.
+-- Rows are written with COPY, so there are no statements that insert them.
 
 -- name: copy_owner
--- What the owner of now or of last time called itself, what must not fall, and how much was left by clients.
+-- Select the session token of the current or last owner, the high-water marks, and the number of ready intake rows.
 SELECT session, epoch, id_high, clock_us, clean, (SELECT count(*) FROM intake WHERE ready) AS waiting FROM owner;
 
 -- name: copy_epoch
--- How many owners there were; 0: nobody has ever used it, and it may be half made.
+-- Select the number of owners so far. 0 means that the ledger was never used, and its schema may be incomplete.
 SELECT epoch FROM owner;
 
 -- name: copy_owner_raise
--- Raise what must not fall; no row: the epoch is over.
--- epoch, id_high, clock_us
+-- Raise the high-water marks. Changes no row if the epoch is stale.
+-- Parameters: epoch, id_high, clock_us
 UPDATE owner SET id_high = greatest(id_high, :id_high::bigint), clock_us = greatest(clock_us, :clock_us::bigint) WHERE epoch = :epoch::bigint;
 
 -- name: copy_ids_raise
--- Give out no id in the intake that is below one that was given before.
--- id_high
+-- Advance the intake's id sequence past the highest id issued so far.
+-- Parameters: id_high
 SELECT setval('intake_id', greatest(last_value, ((:id_high::bigint >> 22) + 1) << 12)) FROM intake_id;
 
 -- name: copy_owner_finish
--- Go on counting owners where the other ledger came to; no row: the epoch is over.
--- epoch, next, clean
+-- Continue from the source's epoch and take over its clean-shutdown flag. Changes no row if the epoch is stale.
+-- Parameters: epoch, next, clean
 UPDATE owner SET epoch = greatest(epoch, :next::bigint), clean = :clean::boolean WHERE epoch = :epoch::bigint;
 
 -- name: copy_mark_make
--- The table whose being there says that this is half a copy; it is in no migration, for it goes when the copy is whole.
+-- Create the table that marks an unfinished copy. No migration creates it, because it is dropped when the copy
+-- completes.
 CREATE TABLE copying (
     one    smallint PRIMARY KEY CHECK (one = 1),
     source text NOT NULL,
@@ -36,26 +37,27 @@ CREATE TABLE copying (
 );
 
 -- name: copy_mark_begin
--- Mark half a copy.
--- source, word, place: a table, last: the key of its last row, rows
+-- Insert the progress row of a new copy.
+-- Parameters: source, word (the copy's token), place (the current table), last (the key of its last copied row), rows
 INSERT INTO copying (one, source, word, place, last, rows)
 VALUES (1, :source::text, :word::text, :place::text, :last::bytea, :rows::bigint);
 
 -- name: copy_mark_read
--- How far the copy has come.
+-- Select the progress of the copy.
 SELECT source, word, place, last, rows FROM copying;
 
 -- name: copy_mark_advance
--- It has come so far.
--- place, last, rows
+-- Record the progress of the copy.
+-- Parameters: place, last, rows
 UPDATE copying SET place = :place::text, last = :last::bytea, rows = :rows::bigint;
 
 -- name: copy_mark_drop
--- The copy is whole.
+-- Mark the copy as complete.
 DROP TABLE copying;
 
 -- name: copy_counts
--- How many rows each table has, as (table, rows).
+-- Count the rows of each table.
+-- Returns: (table, rows)
 SELECT 'batch' AS name, count(*) AS rows FROM batch
 UNION ALL SELECT 'shard', count(*) FROM shard
 UNION ALL SELECT 'live', count(*) FROM live
@@ -73,93 +75,93 @@ UNION ALL SELECT 'fact', count(*) FROM fact
 UNION ALL SELECT 'fact_log', count(*) FROM fact_log;
 
 -- name: copy_read_batch
--- Batches by key.
--- first: the key before, limit
+-- Select a page of the `batch` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta, unfinished FROM batch
 WHERE id > :first::bigint ORDER BY id LIMIT :limit::bigint;
 
 -- name: copy_read_shard
--- Shards by key.
--- first: the key before, limit
+-- Select a page of the `shard` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT id, lane, tenant, handler, batch, concurrency_key, grade, tasks FROM shard
 WHERE id > :first::bigint ORDER BY id LIMIT :limit::bigint;
 
 -- name: copy_read_live
--- Live tasks by key.
--- first: the key before, limit
+-- Select a page of the `live` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT id, shard, state, fence, key, due_us, expires_us, body FROM live
 WHERE id > :first::bigint ORDER BY id LIMIT :limit::bigint;
 
 -- name: copy_read_payload
--- Arguments by key.
--- first: the key before, limit
+-- Select a page of the `payload` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT id, codec, data FROM payload
 WHERE id > :first::bigint ORDER BY id LIMIT :limit::bigint;
 
 -- name: copy_read_checkpoint
--- Checkpoints by key.
--- first: the key before, limit
+-- Select a page of the `checkpoint` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT id, codec, data FROM checkpoint
 WHERE id > :first::bigint ORDER BY id LIMIT :limit::bigint;
 
 -- name: copy_read_outcome
--- Outcomes by key.
--- first: the key before, limit
+-- Select a page of the `outcome` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT id, fence, state, shard, ended_us, key, expires_us, codec, failure, body, result FROM outcome
 WHERE id > :first::bigint ORDER BY id LIMIT :limit::bigint;
 
 -- name: copy_read_history_part
--- Older entries of histories by key.
--- first, second: the key before, limit
+-- Select a page of the `history_part` table in key order.
+-- Parameters: first, second (the key of the last row read), limit
 SELECT task, part, entries FROM history_part
 WHERE (task, part) > (:first::bigint, :second::bigint) ORDER BY task, part LIMIT :limit::bigint;
 
 -- name: copy_read_link
--- Dependencies by key.
--- first, second: the key before, limit
+-- Select a page of the `link` table in key order.
+-- Parameters: first, second (the key of the last row read), limit
 SELECT parent, child FROM link
 WHERE (parent, child) > (:first::bigint, :second::bigint) ORDER BY parent, child LIMIT :limit::bigint;
 
 -- name: copy_read_release
--- Parents that ended and whose dependents are still to be told by key.
--- first: the key before, limit
+-- Select a page of the `release` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT parent FROM release
 WHERE parent > :first::bigint ORDER BY parent LIMIT :limit::bigint;
 
 -- name: copy_read_idempotency
--- Idempotency keys by key.
--- first, second: the key before, limit
+-- Select a page of the `idempotency` table in key order.
+-- Parameters: first, second (the key of the last row read), limit
 SELECT tenant, key, task, digest, until_us FROM idempotency
 WHERE (tenant, key) > (:first::bytea, :second::bytea) ORDER BY tenant, key LIMIT :limit::bigint;
 
 -- name: copy_read_fact
--- Facts by the digest of their key, which is what they are found by.
--- first, second: the key before, limit
+-- Select a page of facts, ordered by component and key digest, which is how they are indexed.
+-- Parameters: first, second (the key of the last row read), limit
 SELECT component, key, value, version, changed_us FROM fact
 WHERE (component, digest) > (:first::bytea, sha256(:second::bytea)) ORDER BY component, digest LIMIT :limit::bigint;
 
 -- name: copy_read_fact_log
--- Old values of facts, in the same order.
--- first, second, third: the key before, limit
+-- Select a page of the fact log, ordered by component, key digest and version.
+-- Parameters: first, second, third (the key of the last row read), limit
 SELECT component, key, version, value, at_us FROM fact_log
 WHERE (component, digest, version) > (:first::bytea, sha256(:second::bytea), :third::bigint)
 ORDER BY component, digest, version LIMIT :limit::bigint;
 
 -- name: copy_read_definition
--- Definitions by key.
--- first: the key before, limit
+-- Select a page of the `definition` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT version, name, created_us, content FROM definition
 WHERE version > :first::text ORDER BY version LIMIT :limit::bigint;
 
 -- name: copy_read_run
--- Runs by key.
--- first: the key before, limit
+-- Select a page of the `run` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure, going,
     callback FROM run
 WHERE id > :first::bigint ORDER BY id LIMIT :limit::bigint;
 
 -- name: copy_read_step
--- Steps by key.
--- first, second, third: the key before, limit
+-- Select a page of the `step` table in key order.
+-- Parameters: first, second, third (the key of the last row read), limit
 SELECT run, number, item, task, state, at_us, data, failure FROM step
 WHERE (run, number, item) > (:first::bigint, :second::bigint, :third::bigint) ORDER BY run, number, item LIMIT :limit::bigint;

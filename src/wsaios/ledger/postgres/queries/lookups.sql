@@ -1,35 +1,39 @@
--- Where tables have partitions by day, an array of ids comes with its ends: by these alone are partitions left out.
--- A task is (id, shard, state, fence, key, due_us, expires_us, body), as postgres/records.py reads it; an outcome is
--- (id, fence, state, shard, ended_us, key, expires_us, codec, size, failure, body); a batch is
--- (id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta).
+-- Statements that answer the queries of ports/ledger.py.
+-- On tables partitioned by day, an array of ids is accompanied by its minimum and maximum, because only range
+-- conditions let the server skip partitions.
+--
+-- Row formats, as postgres/records.py decodes them:
+--   task: (id, shard, state, fence, key, due_us, expires_us, body)
+--   outcome: (id, fence, state, shard, ended_us, key, expires_us, codec, size, failure, body)
+--   batch: (id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta)
 
 -- name: ready_after
--- Ready tasks of a shard in their order.
--- shard, key, id, limit
+-- Select the ready tasks of a shard after a (key, id) cursor, in that order.
+-- Parameters: shard, key, id, limit
 SELECT id, shard, state, fence, key, due_us, expires_us, body FROM live
 WHERE state = 2 AND shard = :shard::bigint AND (key, id) > (:key::bigint, :id::bigint) ORDER BY key, id LIMIT :limit::bigint;
 
 -- name: due_after
--- Tasks that wait for a time, in its order.
--- due_us, id, limit
+-- Select tasks that wait for a due time, after a (due_us, id) cursor, in that order.
+-- Parameters: due_us, id, limit
 SELECT id, shard, state, fence, key, due_us, expires_us, body FROM live
 WHERE due_us IS NOT NULL AND state IN (1, 4) AND (due_us, id) > (:due_us::bigint, :id::bigint) ORDER BY due_us, id LIMIT :limit::bigint;
 
 -- name: expiring_after
--- Tasks that do not run and will expire, in the order of that.
--- expires_us, id, limit
+-- Select tasks that have an expiry and are not running, after an (expires_us, id) cursor, in that order.
+-- Parameters: expires_us, id, limit
 SELECT id, shard, state, fence, key, due_us, expires_us, body FROM live
 WHERE expires_us IS NOT NULL AND state <> 3 AND (expires_us, id) > (:expires_us::bigint, :id::bigint)
 ORDER BY expires_us, id LIMIT :limit::bigint;
 
 -- name: tasks_by_id
--- The live tasks among ids, by id.
--- ids
+-- Select the live tasks with the given ids, ordered by id.
+-- Parameters: ids
 SELECT id, shard, state, fence, key, due_us, expires_us, body FROM live WHERE id = ANY (:ids::bigint[]) ORDER BY id;
 
 -- name: outcomes_by_id
--- The outcomes among ids, by id.
--- ids
+-- Select the outcomes with the given ids, ordered by id.
+-- Parameters: ids
 SELECT id, fence, state, shard, ended_us, key, expires_us, codec, coalesce(octet_length(result), 0), failure, body FROM outcome
 WHERE id = ANY (:ids::bigint[])
     AND id >= (SELECT min(id) FROM unnest(:ids::bigint[]) AS given (id))
@@ -37,104 +41,114 @@ WHERE id = ANY (:ids::bigint[])
 ORDER BY id;
 
 -- name: live_after
--- Live tasks in a range of ids, by id.
--- after, upto, limit
+-- Select the live tasks in an id range, ordered by id.
+-- Parameters: after, upto, limit
 SELECT id, shard, state, fence, key, due_us, expires_us, body FROM live
 WHERE id > :after::bigint AND id <= :upto::bigint ORDER BY id LIMIT :limit::bigint;
 
 -- name: ended_after
--- Outcomes in a range of ids in one of the states, by id.
--- after, upto, states, limit
+-- Select the outcomes in an id range that have one of the given states, ordered by id.
+-- Parameters: after, upto, states, limit
 SELECT id, fence, state, shard, ended_us, key, expires_us, codec, coalesce(octet_length(result), 0), failure, body
 FROM outcome WHERE id > :after::bigint AND id <= :upto::bigint AND state = ANY (:states::smallint[]) ORDER BY id LIMIT :limit::bigint;
 
 -- name: unsuccessful_after
--- The same when no state is "succeeded": a few failed rows among millions are found by their own index.
--- after, upto, states, limit
+-- Like ended_after, for states other than "succeeded". A partial index finds a few failed rows among millions.
+-- Parameters: after, upto, states, limit
 SELECT id, fence, state, shard, ended_us, key, expires_us, codec, coalesce(octet_length(result), 0), failure, body
 FROM outcome
 WHERE state <> 6 AND id > :after::bigint AND id <= :upto::bigint AND state = ANY (:states::smallint[]) ORDER BY id LIMIT :limit::bigint;
 
 -- name: links_of
--- Links from a parent, by child, as (parent, child).
--- parent, limit
+-- Select the dependency links of one parent, ordered by child.
+-- Returns: (parent, child)
+-- Parameters: parent, limit
 SELECT parent, child FROM link WHERE parent = :parent::bigint ORDER BY child LIMIT :limit::bigint;
 
 -- name: links_of_many
--- Links from several parents, by parent and child, as (parent, child).
--- parents, limit
+-- Select the dependency links of several parents, ordered by parent and child.
+-- Returns: (parent, child)
+-- Parameters: parents, limit
 SELECT parent, child FROM link WHERE parent = ANY (:parents::bigint[]) ORDER BY parent, child LIMIT :limit::bigint;
 
 -- name: keys_of
--- Idempotency keys that are not over, in the order asked for, as (tenant, key, task, digest, until_us).
--- tenants, keys, now_us
+-- Select the given idempotency keys, in the order given, leaving out expired ones.
+-- Returns: (tenant, key, task, digest, until_us)
+-- Parameters: tenants, keys, now_us
 SELECT row.tenant, row.key, row.task, row.digest, row.until_us
 FROM unnest(:tenants::bytea[], :keys::bytea[]) WITH ORDINALITY AS pair (tenant, key, place)
 JOIN idempotency AS row ON row.tenant = pair.tenant AND row.key = pair.key
 WHERE row.until_us > :now_us::bigint ORDER BY pair.place;
 
 -- name: batch_by_id
--- One batch, or nothing.
--- id
+-- Select one batch by id, if it exists.
+-- Parameters: id
 SELECT id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta FROM batch WHERE id = :id::bigint;
 
 -- name: payloads_of
--- Arguments of tasks, as (id, codec, data), in any order.
--- ids
+-- Select the arguments of tasks, in any order.
+-- Returns: (id, codec, data)
+-- Parameters: ids
 SELECT id, codec, data FROM payload
 WHERE id = ANY (:ids::bigint[])
     AND id >= (SELECT min(id) FROM unnest(:ids::bigint[]) AS given (id))
     AND id <= (SELECT max(id) FROM unnest(:ids::bigint[]) AS given (id));
 
 -- name: checkpoints_of
--- Checkpoints of tasks, as (id, codec, data).
--- ids
+-- Select the checkpoints of tasks.
+-- Returns: (id, codec, data)
+-- Parameters: ids
 SELECT id, codec, data FROM checkpoint WHERE id = ANY (:ids::bigint[]) ORDER BY id;
 
 -- name: runs_by_id
--- The runs among ids, by id, as (id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure,
--- callback).
--- ids
+-- Select the runs with the given ids, ordered by id.
+-- Returns: (id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure, callback)
+-- Parameters: ids
 SELECT id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure, callback
 FROM run
 WHERE id = ANY (:ids::bigint[]) AND NOT going ORDER BY id;
 
 -- name: runs_before
--- Runs below an id in one of the states (none: any), latest first, as in runs_by_id.
--- before, states, limit
+-- Select runs below an id that have one of the given states (empty means any), newest first.
+-- Returns: the columns of runs_by_id
+-- Parameters: before, states, limit
 SELECT id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure, callback
 FROM run
 WHERE id < :before::bigint AND NOT going AND (cardinality(:states::smallint[]) = 0 OR state = ANY (:states::smallint[]))
 ORDER BY id DESC LIMIT :limit::bigint;
 
 -- name: steps_of
--- Rows of the steps of a run after a place, as (run, number, item, task, state, at_us, data, failure).
--- run, number, item, limit
+-- Select the step rows of a run after a (number, item) cursor.
+-- Returns: (run, number, item, task, state, at_us, data, failure)
+-- Parameters: run, number, item, limit
 SELECT run, number, item, task, state, at_us, data, failure FROM step
 WHERE run = :run::bigint AND (number, item) > (:number::integer, :item::integer) ORDER BY number, item LIMIT :limit::bigint;
 
 -- name: ends_of_steps
--- How tasks ended, as (id, state, size of the result).
--- ids
+-- Select the final state and result size of the given tasks.
+-- Returns: (id, state, size of the result)
+-- Parameters: ids
 SELECT id, state, coalesce(octet_length(result), 0) FROM outcome
 WHERE id = ANY (:ids::bigint[])
     AND id >= (SELECT min(id) FROM unnest(:ids::bigint[]) AS given (id))
     AND id <= (SELECT max(id) FROM unnest(:ids::bigint[]) AS given (id));
 
 -- name: results_of
--- Results of tasks that succeeded, as (id, codec, result).
--- ids
+-- Select the results of those of the given tasks that succeeded.
+-- Returns: (id, codec, result)
+-- Parameters: ids
 SELECT id, codec, result FROM outcome
 WHERE id = ANY (:ids::bigint[]) AND state = 6 AND result IS NOT NULL
     AND id >= (SELECT min(id) FROM unnest(:ids::bigint[]) AS given (id))
     AND id <= (SELECT max(id) FROM unnest(:ids::bigint[]) AS given (id));
 
 -- name: definition_of
--- One definition, as (version, name, created_us, content).
--- version
+-- Select one workflow definition by version.
+-- Returns: (version, name, created_us, content)
+-- Parameters: version
 SELECT version, name, created_us, content FROM definition WHERE version = :version::text;
 
 -- name: fact_of
--- The value of one fact, as JSON text.
--- component, key
+-- Select the value of one fact as a JSON string.
+-- Parameters: component, key
 SELECT value FROM fact WHERE component = :component::bytea AND digest = sha256(:key::bytea) AND value IS NOT NULL;

@@ -1,27 +1,30 @@
--- Removing what nobody needs any more, and looking for contradictions.
+-- Statements that delete expired data, and the consistency checks (check_*).
 
 -- name: pins_take
--- Until this transaction ends, nobody begins to depend on a task; gives the locks of those who are at it (0010_parents_stay.sql).
+-- Block new dependencies on tasks until this transaction ends. Returns the locks that it could not take because a
+-- client is adding a dependency (0010_parents_stay.sql).
 SELECT pins_take();
 
 -- name: pruned_note
--- Note for old snapshots that a task goes which ended then.
--- ended_us
+-- Record the latest finish time of any pruned task, for transactions with an older snapshot.
+-- Parameters: ended_us
 SELECT setval('pruned_until', greatest(last_value, :ended_us::bigint)) FROM pruned_until;
 
 -- name: prune_hurry
--- From now on, wait only for a moment for who has locked a table.
+-- Set a short lock timeout for this session.
 SET lock_timeout = '200ms';
 
 -- name: prune_hurry_no_more
--- Wait as before.
+-- Restore the default lock timeout.
 RESET lock_timeout;
 
 -- name: prune_choose
--- Outcomes that ended before a time and may go, as (id, shard, ended_us) in the order of their end. Rows of a batch that is kept or
--- not finished stay, and so does a parent whose dependents are still to be told, or in the intake, or on their way there; and so do
--- later days, which go as a whole. The parents pass through an array so that they are hashed, however many the planner expects.
--- from_us, before_us, beyond: an id, pinned: what `pins_take` gave, in a statement before this one; limit
+-- Select the prunable outcomes that finished before before_us, in order of finish time. Skips the rows of kept or
+-- unfinished batches, the tasks of workflow steps, and parents with dependents that are not yet notified, are in the
+-- intake, or are being enqueued. Ids from `beyond` on are left to be dropped with their day's partition. The intake's
+-- parents pass through an array so that they are hashed, however many the planner expects.
+-- Returns: (id, shard, ended_us)
+-- Parameters: from_us, before_us, beyond (an id), pinned (the result of pins_take, run as an earlier statement), limit
 SELECT id, shard, ended_us FROM outcome
 WHERE ended_us >= :from_us::bigint AND ended_us < :before_us::bigint AND id < :beyond::bigint
     AND shard NOT IN (SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id WHERE batch.keep OR batch.unfinished)
@@ -32,112 +35,115 @@ WHERE ended_us >= :from_us::bigint AND ended_us < :before_us::bigint AND id < :b
 ORDER BY ended_us, id LIMIT :limit::bigint;
 
 -- name: runs_going
--- Mark runs that ended before a time: from now on nobody finds them.
--- before_us, limit
+-- Mark the runs that finished before before_us for deletion. Lookups no longer return them.
+-- Parameters: before_us, limit
 UPDATE run SET going = true WHERE id IN (
     SELECT id FROM run WHERE state >= 6 AND NOT going AND ended_us < :before_us::bigint ORDER BY ended_us, id LIMIT :limit::bigint
 );
 
 -- name: steps_forget
--- Steps of runs that go.
--- limit
+-- Delete the steps of runs that are marked for deletion.
+-- Parameters: limit
 DELETE FROM step USING (
     SELECT step.run, step.number, step.item FROM run JOIN step ON step.run = run.id WHERE run.going LIMIT :limit::bigint
 ) AS old WHERE step.run = old.run AND step.number = old.number AND step.item = old.item;
 
 -- name: runs_forget
--- Runs that go and have no steps any more.
+-- Delete the marked runs that have no steps left.
 DELETE FROM run WHERE going AND NOT EXISTS (SELECT 1 FROM step WHERE step.run = run.id);
 
 -- name: definitions_forget
--- Definitions of no run, unless their workflow was published.
+-- Delete the definitions that no run uses, unless their workflow is published.
 DELETE FROM definition WHERE NOT EXISTS (SELECT 1 FROM run WHERE run.version = definition.version)
     AND NOT EXISTS (
         SELECT 1 FROM fact WHERE fact.component = 'workflow'::bytea AND fact.digest = sha256(convert_to(definition.name, 'UTF8'))
     );
 
 -- name: outcomes_remove
--- Outcomes that are pruned.
--- ids
+-- Delete the given outcomes.
+-- Parameters: ids
 DELETE FROM outcome WHERE id = ANY (:ids::bigint[])
     AND id >= (SELECT min(id) FROM unnest(:ids::bigint[]) AS given (id))
     AND id <= (SELECT max(id) FROM unnest(:ids::bigint[]) AS given (id));
 
 -- name: day_over
--- Whether every task of a day ended before a time.
--- day, before_us
+-- Check whether every task of a day finished before before_us.
+-- Parameters: day, before_us
 SELECT day_over(:day::integer, :before_us::bigint);
 
 -- name: day_count
--- The next ended tasks of a range of ids by shard, as (shard, tasks, last id).
--- after, beyond, limit
+-- Count the next `limit` outcomes of an id range by shard.
+-- Returns: (shard, tasks, last id)
+-- Parameters: after, beyond, limit
 WITH some_of_it AS MATERIALIZED (
     SELECT id, shard FROM outcome WHERE id > :after::bigint AND id < :beyond::bigint ORDER BY id LIMIT :limit::bigint
 )
 SELECT shard, count(*), max(id) FROM some_of_it GROUP BY shard;
 
 -- name: day_drop
--- Drop a day that is over and of which nothing must stay; false: not now.
--- day, before_us, shards and counts: its tasks
+-- Drop the partitions of an expired day, unless any of its tasks must be kept. Returns false if that is not possible
+-- now.
+-- Parameters: day, before_us, shards and counts (the day's tasks per shard)
 SELECT day_drop(:day::integer, :before_us::bigint, :shards::bigint[], :counts::bigint[]);
 
 -- name: day_fold
--- Move what is left of a day to the rest when it is little; false: not now.
--- day, most
+-- Move a day's remaining rows, if there are few, to the default partitions. Returns false if that is not possible now.
+-- Parameters: day, most
 SELECT day_fold(:day::integer, :most::bigint);
 
 -- name: batches_forget
--- Finished batches older than a time of which no task is left.
--- before_us
+-- Delete the finished batches that were created before before_us, are not kept, and have no tasks left.
+-- Parameters: before_us
 DELETE FROM batch WHERE NOT unfinished AND NOT keep AND created_us < :before_us::bigint
 AND NOT EXISTS (SELECT 1 FROM shard WHERE shard.batch = batch.id AND shard.batch <> 0 AND shard.tasks > 0);
 
 -- name: shards_forget_unused
--- Shards without tasks that no core holds in memory.
--- held, limit
+-- Delete the empty shards that the scheduler does not hold in memory.
+-- Parameters: held, limit
 DELETE FROM shard WHERE id IN (
     SELECT id FROM shard WHERE tasks = 0 AND id <> ALL (:held::bigint[])
     AND NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = shard.batch AND batch.unfinished) ORDER BY id LIMIT :limit::bigint
 );
 
 -- name: shards_forget_batches
--- Shards of batches that are no more, whoever holds them in memory.
+-- Delete the empty shards of deleted batches, even if the scheduler holds them in memory.
 DELETE FROM shard WHERE tasks = 0 AND batch <> 0 AND NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = shard.batch);
 
 -- name: keys_forget
--- Idempotency keys that are over; one that an open transaction takes anew is passed by, for it may stay open.
--- now_us, limit
+-- Delete expired idempotency keys. Skips a key that an open transaction is reusing, because that transaction may stay
+-- open.
+-- Parameters: now_us, limit
 DELETE FROM idempotency WHERE (tenant, key) IN (
     SELECT tenant, key FROM idempotency WHERE until_us <= :now_us::bigint ORDER BY until_us, tenant, key LIMIT :limit::bigint
     FOR UPDATE SKIP LOCKED
 );
 
 -- name: clock_of
--- The latest time that the ledger has seen.
+-- Select the latest time that the ledger has recorded.
 SELECT clock_us FROM owner;
 
 -- name: fact_log_forget
--- Old values of facts.
--- before_us, limit
+-- Delete the fact log entries that are older than before_us.
+-- Parameters: before_us, limit
 DELETE FROM fact_log WHERE (component, digest, version) IN (
     SELECT component, digest, version FROM fact_log WHERE at_us < :before_us::bigint ORDER BY at_us LIMIT :limit::bigint
 );
 
 -- name: check_owner
--- There is one row of the owner.
+-- Count missing owner rows; there must be exactly one.
 SELECT 1 - count(*) FROM owner;
 
 -- name: check_both
--- Tasks that are live and ended at once.
+-- Count tasks that are both live and finished.
 SELECT count(*) FROM live JOIN outcome ON outcome.id = live.id;
 
 -- name: check_shards
--- Tasks of a shard that does not exist.
+-- Count tasks whose shard does not exist.
 SELECT (SELECT count(*) FROM live WHERE NOT EXISTS (SELECT 1 FROM shard WHERE shard.id = live.shard))
     + (SELECT count(*) FROM outcome WHERE NOT EXISTS (SELECT 1 FROM shard WHERE shard.id = outcome.shard));
 
 -- name: check_counts
--- Shards that count their tasks wrongly.
+-- Count shards whose task count is wrong.
 WITH held AS (
     SELECT shard, sum(tasks) AS tasks FROM (
         SELECT shard, count(*) AS tasks FROM live GROUP BY shard
@@ -148,11 +154,11 @@ WITH held AS (
 SELECT count(*) FROM shard LEFT JOIN held ON held.shard = shard.id WHERE shard.tasks <> coalesce(held.tasks, 0);
 
 -- name: check_arguments
--- Live tasks without arguments.
+-- Count live tasks without arguments.
 SELECT count(*) FROM live WHERE NOT EXISTS (SELECT 1 FROM payload WHERE payload.id = live.id);
 
 -- name: check_orphans
--- Arguments, checkpoints and histories of tasks that do not exist.
+-- Count arguments, checkpoints and histories whose task does not exist.
 SELECT
     (SELECT count(*) FROM payload WHERE NOT EXISTS (SELECT 1 FROM live WHERE live.id = payload.id)
         AND NOT EXISTS (SELECT 1 FROM outcome WHERE outcome.id = payload.id))
@@ -161,34 +167,35 @@ SELECT
     + (SELECT count(*) FROM checkpoint WHERE NOT EXISTS (SELECT 1 FROM live WHERE live.id = checkpoint.id));
 
 -- name: check_releases
--- Parents to be released that did not end.
+-- Count parents that are recorded for release but have not finished.
 SELECT count(*) FROM release WHERE NOT EXISTS (SELECT 1 FROM outcome WHERE outcome.id = parent);
 
 -- name: check_links
--- Dependencies on tasks that do not exist.
+-- Count dependencies on tasks that do not exist.
 SELECT count(*) FROM link WHERE NOT EXISTS (SELECT 1 FROM live WHERE live.id = parent)
     AND NOT EXISTS (SELECT 1 FROM outcome WHERE outcome.id = parent);
 
 -- name: check_steps
--- Steps of a run that does not exist, or whose task does not.
+-- Count steps whose run or task does not exist.
 SELECT count(*) FROM step WHERE NOT EXISTS (SELECT 1 FROM run WHERE run.id = step.run)
     OR (task <> 0 AND NOT EXISTS (SELECT 1 FROM live WHERE live.id = task)
         AND NOT EXISTS (SELECT 1 FROM outcome WHERE outcome.id = task));
 
 -- name: check_runs
--- Runs without their definition, and ended ones of which a task still lives.
+-- Count runs without a definition, and finished runs that still have a live task.
 SELECT (SELECT count(*) FROM run WHERE NOT EXISTS (SELECT 1 FROM definition WHERE definition.version = run.version))
     + (SELECT count(DISTINCT run.id) FROM run JOIN step ON step.run = run.id JOIN live ON live.id = step.task WHERE run.state >= 6);
 
 -- name: check_ids
--- Tasks, batches and runs with an id above the highest one recorded: a new one could get the same id.
+-- Count tables that hold an id above the recorded high-water mark; a new task, batch or run could reuse that id.
 SELECT count(*) FROM (
     SELECT max(id) AS id FROM live UNION ALL SELECT max(id) FROM outcome UNION ALL SELECT max(id) FROM batch
     UNION ALL SELECT max(id) FROM run
 ) AS highest WHERE id > (SELECT id_high FROM owner);
 
 -- name: check_batches
--- Batches that count their ended rows wrongly; of finished ones that are not kept, rows may be pruned.
+-- Count batches whose counts of finished rows are wrong. Skips finished batches that are not kept: their rows may be
+-- pruned.
 WITH counted AS (
     SELECT shard.batch, outcome.state::integer AS state, count(*)::bigint AS rows
     FROM outcome JOIN shard ON shard.id = outcome.shard WHERE shard.batch <> 0 GROUP BY shard.batch, outcome.state

@@ -1,46 +1,48 @@
--- What people and gateways ask. Tasks, outcomes and batches look as in answers.sql.
+-- Read-only statements behind the `Reads` port. Tasks, outcomes and batches have the formats described in lookups.sql.
 
 -- name: reads_begin
--- Begin a moment: every statement in it sees the same commits.
+-- Begin a read-only snapshot: every statement in it sees the same commits.
 BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
 
 -- name: reads_end
--- End it.
+-- End the snapshot.
 COMMIT;
 
 -- name: arguments_and_result
--- Of one task: payload (codec, data), result (codec, data).
--- id
+-- Select the arguments and the result of one task, each with its codec.
+-- Parameters: id
 SELECT payload.codec, payload.data, outcome.codec, outcome.result
 FROM (SELECT :id::bigint AS id) AS wanted
 LEFT JOIN outcome ON outcome.id = wanted.id
 LEFT JOIN payload ON payload.id = wanted.id;
 
 -- name: history_of
--- Older history of one task, in its order.
--- id
+-- Select the older history entries of one task, in order.
+-- Parameters: id
 SELECT entries FROM history_part WHERE task = :id::bigint ORDER BY part;
 
 -- name: shards_by_id
--- Shards among ids, as (id, lane, tenant, handler, batch, concurrency_key, grade).
--- ids
+-- Select the shards with the given ids.
+-- Returns: (id, lane, tenant, handler, batch, concurrency_key, grade)
+-- Parameters: ids
 SELECT id, lane, tenant, handler, batch, concurrency_key, grade FROM shard WHERE id = ANY (:ids::bigint[]) ORDER BY id;
 
 -- name: live_in_state
--- Live tasks in one state that is not "ready", by id: a few among millions of ready ones have an index of their own.
--- state, after, limit
+-- Select the live tasks in one state other than "ready", ordered by id. A partial index finds them among millions of
+-- ready tasks.
+-- Parameters: state, after, limit
 SELECT id, shard, state, fence, key, due_us, expires_us, body FROM live
 WHERE state = :state::smallint AND state <> 2 AND id > :after::bigint ORDER BY id LIMIT :limit::bigint;
 
 -- name: live_ready_by_id
--- Ready tasks by id.
--- after, limit
+-- Select ready tasks, ordered by id.
+-- Parameters: after, limit
 SELECT id, shard, state, fence, key, due_us, expires_us, body FROM live
 WHERE state = 2 AND id > :after::bigint ORDER BY id LIMIT :limit::bigint;
 
 -- name: ahead
--- Ready tasks of shards that come before one, counted up to a limit.
--- shards, key, id, limit
+-- Count the ready tasks of the given shards that sort before (key, id), up to a limit.
+-- Parameters: shards, key, id, limit
 SELECT count(*) FROM (
     SELECT 1 FROM unnest(:shards::bigint[]) AS wanted (shard)
     JOIN live ON live.state = 2 AND live.shard = wanted.shard AND (live.key, live.id) < (:key::bigint, :id::bigint)
@@ -48,57 +50,57 @@ SELECT count(*) FROM (
 ) AS found;
 
 -- name: batch_by_key
--- The latest batch with a key that is not aborted, or nothing.
--- key
+-- Select the newest batch that has the given key and is not aborted, if any.
+-- Parameters: key
 SELECT id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta FROM batch
 WHERE key IS NOT NULL AND key = :key::bytea AND state <> 2 ORDER BY id DESC LIMIT 1;
 
 -- name: batch_list
--- Batches, latest first.
--- limit
+-- Select batches, newest first.
+-- Parameters: limit
 SELECT id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta FROM batch ORDER BY id DESC LIMIT :limit::bigint;
 
 -- name: outcomes_between
--- Outcomes in a range of ids, by id, each with its result last.
--- first, last, limit
+-- Select the outcomes in an id range, ordered by id, with the result as an extra last column.
+-- Parameters: first, last, limit
 SELECT id, fence, state, shard, ended_us, key, expires_us, codec, coalesce(octet_length(result), 0), failure, body, result
 FROM outcome WHERE id >= :first::bigint AND id <= :last::bigint ORDER BY id LIMIT :limit::bigint;
 
 -- name: unknown_ids
--- Those of these ids that no task has, in their order.
--- ids
+-- Select those of the given ids that belong to no task, in the order given.
+-- Parameters: ids
 SELECT id FROM unnest(:ids::bigint[]) WITH ORDINALITY AS given (id, place) WHERE NOT is_known(id) ORDER BY place;
 
 -- name: ended_ids
--- Ids and states of outcomes in a range of ids, by id.
--- first, last, limit
+-- Select the id and state of the outcomes in an id range, ordered by id.
+-- Parameters: first, last, limit
 SELECT id, state FROM outcome WHERE id >= :first::bigint AND id <= :last::bigint ORDER BY id LIMIT :limit::bigint;
 
 -- name: totals_live
--- Live tasks by state.
+-- Count live tasks by state.
 SELECT state, count(*) FROM live GROUP BY state ORDER BY state;
 
 -- name: totals_ended
--- Outcomes by state.
+-- Count outcomes by state.
 SELECT state, count(*) FROM outcome GROUP BY state ORDER BY state;
 
 -- name: totals_runs
--- Runs that have not ended, by state.
+-- Count unfinished runs by state.
 SELECT state, count(*) FROM run WHERE state < 6 GROUP BY state ORDER BY state;
 
 -- name: paused_keys
--- What was paused as a whole, by key.
+-- Select the keys of the paused scopes, in order.
 SELECT key FROM fact WHERE component = 'pause' ORDER BY key;
 
 -- name: ends_of
--- The outcomes of these tasks, each with its result and its handler last.
--- ids
+-- Select the outcomes of the given tasks, with the result and the handler as extra last columns.
+-- Parameters: ids
 SELECT outcome.id, fence, state, shard, ended_us, key, expires_us, codec, coalesce(octet_length(result), 0), failure, body, result, handler
 FROM outcome JOIN shard ON shard.id = outcome.shard WHERE outcome.id = ANY (:ids::bigint[])
     AND outcome.id >= (SELECT min(id) FROM unnest(:ids::bigint[]) AS given (id))
     AND outcome.id <= (SELECT max(id) FROM unnest(:ids::bigint[]) AS given (id));
 
 -- name: size
--- Bytes of the tables with their indexes.
+-- Select the size of all tables and their indexes, in bytes.
 SELECT coalesce(sum(pg_total_relation_size(oid)), 0)::bigint FROM pg_class
 WHERE relnamespace = current_schema()::regnamespace AND relkind = 'r';

@@ -1,23 +1,25 @@
--- What an owner does and reads before its first commit.
--- The lock is an advisory one with two numbers: 1465073993 ("WSAI" as in the header of SQLite files) and the hash of the schema.
+-- Statements that take and release ownership, and load the state that a new owner needs before its first commit.
+-- The owner lock is an advisory lock with two keys: 1465073993 ("WSAI", as in the SQLite header) and the hash of the
+-- schema name.
 
 -- name: lock_take
--- The lock of the owner, held by this session until it ends; false: another session has it.
--- schema
+-- Try to take the owner lock, which is held until this session ends. Returns false if another session holds it.
+-- Parameters: schema
 SELECT pg_try_advisory_lock(1465073993, hashtext(:schema::text));
 
 -- name: lock_holder
--- The other session that holds the lock of the owner, as the process that serves it; nothing when none does.
--- The schema by its name in the path: `current_schema()` is NULL until the first owner has made it.
+-- Select the server pid of the other session that holds the owner lock, if any. The schema name comes from search_path
+-- because `current_schema()` is NULL until the first owner has created the schema.
 SELECT pid FROM pg_locks
 WHERE locktype = 'advisory' AND granted AND objsubid = 2 AND classid = 1465073993
     AND objid = (hashtext(btrim(current_setting('search_path'), '"'))::bigint & 4294967295)::oid AND pid <> pg_backend_pid()
     AND database = (SELECT oid FROM pg_database WHERE datname = current_database());
 
 -- name: session_busy
--- Whether the server is at work for this session, or was a moment ago, or it waits there for others; not for longer than its owner
--- waits for answers. Or another session says that its lease goes on.
--- pid
+-- Check whether a session is making progress. It is if its state changed in the last second, if the server has been
+-- running its statement or waiting for a lock for less than a minute (the owner's own response timeout), or if another
+-- session advertises an unexpired lease for it.
+-- Parameters: pid
 SELECT EXISTS (
     SELECT FROM pg_stat_activity
     WHERE pid = :pid::integer AND (
@@ -34,95 +36,100 @@ SELECT EXISTS (
 );
 
 -- name: lease_witness
--- Say in the name of this session that the lease of another one goes on.
--- pid, lease_us
+-- Advertise in this session's application_name that the lease of another session is extended.
+-- Parameters: pid, lease_us
 SELECT set_config('application_name', format(
     'wsaios lease of %s until %s', :pid::integer, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint + :lease_us::bigint
 ), false);
 
 -- name: role_login
--- Be who logged in, not the role that this was given then: only so a session sees, and may end, others of the same login.
+-- Switch to the login role. Only that role can see and terminate other sessions of the same login.
 SET ROLE NONE;
 
 -- name: role_usual
--- Be whom the login is given by its settings.
+-- Switch back to the role that the login's settings assign.
 RESET ROLE;
 
 -- name: schema_patience
--- In this transaction, wait so long at the most for who uses the tables: all others wait behind whoever waits for a lock on them.
+-- Limit lock waits in this transaction. While it waits for a table lock, all other users of the table queue behind it.
 SET LOCAL lock_timeout = '200ms';
 
 -- name: lock_break
--- End the session of an owner whose lease is over, or who is gone; its lock goes with it.
--- pid
+-- Terminate the session of an owner that is dead or whose lease has expired. This releases its lock.
+-- Parameters: pid
 SELECT pg_terminate_backend(:pid::integer);
 
 -- name: lock_release
--- Give the lock of the owner back.
--- schema
+-- Release the owner lock.
+-- Parameters: schema
 SELECT pg_advisory_unlock(1465073993, hashtext(:schema::text));
 
 -- name: schema_there
--- Whether the schema exists.
--- schema
+-- Check whether the schema exists.
+-- Parameters: schema
 SELECT EXISTS (SELECT 1 FROM pg_namespace WHERE nspname = :schema::text);
 
 -- name: schema_make
--- Make the schema that this session looks into.
+-- Create the schema named in this session's search_path.
 DO $$ BEGIN EXECUTE format('CREATE SCHEMA %I', btrim(current_setting('search_path'), '"')); END $$;
 
 -- name: tables_there
--- Whether a table of ours is in the schema, whether any table is, and who may not look at them: a user, or NULL.
--- schema
+-- Inspect the tables of the schema.
+-- Returns: whether it has a ledger's tables, whether it has any table, and the current user if it lacks USAGE (else
+--     NULL)
+-- Parameters: schema
 SELECT
     coalesce(bool_or(relname = 'migration'), false), count(*) > 0,
     CASE WHEN NOT bool_and(has_schema_privilege(pg_namespace.oid, 'USAGE')) THEN quote_ident(current_user) END
 FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace WHERE nspname = :schema::text AND relkind IN ('r', 'p');
 
 -- name: schema_version
--- The migrations that were applied.
+-- Select the number of the last applied migration, or 0.
 SELECT coalesce(max(version), 0) FROM migration;
 
 -- name: schema_advanced
--- Note a migration that was applied.
--- version
+-- Record an applied migration.
+-- Parameters: version
 INSERT INTO migration (version) VALUES (:version::integer);
 
 -- name: schema_renamed
--- Functions keep the name that their schema had when they were made. What has them look into this one again; NULL: they all do.
--- schema
+-- Build the SQL that points the ledger's functions at this schema again, or NULL if none needs it. Functions keep the
+-- schema name that they were created with, even after the schema is renamed.
+-- Parameters: schema
 SELECT string_agg(format('ALTER FUNCTION %s SET search_path = %I, pg_temp', pg_proc.oid::regprocedure, nspname), '; ')
 FROM pg_proc JOIN pg_namespace ON pg_namespace.oid = pronamespace
 WHERE nspname = :schema::text AND proname IN ('refuse_half', 'intake_ids', 'is_known', 'intake_leave', 'intake_try')
     AND NOT proconfig @> ARRAY[format('search_path=%I, pg_temp', nspname)];
 
 -- name: owner_now
--- The owner's row, and how long its lease still is by the clock of this database, in µs; below 0 it is over, NULL: it left.
+-- Select the owner row and the time left on its lease, in µs by the database's clock. That time is negative if the
+-- lease has expired, and NULL if the owner has closed the ledger.
 SELECT
     epoch, session, kind, host, pid, boot_id, started, who, since_us,
     lease_until_us - (extract(epoch FROM clock_timestamp()) * 1000000)::bigint AS left_us, clean
 FROM owner;
 
 -- name: server_was_away
--- Whether the server was started, has recovered or was promoted since the owner renewed its lease. That was after it began, by its own
--- clock, which may be behind; and not long before its lease ended. Of a recovery without a new start anybody can see only that
--- it has reset the statistics.
--- lease_us
+-- Check whether the server has started, recovered or been promoted since the owner last renewed its lease. That renewal
+-- came after since_us (by the owner's clock, which may be behind) and not long before the lease expired. For an
+-- unprivileged user, the only sign of crash recovery without a restart is that the statistics were reset.
+-- Parameters: lease_us
 SELECT extract(epoch FROM greatest(pg_postmaster_start_time(), stats_reset, pg_last_xact_replay_timestamp())) * 1000000
     > greatest(since_us, lease_until_us - :lease_us::bigint - 60000000)
 FROM owner, pg_stat_archiver;
 
 -- name: copying_there
--- Whether this is half a copy of another ledger.
+-- Check whether this ledger is an unfinished copy.
 SELECT to_regclass('copying') IS NOT NULL;
 
 -- name: copying_source
--- What it is half a copy of.
+-- Select the name of the ledger that this is an unfinished copy of.
 SELECT source FROM copying;
 
 -- name: owner_take
 -- Become the owner under a new epoch.
--- slot: 0 for a client, NULL for the next free one; session, kind, host, pid, boot_id, started, who, now_us, lease_us
+-- Parameters: slot (0 for a client, NULL for the next id slot), session, kind, host, pid, boot_id, started, who,
+--     now_us, lease_us
 UPDATE owner SET
     epoch = epoch + 1, slot = coalesce(:slot::integer, 1 + ((epoch + 1) % 1022)::integer), session = :session::text, kind = :kind::text,
     host = :host::text, pid = :pid::bigint, boot_id = :boot_id::text, started = :started::text, who = :who::text,
@@ -132,28 +139,29 @@ UPDATE owner SET
 RETURNING epoch, slot, id_high, clock_us;
 
 -- name: days_known
--- The days that have partitions, oldest first.
+-- Select the days that have partitions, oldest first.
 SELECT to_date(right(relname, 8), 'YYYYMMDD') - DATE '2020-01-01' FROM pg_inherits JOIN pg_class ON pg_class.oid = inhrelid
 WHERE inhparent = 'outcome'::regclass AND relname ~ '^outcome_[0-9]{8}$' ORDER BY 1;
 
 -- name: day_make
--- Make the partitions of a day since 2020-01-01; false: not now.
--- day
+-- Create the partitions of a day, counted from 2020-01-01. Returns false if that is not possible now.
+-- Parameters: day
 SELECT day_make(:day::integer);
 
 -- name: owner_leave
--- Say that the owner of this epoch stopped in peace; a client leaves what the owner before it said.
--- epoch
+-- Record that the owner of this epoch shut down cleanly. A client keeps the previous owner's `clean` flag.
+-- Parameters: epoch
 UPDATE owner SET clean = clean OR slot <> 0, lease_until_us = NULL WHERE epoch = :epoch::bigint;
 
 -- name: shards_forget
--- Shards that nobody needs any more; only while no core holds them in memory.
+-- Delete empty shards, except those of unfinished batches. Safe only while no scheduler holds shards in memory.
 DELETE FROM shard WHERE tasks = 0 AND NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = shard.batch AND batch.unfinished);
 
 -- name: shards_needed
--- Shards with tasks to start or in flight, and those of batches that are not finished, as
--- (id, lane, tenant, handler, batch, concurrency_key, grade). Of ended tasks there may be a million more.
--- ready: as `shards_ready` found them
+-- Select the shards that have ready or running tasks or belong to an unfinished batch. The others are left out because
+-- finished tasks may have a million more.
+-- Returns: (id, lane, tenant, handler, batch, concurrency_key, grade)
+-- Parameters: ready (the result of shards_ready)
 SELECT id, lane, tenant, handler, batch, concurrency_key, grade FROM shard WHERE id IN (
     SELECT unnest(:ready::bigint[])
     UNION SELECT shard FROM live WHERE state = 3 AND state <> 2
@@ -161,11 +169,11 @@ SELECT id, lane, tenant, handler, batch, concurrency_key, grade FROM shard WHERE
 ) ORDER BY id;
 
 -- name: shard_highest
--- The highest number of a shard; 0 when there is none.
+-- Select the highest shard id, or 0 if there is no shard.
 SELECT coalesce(max(id), 0) FROM shard;
 
 -- name: shards_ready
--- Shards with tasks to start: one step in the index for each shard, however many tasks wait.
+-- Select the shards that have ready tasks. Takes one index lookup per shard, however many tasks are waiting.
 WITH RECURSIVE step (shard) AS (
     (SELECT shard FROM live WHERE state = 2 ORDER BY shard LIMIT 1)
     UNION ALL
@@ -175,32 +183,34 @@ WITH RECURSIVE step (shard) AS (
 SELECT shard FROM step WHERE shard IS NOT NULL;
 
 -- name: batches_unfinished
--- Batches that are staged or have rows that did not end.
+-- Select the batches that are still being staged or have unfinished rows.
 SELECT id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta FROM batch WHERE unfinished ORDER BY id;
 
 -- name: tasks_running
--- Tasks that were in flight.
+-- Select the tasks that were in flight when the last owner stopped.
 SELECT id, shard, state, fence, key, due_us, expires_us, body FROM live WHERE state = 3 AND state <> 2 ORDER BY id;
 
 -- name: releases_all
--- Parents whose dependents are still to be told.
+-- Select the finished parents whose dependents have yet to be notified.
 SELECT parent FROM release ORDER BY parent;
 
 -- name: runs_unfinished
--- Runs that have not ended, as in runs_by_id.
+-- Select the unfinished runs.
+-- Returns: the columns of runs_by_id
 SELECT id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure, callback
 FROM run
 WHERE state < 6 ORDER BY id;
 
 -- name: facts_all
--- Every fact, as (component, key, value).
+-- Select all facts.
+-- Returns: (component, key, value)
 SELECT component, key, value FROM fact ORDER BY component, key;
 
 -- name: facts_changed
--- Facts that were changed or removed after a time, and when that was last.
--- since_us
+-- Select the facts that were changed or removed after since_us, each with the time of its last change.
+-- Parameters: since_us
 SELECT component, key, max(at_us) FROM fact_log WHERE at_us > :since_us::bigint GROUP BY component, key;
 
 -- name: facts_latest
--- When a fact was changed last.
+-- Select the time of the last change to any fact, or 0.
 SELECT coalesce(max(at_us), 0) FROM fact_log;

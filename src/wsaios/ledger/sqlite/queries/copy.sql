@@ -1,26 +1,28 @@
--- Copying a ledger from or to another one: rows by their keys, in the form of ledger/transfer.py, and how far a copy has come.
--- Names are bytes in it, as on PostgreSQL, where they may hold U+0000; bodies are JSON as text.
+-- Statements for copying a ledger: pages of rows in the format of ledger/transfer.py, and the progress of the copy.
+-- In that format, names are bytes (as on PostgreSQL, because they may contain U+0000) and bodies are JSON strings.
 
 -- name: copy_owner
--- What the owner of now or of last time called itself, what must not fall, and how much was left by clients.
+-- Select the session token of the current or last owner, the high-water marks, and 0 for the intake, which SQLite
+-- lacks.
 SELECT session, epoch, id_high, clock_us, clean, 0 AS waiting FROM owner;
 
 -- name: copy_epoch
--- How many owners there were; 0: nobody has ever used it, and it may be half made.
+-- Select the number of owners so far. 0 means that the ledger was never used, and its schema may be incomplete.
 SELECT epoch FROM owner;
 
 -- name: copy_owner_raise
--- Raise what must not fall; no row: the epoch is over.
--- epoch, id_high, clock_us
+-- Raise the high-water marks. Changes no row if the epoch is stale.
+-- Parameters: epoch, id_high, clock_us
 UPDATE owner SET id_high = max(id_high, :id_high), clock_us = max(clock_us, :clock_us) WHERE epoch = :epoch;
 
 -- name: copy_owner_finish
--- Go on counting owners where the other ledger came to; no row: the epoch is over.
--- epoch, next, clean
+-- Continue from the source's epoch and take over its clean-shutdown flag. Changes no row if the epoch is stale.
+-- Parameters: epoch, next, clean
 UPDATE owner SET epoch = max(epoch, :next), clean = :clean WHERE epoch = :epoch;
 
 -- name: copy_mark_make
--- The table whose being there says that this is half a copy; it is in no migration, for it goes when the copy is whole.
+-- Create the table that marks an unfinished copy. No migration creates it, because it is dropped when the copy
+-- completes.
 CREATE TABLE copying (
     one    INTEGER PRIMARY KEY CHECK (one = 1),
     source TEXT    NOT NULL,
@@ -31,26 +33,27 @@ CREATE TABLE copying (
 ) STRICT;
 
 -- name: copy_mark_begin
--- Mark half a copy.
--- source, word, place: a table, last: the key of its last row, rows
+-- Insert the progress row of a new copy.
+-- Parameters: source, word (the copy's token), place (the current table), last (the key of its last copied row), rows
 INSERT INTO copying (one, source, word, place, last, rows)
 VALUES (1, :source, :word, :place, :last, :rows);
 
 -- name: copy_mark_read
--- How far the copy has come.
+-- Select the progress of the copy.
 SELECT source, word, place, last, rows FROM copying;
 
 -- name: copy_mark_advance
--- It has come so far.
--- place, last, rows
+-- Record the progress of the copy.
+-- Parameters: place, last, rows
 UPDATE copying SET place = :place, last = :last, rows = :rows;
 
 -- name: copy_mark_drop
--- The copy is whole.
+-- Mark the copy as complete.
 DROP TABLE copying;
 
 -- name: copy_counts
--- How many rows each table has, as (table, rows).
+-- Count the rows of each table.
+-- Returns: (table, rows)
 SELECT 'batch' AS name, count(*) AS rows FROM batch
 UNION ALL SELECT 'shard', count(*) FROM shard
 UNION ALL SELECT 'live', count(*) FROM live
@@ -68,175 +71,176 @@ UNION ALL SELECT 'fact', count(*) FROM fact
 UNION ALL SELECT 'fact_log', count(*) FROM fact_log;
 
 -- name: copy_forget_log
--- What a trigger wrote while facts were copied; the log itself comes after them.
+-- Delete the log rows that a trigger wrote while facts were copied. The real log is copied next.
 DELETE FROM fact_log;
 
 -- name: copy_read_batch
--- Batches by key.
--- first: the key before, limit
+-- Select a page of the `batch` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT id, state, handler, tenant, created_us, sealed_us, rows, keep, CAST(key AS BLOB), ranges, ended, meta, unfinished FROM batch
 WHERE id > :first ORDER BY id LIMIT :limit;
 
 -- name: copy_add_batch
--- Batches, one row.
--- id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta, unfinished
+-- Insert one row into the `batch` table.
+-- Parameters: id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta, unfinished
 INSERT INTO batch (id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta, unfinished)
 VALUES (:id, :state, :handler, :tenant, :created_us, :sealed_us, :rows, :keep, CAST(:key AS TEXT), :ranges, :ended, :meta, :unfinished);
 
 -- name: copy_read_shard
--- Shards by key.
--- first: the key before, limit
+-- Select a page of the `shard` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT id, lane, tenant, handler, batch, concurrency_key, grade, tasks FROM shard
 WHERE id > :first ORDER BY id LIMIT :limit;
 
 -- name: copy_add_shard
--- Shards, one row.
--- id, lane, tenant, handler, batch, concurrency_key, grade, tasks
+-- Insert one row into the `shard` table.
+-- Parameters: id, lane, tenant, handler, batch, concurrency_key, grade, tasks
 INSERT INTO shard (id, lane, tenant, handler, batch, concurrency_key, grade, tasks)
 VALUES (:id, :lane, :tenant, :handler, :batch, :concurrency_key, :grade, :tasks);
 
 -- name: copy_read_live
--- Live tasks by key.
--- first: the key before, limit
+-- Select a page of the `live` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT id, shard, state, fence, key, due_us, expires_us, json(body) FROM live
 WHERE id > :first ORDER BY id LIMIT :limit;
 
 -- name: copy_add_live
--- Live tasks, one row.
--- id, shard, state, fence, key, due_us, expires_us, body
+-- Insert one row into the `live` table.
+-- Parameters: id, shard, state, fence, key, due_us, expires_us, body
 INSERT INTO live (id, shard, state, fence, key, due_us, expires_us, body)
 VALUES (:id, :shard, :state, :fence, :key, :due_us, :expires_us, jsonb(:body));
 
 -- name: copy_read_payload
--- Arguments by key.
--- first: the key before, limit
+-- Select a page of the `payload` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT id, codec, data FROM payload
 WHERE id > :first ORDER BY id LIMIT :limit;
 
 -- name: copy_add_payload
--- Arguments, one row.
--- id, codec, data
+-- Insert one row into the `payload` table.
+-- Parameters: id, codec, data
 INSERT INTO payload (id, codec, data)
 VALUES (:id, :codec, :data);
 
 -- name: copy_read_checkpoint
--- Checkpoints by key.
--- first: the key before, limit
+-- Select a page of the `checkpoint` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT id, codec, data FROM checkpoint
 WHERE id > :first ORDER BY id LIMIT :limit;
 
 -- name: copy_add_checkpoint
--- Checkpoints, one row.
--- id, codec, data
+-- Insert one row into the `checkpoint` table.
+-- Parameters: id, codec, data
 INSERT INTO checkpoint (id, codec, data)
 VALUES (:id, :codec, :data);
 
 -- name: copy_read_outcome
--- Outcomes by key.
--- first: the key before, limit
+-- Select a page of the `outcome` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT id, fence, state, shard, ended_us, key, expires_us, codec, failure, json(body), result FROM outcome
 WHERE id > :first ORDER BY id LIMIT :limit;
 
 -- name: copy_add_outcome
--- Outcomes, one row.
--- id, fence, state, shard, ended_us, key, expires_us, codec, failure, body, result
+-- Insert one row into the `outcome` table.
+-- Parameters: id, fence, state, shard, ended_us, key, expires_us, codec, failure, body, result
 INSERT INTO outcome (id, fence, state, shard, ended_us, key, expires_us, codec, failure, body, result)
 VALUES (:id, :fence, :state, :shard, :ended_us, :key, :expires_us, :codec, :failure, jsonb(:body), :result);
 
 -- name: copy_read_history_part
--- Older entries of histories by key.
--- first, second: the key before, limit
+-- Select a page of the `history_part` table in key order.
+-- Parameters: first, second (the key of the last row read), limit
 SELECT task, part, entries FROM history_part
 WHERE (task, part) > (:first, :second) ORDER BY task, part LIMIT :limit;
 
 -- name: copy_add_history_part
--- Older entries of histories, one row.
--- task, part, entries
+-- Insert one row into the `history_part` table.
+-- Parameters: task, part, entries
 INSERT INTO history_part (task, part, entries)
 VALUES (:task, :part, :entries);
 
 -- name: copy_read_link
--- Dependencies by key.
--- first, second: the key before, limit
+-- Select a page of the `link` table in key order.
+-- Parameters: first, second (the key of the last row read), limit
 SELECT parent, child FROM link
 WHERE (parent, child) > (:first, :second) ORDER BY parent, child LIMIT :limit;
 
 -- name: copy_add_link
--- Dependencies, one row.
--- parent, child
+-- Insert one row into the `link` table.
+-- Parameters: parent, child
 INSERT INTO link (parent, child)
 VALUES (:parent, :child);
 
 -- name: copy_read_release
--- Parents that ended and whose dependents are still to be told by key.
--- first: the key before, limit
+-- Select a page of the `release` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT parent FROM release
 WHERE parent > :first ORDER BY parent LIMIT :limit;
 
 -- name: copy_add_release
--- Parents that ended and whose dependents are still to be told, one row.
--- parent
+-- Insert one row into the `release` table.
+-- Parameters: parent
 INSERT INTO release (parent)
 VALUES (:parent);
 
 -- name: copy_read_idempotency
--- Idempotency keys by key.
--- first, second: the key before, limit
+-- Select a page of the `idempotency` table in key order.
+-- Parameters: first, second (the key of the last row read), limit
 SELECT CAST(tenant AS BLOB), CAST(key AS BLOB), task, digest, until_us FROM idempotency
 WHERE (tenant, key) > (CAST(:first AS TEXT), CAST(:second AS TEXT)) ORDER BY tenant, key LIMIT :limit;
 
 -- name: copy_add_idempotency
--- Idempotency keys, one row.
--- tenant, key, task, digest, until_us
+-- Insert one row into the `idempotency` table.
+-- Parameters: tenant, key, task, digest, until_us
 INSERT INTO idempotency (tenant, key, task, digest, until_us)
 VALUES (CAST(:tenant AS TEXT), CAST(:key AS TEXT), :task, :digest, :until_us);
 
 -- name: copy_read_fact
--- Facts by key.
--- first, second: the key before, limit
+-- Select a page of the `fact` table in key order.
+-- Parameters: first, second (the key of the last row read), limit
 SELECT CAST(component AS BLOB), CAST(key AS BLOB), value, version, changed_us FROM fact
 WHERE (component, key) > (CAST(:first AS TEXT), CAST(:second AS TEXT)) ORDER BY component, key LIMIT :limit;
 
 -- name: copy_add_fact
--- Facts, one row.
--- component, key, value, version, changed_us
+-- Insert one row into the `fact` table.
+-- Parameters: component, key, value, version, changed_us
 INSERT INTO fact (component, key, value, version, changed_us)
 VALUES (CAST(:component AS TEXT), CAST(:key AS TEXT), :value, :version, :changed_us);
 
 -- name: copy_read_fact_log
--- Old values of facts by key.
--- first, second, third: the key before, limit
+-- Select a page of the `fact_log` table in key order.
+-- Parameters: first, second, third (the key of the last row read), limit
 SELECT CAST(component AS BLOB), CAST(key AS BLOB), version, value, at_us FROM fact_log
 WHERE (component, key, version) > (CAST(:first AS TEXT), CAST(:second AS TEXT), :third) ORDER BY component, key, version LIMIT :limit;
 
 -- name: copy_add_fact_log
--- Old values of facts, one row.
--- component, key, version, value, at_us
+-- Insert one row into the `fact_log` table.
+-- Parameters: component, key, version, value, at_us
 INSERT INTO fact_log (component, key, version, value, at_us)
 VALUES (CAST(:component AS TEXT), CAST(:key AS TEXT), :version, :value, :at_us);
 
 -- name: copy_read_definition
--- Definitions by key.
--- first: the key before, limit
+-- Select a page of the `definition` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT version, name, created_us, content FROM definition
 WHERE version > :first ORDER BY version LIMIT :limit;
 
 -- name: copy_add_definition
--- Definitions, one row.
--- version, name, created_us, content
+-- Insert one row into the `definition` table.
+-- Parameters: version, name, created_us, content
 INSERT INTO definition (version, name, created_us, content)
 VALUES (:version, :name, :created_us, :content);
 
 -- name: copy_read_run
--- Runs by key.
--- first: the key before, limit
+-- Select a page of the `run` table in key order.
+-- Parameters: first (the key of the last row read), limit
 SELECT id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure, going,
     callback FROM run
 WHERE id > :first ORDER BY id LIMIT :limit;
 
 -- name: copy_add_run
--- Runs, one row.
--- id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure, going, callback
+-- Insert one row into the `run` table.
+-- Parameters: id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure, going,
+--     callback
 INSERT INTO run (
     id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure, going, callback
 )
@@ -246,13 +250,13 @@ VALUES (
 );
 
 -- name: copy_read_step
--- Steps by key.
--- first, second, third: the key before, limit
+-- Select a page of the `step` table in key order.
+-- Parameters: first, second, third (the key of the last row read), limit
 SELECT run, number, item, task, state, at_us, data, failure FROM step
 WHERE (run, number, item) > (:first, :second, :third) ORDER BY run, number, item LIMIT :limit;
 
 -- name: copy_add_step
--- Steps, one row.
--- run, number, item, task, state, at_us, data, failure
+-- Insert one row into the `step` table.
+-- Parameters: run, number, item, task, state, at_us, data, failure
 INSERT INTO step (run, number, item, task, state, at_us, data, failure)
 VALUES (:run, :number, :item, :task, :state, :at_us, :data, :failure);

@@ -1,14 +1,18 @@
--- Each answer comes as one row, so that the thread that asks returns to Python once. A task is
--- [id, shard, state, fence, key, due_us, expires_us, body, stored_fence], as kernel/task.py reads it; an outcome is
--- [id, stored_fence, fence, state, shard, ended_us, key, expires_us, codec, size, failure, body];
--- a batch is [id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta].
-
--- What comes after a place in an order of (key, id) is asked in two parts, the rest of the same key and the larger keys: of a
--- comparison of pairs SQLite 3.54 looks up only the first column, and a million rows may have the same key.
+-- Statements that answer the queries of ports/ledger.py. Each returns a single row, so that the calling thread
+-- re-enters Python only once.
+--
+-- JSON formats, as the structs of kernel/task.py decode them:
+--   task: [id, shard, state, fence, key, due_us, expires_us, body, stored_fence]
+--   outcome: [id, stored_fence, fence, state, shard, ended_us, key, expires_us, codec, size, failure, body]
+--   batch: [id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta]
+--
+-- Rows after a (key, id) cursor are selected in two parts: the rest of the same key, then the larger keys. For a
+-- comparison of pairs, SQLite 3.54 seeks on the first column only, and a million rows may share one key.
 
 -- name: ready_after
--- Ready tasks of a shard in their order, as [task, …].
--- shard, key, id, limit
+-- Select the ready tasks of a shard after a (key, id) cursor, in that order.
+-- Returns: [task, …]
+-- Parameters: shard, key, id, limit
 SELECT json_group_array(json_array(id, shard, state, fence, key, due_us, expires_us, json(body), fence)) FROM (
     SELECT * FROM (
         SELECT * FROM live INDEXED BY live_ready
@@ -23,8 +27,9 @@ SELECT json_group_array(json_array(id, shard, state, fence, key, due_us, expires
 );
 
 -- name: due_after
--- Tasks that wait for a time, in its order, as [task, …].
--- due_us, id, limit
+-- Select tasks that wait for a due time, after a (due_us, id) cursor, in that order.
+-- Returns: [task, …]
+-- Parameters: due_us, id, limit
 SELECT json_group_array(json_array(id, shard, state, fence, key, due_us, expires_us, json(body), fence)) FROM (
     SELECT * FROM (
         SELECT * FROM live INDEXED BY live_due
@@ -39,8 +44,9 @@ SELECT json_group_array(json_array(id, shard, state, fence, key, due_us, expires
 );
 
 -- name: expiring_after
--- Tasks that do not run and will expire, in the order of that, as [task, …].
--- expires_us, id, limit
+-- Select tasks that have an expiry and are not running, after an (expires_us, id) cursor, in that order.
+-- Returns: [task, …]
+-- Parameters: expires_us, id, limit
 SELECT json_group_array(json_array(id, shard, state, fence, key, due_us, expires_us, json(body), fence)) FROM (
     SELECT * FROM (
         SELECT * FROM live INDEXED BY live_expiring
@@ -55,15 +61,17 @@ SELECT json_group_array(json_array(id, shard, state, fence, key, due_us, expires
 );
 
 -- name: tasks_by_id
--- The live tasks among ids, by id, as [task, …].
--- ids: [id, …]
+-- Select the live tasks with the given ids, ordered by id.
+-- Returns: [task, …]
+-- Parameters: ids: [id, …]
 SELECT json_group_array(json_array(id, shard, state, fence, key, due_us, expires_us, json(body), fence)) FROM (
     SELECT * FROM live WHERE id IN (SELECT value FROM json_each(:ids)) ORDER BY id
 );
 
 -- name: outcomes_by_id
--- The outcomes among ids, by id, as [outcome, …].
--- ids: [id, …]
+-- Select the outcomes with the given ids, ordered by id.
+-- Returns: [outcome, …]
+-- Parameters: ids: [id, …]
 SELECT json_group_array(
     json_array(id, fence, fence, state, shard, ended_us, key, expires_us, codec, size, json(failure), json(body))
 ) FROM (
@@ -72,15 +80,17 @@ SELECT json_group_array(
 );
 
 -- name: live_after
--- Live tasks in a range of ids, by id, as [task, …].
--- after, upto, limit
+-- Select the live tasks in an id range, ordered by id.
+-- Returns: [task, …]
+-- Parameters: after, upto, limit
 SELECT json_group_array(json_array(id, shard, state, fence, key, due_us, expires_us, json(body), fence)) FROM (
     SELECT * FROM live WHERE id > :after AND id <= :upto ORDER BY id LIMIT :limit
 );
 
 -- name: ended_after
--- Outcomes in a range of ids in one of the states, by id, as [outcome, …].
--- after, upto, states: [state, …], limit
+-- Select the outcomes in an id range that have one of the given states, ordered by id.
+-- Returns: [outcome, …]
+-- Parameters: after, upto, states: [state, …], limit
 SELECT json_group_array(
     json_array(id, fence, fence, state, shard, ended_us, key, expires_us, codec, size, json(failure), json(body))
 ) FROM (
@@ -89,8 +99,8 @@ SELECT json_group_array(
 );
 
 -- name: unsuccessful_after
--- The same when no state is "succeeded": a few failed rows among millions are found by their own index.
--- after, upto, states: [state, …], limit
+-- Like ended_after, for states other than "succeeded". A partial index finds a few failed rows among millions.
+-- Parameters: after, upto, states: [state, …], limit
 SELECT json_group_array(
     json_array(id, fence, fence, state, shard, ended_us, key, expires_us, codec, size, json(failure), json(body))
 ) FROM (
@@ -100,22 +110,25 @@ SELECT json_group_array(
 );
 
 -- name: links_of
--- Links from a parent, by child, as [[parent, child], …].
--- parent, limit
+-- Select the dependency links of one parent, ordered by child.
+-- Returns: [[parent, child], …]
+-- Parameters: parent, limit
 SELECT json_group_array(json_array(parent, child)) FROM (
     SELECT parent, child FROM link WHERE parent = :parent ORDER BY child LIMIT :limit
 );
 
 -- name: links_of_many
--- Links from several parents, by parent and child, as [[parent, child], …].
--- parents: [id, …]; limit
+-- Select the dependency links of several parents, ordered by parent and child.
+-- Returns: [[parent, child], …]
+-- Parameters: parents: [id, …]; limit
 SELECT json_group_array(json_array(parent, child)) FROM (
     SELECT parent, child FROM link WHERE parent IN (SELECT value FROM json_each(:parents)) ORDER BY parent, child LIMIT :limit
 );
 
 -- name: keys_of
--- Idempotency keys that are not over, in the order asked for, as [[tenant, key, task, digest, until_us], …].
--- pairs: [[tenant, key], …]; now_us
+-- Select the given idempotency keys, in the order given, leaving out expired ones.
+-- Returns: [[tenant, key, task, digest, until_us], …]
+-- Parameters: pairs: [[tenant, key], …]; now_us
 SELECT json_group_array(json_array(tenant, key, task, digest, until_us)) FROM (
     SELECT row.tenant, row.key, row.task, row.digest, row.until_us
     FROM jsonb_each(:pairs) AS pair CROSS JOIN idempotency AS row
@@ -124,38 +137,43 @@ SELECT json_group_array(json_array(tenant, key, task, digest, until_us)) FROM (
 );
 
 -- name: batch_by_id
--- One batch, as [batch] or [].
--- id
+-- Select one batch by id, if it exists.
+-- Returns: [batch] or []
+-- Parameters: id
 SELECT json_group_array(json_array(
     id, state, handler, tenant, created_us, sealed_us, rows, json(iif(keep, 'true', 'false')), key, json(ranges), json(ended), json(meta)
 )) FROM batch WHERE id = :id;
 
 -- name: payloads_of
--- Arguments of tasks: [[id, codec, length], …], and all their bytes in that order.
--- ids: [id, …]
+-- Select the arguments of tasks.
+-- Returns: [[id, codec, length], …], and the bytes concatenated in that order
+-- Parameters: ids: [id, …]
 SELECT json_group_array(json_array(id, codec, length(data))), CAST(group_concat(data, '') AS BLOB) FROM (
     SELECT * FROM payload WHERE id IN (SELECT value FROM json_each(:ids)) ORDER BY id
 );
 
 -- name: checkpoints_of
--- Checkpoints of tasks: [[id, codec, length], …], and all their bytes in that order.
--- ids: [id, …]
+-- Select the checkpoints of tasks.
+-- Returns: [[id, codec, length], …], and the bytes concatenated in that order
+-- Parameters: ids: [id, …]
 SELECT json_group_array(json_array(id, codec, length(data))), CAST(group_concat(data, '') AS BLOB) FROM (
     SELECT * FROM checkpoint WHERE id IN (SELECT value FROM json_each(:ids)) ORDER BY id
 );
 
 -- name: runs_by_id
--- The runs among ids, by id, as [run, …]; a run is [id, state, version, name, tenant, priority, created_us, ended_us, tries, input,
--- output, failure, callback] with input and output as text.
--- ids: [id, …]
+-- Select the runs with the given ids, ordered by id.
+-- Returns: [run, …], where a run is [id, state, version, name, tenant, priority, created_us, ended_us, tries, input,
+--     output, failure, callback] and input and output are JSON strings
+-- Parameters: ids: [id, …]
 SELECT json_group_array(json_array(
     id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, json(failure),
     callback
 )) FROM (SELECT * FROM run WHERE id IN (SELECT value FROM json_each(:ids)) AND going = 0 ORDER BY id);
 
 -- name: runs_before
--- Runs below an id in one of the states (none: any), latest first, as [run, …].
--- before, states: [state, …], limit
+-- Select runs below an id that have one of the given states (empty means any), newest first.
+-- Returns: [run, …]
+-- Parameters: before, states: [state, …], limit
 SELECT json_group_array(json_array(
     id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, json(failure),
     callback
@@ -166,8 +184,9 @@ SELECT json_group_array(json_array(
 );
 
 -- name: steps_of
--- Rows of the steps of a run after a place, as [[run, number, item, task, state, at_us, data, failure, ended, size], …].
--- run, number, item, limit
+-- Select the step rows of a run after a (number, item) cursor.
+-- Returns: [[run, number, item, task, state, at_us, data, failure, ended, size], …]
+-- Parameters: run, number, item, limit
 SELECT json_group_array(json_array(
     run, number, item, task, state, at_us, data, json(failure), ended, size
 )) FROM (
@@ -180,19 +199,21 @@ SELECT json_group_array(json_array(
 );
 
 -- name: results_of
--- Results of tasks that succeeded: [[id, codec, length], …], and all their bytes in that order.
--- ids: [id, …]
+-- Select the results of those of the given tasks that succeeded.
+-- Returns: [[id, codec, length], …], and the bytes concatenated in that order
+-- Parameters: ids: [id, …]
 SELECT json_group_array(json_array(id, codec, length(result))), CAST(group_concat(result, '') AS BLOB) FROM (
     SELECT id, codec, result FROM outcome
     WHERE id IN (SELECT value FROM json_each(:ids)) AND state = 6 AND result IS NOT NULL ORDER BY id
 );
 
 -- name: definition_of
--- One definition: version, name, created_us, content.
--- version
+-- Select one workflow definition by version.
+-- Returns: (version, name, created_us, content)
+-- Parameters: version
 SELECT version, name, created_us, content FROM definition WHERE version = :version;
 
 -- name: fact_of
--- The value of one fact, as JSON text.
--- component, key
+-- Select the value of one fact as a JSON string.
+-- Parameters: component, key
 SELECT value FROM fact WHERE component = :component AND key = :key AND value IS NOT NULL;

@@ -1,9 +1,10 @@
--- Removing what nobody needs any more, and looking for contradictions.
+-- Statements that delete expired data, and the consistency checks (check_*).
 
 -- name: prune_choose
--- Outcomes that ended before a time and may go, as [[id, shard, ended_us], …] in the order of their end. Rows of a batch that is
--- kept or not finished stay, and so does a parent whose dependents are still to be told.
--- from_us, before_us, limit
+-- Select the prunable outcomes that finished before before_us, in order of finish time. Skips the rows of kept or
+-- unfinished batches, the tasks of workflow steps, and parents whose dependents have yet to be notified.
+-- Returns: [[id, shard, ended_us], …]
+-- Parameters: from_us, before_us, limit
 SELECT json_group_array(json_array(id, shard, ended_us)) FROM (
     SELECT id, shard, ended_us FROM outcome INDEXED BY outcome_by_end
     WHERE ended_us >= :from_us AND ended_us < :before_us
@@ -14,90 +15,90 @@ SELECT json_group_array(json_array(id, shard, ended_us)) FROM (
 );
 
 -- name: runs_going
--- Mark runs that ended before a time: from now on nobody finds them.
--- before_us, limit
+-- Mark the runs that finished before before_us for deletion. Lookups no longer return them.
+-- Parameters: before_us, limit
 UPDATE run SET going = 1 WHERE id IN (
     SELECT id FROM run INDEXED BY run_by_end WHERE state >= 6 AND going = 0 AND ended_us < :before_us ORDER BY ended_us, id LIMIT :limit
 );
 
 -- name: steps_forget
--- Steps of runs that go.
--- limit
+-- Delete the steps of runs that are marked for deletion.
+-- Parameters: limit
 DELETE FROM step WHERE (run, number, item) IN (
     SELECT step.run, step.number, step.item FROM run INDEXED BY run_going CROSS JOIN step ON step.run = run.id WHERE run.going = 1 LIMIT :limit
 );
 
 -- name: runs_forget
--- Runs that go and have no steps any more.
+-- Delete the marked runs that have no steps left.
 DELETE FROM run WHERE id IN (
     SELECT id FROM run INDEXED BY run_going WHERE going = 1 AND NOT EXISTS (SELECT 1 FROM step WHERE step.run = run.id)
 );
 
 -- name: definitions_forget
--- Definitions of no run, unless their workflow was published.
+-- Delete the definitions that no run uses, unless their workflow is published.
 DELETE FROM definition WHERE NOT EXISTS (SELECT 1 FROM run WHERE run.version = definition.version)
     AND NOT EXISTS (SELECT 1 FROM fact WHERE fact.component = 'workflow' AND fact.key = definition.name);
 
 -- name: outcomes_remove
--- Outcomes that are pruned.
--- ids: [id, …]
+-- Delete the given outcomes.
+-- Parameters: ids: [id, …]
 DELETE FROM outcome WHERE id IN (SELECT value FROM json_each(:ids));
 
 -- name: batches_forget
--- Finished batches older than a time of which no task is left.
--- before_us
+-- Delete the finished batches that were created before before_us, are not kept, and have no tasks left.
+-- Parameters: before_us
 DELETE FROM batch WHERE unfinished = 0 AND keep = 0 AND created_us < :before_us
 AND NOT EXISTS (SELECT 1 FROM shard WHERE shard.batch = batch.id AND shard.batch <> 0 AND shard.tasks > 0);
 
 -- name: shards_forget_unused
--- Shards without tasks that no core holds in memory.
--- held: [id, …], limit
+-- Delete the empty shards that the scheduler does not hold in memory.
+-- Parameters: held: [id, …], limit
 DELETE FROM shard WHERE id IN (
     SELECT id FROM shard INDEXED BY shard_unused WHERE tasks = 0 AND id NOT IN (SELECT value FROM json_each(:held))
     AND NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = shard.batch AND batch.unfinished = 1) ORDER BY id LIMIT :limit
 );
 
 -- name: shards_forget_batches
--- Shards of batches that are no more, whoever holds them in memory.
+-- Delete the empty shards of deleted batches, even if the scheduler holds them in memory.
 DELETE FROM shard WHERE tasks = 0 AND batch <> 0 AND NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = shard.batch);
 
 -- name: keys_forget
--- Idempotency keys that are over.
--- now_us, limit
+-- Delete expired idempotency keys.
+-- Parameters: now_us, limit
 DELETE FROM idempotency WHERE (tenant, key) IN (
     SELECT tenant, key FROM idempotency INDEXED BY idempotency_by_end WHERE until_us <= :now_us ORDER BY until_us, tenant, key LIMIT :limit
 );
 
 -- name: clock_of
--- The latest time that the ledger has seen.
+-- Select the latest time that the ledger has recorded.
 SELECT clock_us FROM owner;
 
 -- name: fact_log_forget
--- Old values of facts.
--- before_us, limit
+-- Delete the fact log entries that are older than before_us.
+-- Parameters: before_us, limit
 DELETE FROM fact_log WHERE (component, key, version) IN (
     SELECT component, key, version FROM fact_log INDEXED BY fact_log_by_time WHERE at_us < :before_us ORDER BY at_us LIMIT :limit
 );
 
 -- name: check_pages
--- What SQLite itself finds wrong, a line each; one line "ok" when nothing is.
+-- Run SQLite's integrity check. Returns one row per problem, or the single row "ok".
 SELECT integrity_check FROM pragma_integrity_check;
 
 -- name: check_owner
--- There is one row of the owner.
+-- Count missing owner rows; there must be exactly one.
 SELECT 1 - count(*) FROM owner;
 
 -- name: check_both
--- Tasks that are live and ended at once.
+-- Count tasks that are both live and finished.
 SELECT count(*) FROM live JOIN outcome ON outcome.id = live.id;
 
 -- name: check_shards
--- Tasks of a shard that does not exist.
+-- Count tasks whose shard does not exist.
 SELECT (SELECT count(*) FROM live WHERE shard NOT IN (SELECT id FROM shard))
     + (SELECT count(*) FROM outcome WHERE shard NOT IN (SELECT id FROM shard));
 
 -- name: check_counts
--- Shards that count their tasks wrongly.
+-- Count shards whose task count is wrong.
 WITH held AS (
     SELECT shard, sum(tasks) AS tasks FROM (
         SELECT shard, count(*) AS tasks FROM live GROUP BY shard
@@ -108,11 +109,11 @@ WITH held AS (
 SELECT count(*) FROM shard LEFT JOIN held ON held.shard = shard.id WHERE shard.tasks <> coalesce(held.tasks, 0);
 
 -- name: check_arguments
--- Live tasks without arguments.
+-- Count live tasks without arguments.
 SELECT count(*) FROM live WHERE id NOT IN (SELECT id FROM payload);
 
 -- name: check_orphans
--- Arguments, checkpoints and histories of tasks that do not exist.
+-- Count arguments, checkpoints and histories whose task does not exist.
 SELECT
     (SELECT count(*) FROM payload WHERE NOT EXISTS (SELECT 1 FROM live WHERE live.id = payload.id)
         AND NOT EXISTS (SELECT 1 FROM outcome WHERE outcome.id = payload.id))
@@ -121,27 +122,27 @@ SELECT
     + (SELECT count(*) FROM checkpoint WHERE NOT EXISTS (SELECT 1 FROM live WHERE live.id = checkpoint.id));
 
 -- name: check_releases
--- Parents to be released that did not end.
+-- Count parents that are recorded for release but have not finished.
 SELECT count(*) FROM release WHERE parent NOT IN (SELECT id FROM outcome);
 
 -- name: check_links
--- Dependencies on tasks that do not exist.
+-- Count dependencies on tasks that do not exist.
 SELECT count(*) FROM link WHERE NOT EXISTS (SELECT 1 FROM live WHERE live.id = parent)
     AND NOT EXISTS (SELECT 1 FROM outcome WHERE outcome.id = parent);
 
 -- name: check_steps
--- Steps of a run that does not exist, or whose task does not.
+-- Count steps whose run or task does not exist.
 SELECT count(*) FROM step WHERE NOT EXISTS (SELECT 1 FROM run WHERE run.id = step.run)
     OR (task <> 0 AND NOT EXISTS (SELECT 1 FROM live WHERE live.id = task)
         AND NOT EXISTS (SELECT 1 FROM outcome WHERE outcome.id = task));
 
 -- name: check_runs
--- Runs without their definition, and ended ones of which a task still lives.
+-- Count runs without a definition, and finished runs that still have a live task.
 SELECT (SELECT count(*) FROM run WHERE NOT EXISTS (SELECT 1 FROM definition WHERE definition.version = run.version))
     + (SELECT count(DISTINCT run.id) FROM run JOIN step ON step.run = run.id JOIN live ON live.id = step.task WHERE run.state >= 6);
 
 -- name: check_ids
--- Tasks, batches and runs with an id above the highest one recorded: a new one could get the same id.
+-- Count tables that hold an id above the recorded high-water mark; a new task, batch or run could reuse that id.
 SELECT count(*) FROM (
     SELECT max(id) AS id FROM live UNION ALL SELECT max(id) FROM outcome UNION ALL SELECT max(id) FROM batch
     UNION ALL SELECT max(id) FROM run
@@ -149,7 +150,8 @@ SELECT count(*) FROM (
 WHERE id > (SELECT id_high FROM owner);
 
 -- name: check_batches
--- Batches that count their ended rows wrongly; of finished ones that are not kept, rows may be pruned.
+-- Count batches whose counts of finished rows are wrong. Skips finished batches that are not kept: their rows may be
+-- pruned.
 WITH counted AS (
     SELECT shard.batch, outcome.state, count(*) AS rows
     FROM outcome JOIN shard ON shard.id = outcome.shard WHERE shard.batch <> 0 GROUP BY shard.batch, outcome.state
@@ -166,6 +168,6 @@ SELECT count(*) FROM judged WHERE EXISTS (
 );
 
 -- name: check_json
--- Tasks whose record cannot be read.
+-- Count tasks whose stored JSON is invalid.
 SELECT (SELECT count(*) FROM live WHERE NOT json_valid(body, 8))
     + (SELECT count(*) FROM outcome WHERE NOT json_valid(body, 8) OR NOT json_valid(coalesce(failure, '[]')));

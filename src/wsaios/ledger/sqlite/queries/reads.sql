@@ -1,9 +1,10 @@
--- What people and gateways ask, each with one row. Tasks and outcomes look as in answers.sql; a batch is
--- [id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta].
+-- Read-only statements behind the `Reads` port; each returns a single row. Tasks, outcomes and batches have the formats
+-- described in lookups.sql.
 
 -- name: task_view
--- One task: live task, outcome, payload (codec, data), result (codec, data), older history as [entries as text, …].
--- id
+-- Select everything about one task.
+-- Returns: live task, outcome, payload codec, payload, result codec, result, and older history as [entries as text, …]
+-- Parameters: id
 SELECT
     iif(live.id IS NULL, NULL, json_array(
         live.id, live.shard, live.state, live.fence, live.key, live.due_us, live.expires_us, json(live.body), live.fence
@@ -20,28 +21,32 @@ LEFT JOIN outcome ON outcome.id = wanted.id
 LEFT JOIN payload ON payload.id = wanted.id;
 
 -- name: shards_by_id
--- Shards among ids, as [[id, lane, tenant, handler, batch, concurrency_key, grade], …].
--- ids: [id, …]
+-- Select the shards with the given ids.
+-- Returns: [[id, lane, tenant, handler, batch, concurrency_key, grade], …]
+-- Parameters: ids: [id, …]
 SELECT json_group_array(json_array(id, lane, tenant, handler, batch, concurrency_key, grade))
 FROM (SELECT * FROM shard WHERE id IN (SELECT value FROM json_each(:ids)) ORDER BY id);
 
 -- name: live_in_state
--- Live tasks in one state that is not "ready", by id, as [task, …]: a few among millions of ready ones have an index of their own.
--- state, after, limit
+-- Select the live tasks in one state other than "ready", ordered by id. A partial index finds them among millions of
+-- ready tasks.
+-- Returns: [task, …]
+-- Parameters: state, after, limit
 SELECT json_group_array(json_array(id, shard, state, fence, key, due_us, expires_us, json(body), fence)) FROM (
     SELECT * FROM live INDEXED BY live_by_state WHERE state = :state AND state <> 2 AND id > :after ORDER BY id LIMIT :limit
 );
 
 -- name: live_ready_by_id
--- Ready tasks by id, as [task, …].
--- after, limit
+-- Select ready tasks, ordered by id.
+-- Returns: [task, …]
+-- Parameters: after, limit
 SELECT json_group_array(json_array(id, shard, state, fence, key, due_us, expires_us, json(body), fence)) FROM (
     SELECT * FROM live NOT INDEXED WHERE state = 2 AND id > :after ORDER BY id LIMIT :limit
 );
 
 -- name: ahead
--- How many ready tasks of shards have a smaller (key, id), up to a limit.
--- shards: [id, …], key, id, limit
+-- Count the ready tasks of the given shards that sort before (key, id), up to a limit.
+-- Parameters: shards: [id, …], key, id, limit
 SELECT count(*) FROM (
     SELECT 1 FROM json_each(:shards) AS wanted CROSS JOIN live INDEXED BY live_ready
     ON live.state = 2 AND live.shard = wanted.value AND live.key < :key
@@ -52,22 +57,25 @@ SELECT count(*) FROM (
 );
 
 -- name: batch_by_key
--- The latest batch with a key that is not aborted, as [batch] or [].
--- key
+-- Select the newest batch that has the given key and is not aborted, if any.
+-- Returns: [batch] or []
+-- Parameters: key
 SELECT json_group_array(json_array(
     id, state, handler, tenant, created_us, sealed_us, rows, json(iif(keep, 'true', 'false')), key, json(ranges), json(ended), json(meta)
 )) FROM (SELECT * FROM batch INDEXED BY batch_by_key WHERE key IS NOT NULL AND key = :key AND state <> 2 ORDER BY id DESC LIMIT 1);
 
 -- name: batch_list
--- Batches, latest first, as [batch, …].
--- limit
+-- Select batches, newest first.
+-- Returns: [batch, …]
+-- Parameters: limit
 SELECT json_group_array(json_array(
     id, state, handler, tenant, created_us, sealed_us, rows, json(iif(keep, 'true', 'false')), key, json(ranges), json(ended), json(meta)
 )) FROM (SELECT * FROM batch ORDER BY id DESC LIMIT :limit);
 
 -- name: outcomes_between
--- Outcomes in a range of ids, by id, as [outcome, …], and the bytes of their results in that order.
--- first, last, limit
+-- Select the outcomes in an id range, ordered by id.
+-- Returns: [outcome, …], and the bytes of their results concatenated in that order
+-- Parameters: first, last, limit
 SELECT
     json_group_array(json_array(id, fence, fence, state, shard, ended_us, key, expires_us, codec, size, json(failure), json(body))),
     CAST(group_concat(result, '') AS BLOB)
@@ -76,8 +84,9 @@ FROM (
 );
 
 -- name: ends_of
--- The outcomes among these ids, by id, as [outcome, …], the bytes of their results in that order, and their handlers.
--- ids: a JSON array
+-- Select the outcomes of the given tasks, ordered by id.
+-- Returns: [outcome, …], the bytes of their results concatenated in that order, and [handler, …]
+-- Parameters: ids: [id, …]
 SELECT
     json_group_array(json_array(id, fence, fence, state, shard, ended_us, key, expires_us, codec, size, json(failure), json(body))),
     CAST(group_concat(result, '') AS BLOB),
@@ -89,8 +98,9 @@ FROM (
 );
 
 -- name: unknown_ids
--- Those of these ids that no task has, as [id, …].
--- ids: a JSON array
+-- Select those of the given ids that belong to no task, in the order given.
+-- Returns: [id, …]
+-- Parameters: ids: [id, …]
 SELECT json_group_array(value) FROM (
     SELECT value FROM json_each(:ids)
     WHERE NOT EXISTS (SELECT 1 FROM live WHERE live.id = value) AND NOT EXISTS (SELECT 1 FROM outcome WHERE outcome.id = value)
@@ -98,14 +108,16 @@ SELECT json_group_array(value) FROM (
 );
 
 -- name: ended_ids
--- Ids and states of outcomes in a range of ids, by id, as [[id, state], …].
--- first, last, limit
+-- Select the id and state of the outcomes in an id range, ordered by id.
+-- Returns: [[id, state], …]
+-- Parameters: first, last, limit
 SELECT json_group_array(json_array(id, state)) FROM (
     SELECT id, state FROM outcome WHERE id >= :first AND id <= :last ORDER BY id LIMIT :limit
 );
 
 -- name: totals_live
--- Live tasks by state, as [[state, count], …], from the indexes alone.
+-- Count live tasks by state, reading only indexes.
+-- Returns: [[state, count], …]
 SELECT json_group_array(json_array(state, tasks)) FROM (
     SELECT 2 AS state, count(*) AS tasks FROM live INDEXED BY live_ready WHERE state = 2
     UNION ALL
@@ -113,15 +125,18 @@ SELECT json_group_array(json_array(state, tasks)) FROM (
 ) WHERE tasks > 0;
 
 -- name: totals_runs
--- Runs that have not ended, by state, as [[state, count], …].
+-- Count unfinished runs by state.
+-- Returns: [[state, count], …]
 SELECT json_group_array(json_array(state, runs)) FROM (SELECT state, count(*) AS runs FROM run WHERE state < 6 GROUP BY state);
 
 -- name: paused_keys
--- What was paused as a whole, as [key, …].
+-- Select the keys of the paused scopes, in order.
+-- Returns: [key, …]
 SELECT json_group_array(key) FROM (SELECT key FROM fact WHERE component = 'pause' ORDER BY key);
 
 -- name: totals_ended
--- Outcomes by state, as [[state, count], …]; the successful ones are what the index of the others leaves.
+-- Count outcomes by state. The number of successes is the total minus the others, which have their own index.
+-- Returns: [[state, count], …]
 WITH others AS (
     SELECT state, count(*) AS tasks FROM outcome INDEXED BY outcome_unsuccessful WHERE state <> 6 GROUP BY state
 )
@@ -132,5 +147,5 @@ SELECT json_group_array(json_array(state, tasks)) FROM (
 ) WHERE tasks > 0;
 
 -- name: size
--- Bytes of the database without its log.
+-- Select the size of the database in bytes, without the write-ahead log.
 SELECT page_count * page_size FROM pragma_page_count, pragma_page_size;
