@@ -1,1 +1,1 @@
-"""The Ledger port, on SQLite and on PostgreSQL."""
+"""SQLite and PostgreSQL implementations of the `Ledger` port."""

@@ -1,4 +1,4 @@
-"""Copies one ledger to another in small steps, each of which says how far it came, and compares both at the end."""
+"""Copy one ledger to another in small, resumable steps, then verify that both hold the same rows."""
 
 import threading
 from collections.abc import Iterator
@@ -19,35 +19,41 @@ _BEAT_S: Final = 1.0
 
 
 class CopyListener(Protocol):
-    """Hears how a copy goes on."""
+    """Receives progress reports from a ledger copy."""
 
     def phase(self, phase: str, total: int) -> None:
-        """A part of the work begins: ``move`` or ``verify``, over so many rows."""
+        """Report the start of a phase, ``move`` or ``verify``, that covers `total` rows."""
 
     def advance(self, done: int) -> None:
-        """So much of it is done."""
+        """Report that `done` rows of the current phase are complete."""
 
 
 class Copied(msgspec.Struct, frozen=True):
-    """What a copy has: rows by table, and how many of them an earlier run had brought over."""
+    """The result of a ledger copy.
+
+    Attributes:
+        tables: the number of rows in each table.
+        earlier: how many of those rows an earlier run had already copied.
+    """
 
     tables: dict[str, int]
     earlier: int
 
     @property
     def rows(self) -> int:
-        """All of them."""
+        """The total number of rows."""
         return sum(self.tables.values())
 
 
 def copy(source: CopyEndpoint, target: CopyEndpoint, listener: CopyListener, failpoint: Failpoint = nothing) -> Copied:
-    """Copy everything, or go on where an earlier run of the same copy came to; both sides are owned until it ends.
+    """Copy `source` to `target`, or resume an interrupted copy. This process owns both ledgers until it returns.
 
     Raises:
-        LedgerOwned: a scheduler lives on one of them; names it.
-        NotPossible: `target` holds something else, or `source` changed since the copy began.
-        Fenced: another owner took one of them meanwhile; nothing of it was harmed.
-        LedgerBroken, LedgerTooNew, LedgerUnavailable: as they say; also when both sides differ at the end.
+        LedgerOwned: a scheduler is running on one of the ledgers; the error names it.
+        NotPossible: `target` holds other data, or `source` has changed since the copy began.
+        Fenced: another owner took over one of the ledgers; its data is unharmed.
+        LedgerBroken: a ledger is damaged, or the two differ after the copy.
+        LedgerTooNew, LedgerUnavailable: a ledger cannot be used.
     """
     try:
         word = source.enter(make=False)
@@ -72,10 +78,10 @@ def copy(source: CopyEndpoint, target: CopyEndpoint, listener: CopyListener, fai
             failpoint("copy.compared")
             found = target.check()
             if found:
-                # Nothing but what the original says too: both were just found to be the same.
-                said = f"it contradicts itself: {'; '.join(found)}"
-                raise LedgerBroken(source.name, f"{said}; its copy in {target.name} is the same, and was not finished")
-        # Whoever had taken one of them meanwhile would be told here, before the copy counts as whole.
+                # The two ledgers were just found to be equal, so the source has the same problems.
+                said = f"the ledger is inconsistent: {'; '.join(found)}"
+                raise LedgerBroken(source.name, f"{said}; the identical copy in {target.name} is unfinished")
+        # Detect a takeover by another owner before the copy is marked complete.
         source.renew()
         _refuse_waiting(source, target)
         if mark is not None:
@@ -88,26 +94,30 @@ def copy(source: CopyEndpoint, target: CopyEndpoint, listener: CopyListener, fai
 
 
 def _refuse_waiting(source: CopyEndpoint, target: CopyEndpoint | None = None) -> None:
-    """Refuse to leave work behind that clients left in an intake; with a target, they did so during the copy."""
+    """Raise `NotPossible` if the source's intake holds submissions, because the intake is not copied.
+
+    Pass `target` once the copy has begun: the error then also explains how to start over.
+    """
     waiting = source.heights().waiting
     if waiting:
-        hint = "start a scheduler on it, which takes that in, stop that, and copy"
+        hint = "start a scheduler on it to admit them, stop the scheduler, and copy"
         if target is not None:
-            hint = f"let its clients rest, {hint} again from the start: {_remedy(target)}"
-        raise NotPossible("copy", source.name, f"a ledger with {waiting:,} submissions that nobody took in", hint)
+            hint = f"stop its clients, {hint} again from the start: {_remedy(target)}"
+        raise NotPossible("copy", source.name, f"a ledger with {waiting:,} submissions still in its intake", hint)
 
 
 def _remedy(target: CopyEndpoint) -> str:
-    """What removes half a copy; and what would be lost with it, for that stands nowhere else."""
+    """Describe how to remove an unfinished copy, with a warning about submissions that exist only in its intake."""
     waiting = target.heights().waiting
-    lost = (
-        f" (with {waiting:,} submissions that were left in it: submit those again elsewhere first)" if waiting else ""
-    )
+    lost = f" (its intake holds {waiting:,} submissions: resubmit them elsewhere first)" if waiting else ""
     return f"{target.remedy}{lost}"
 
 
 def _begun(source: CopyEndpoint, target: CopyEndpoint, word: str, failpoint: Failpoint) -> CopyProgress | None:
-    """Where the copy begins or goes on; None: it is whole already, and nobody had it since."""
+    """Take ownership of the target and return the position from which to copy.
+
+    Return None if the copy is already complete and no other process has owned the target since.
+    """
     last = target.enter(make=True)
     failpoint("copy.entered")
     mark = target.mark()
@@ -118,10 +128,10 @@ def _begun(source: CopyEndpoint, target: CopyEndpoint, word: str, failpoint: Fai
         held = {name: rows for name, rows in there.items() if rows}
         if held:
             what = ", ".join(f"{rows:,} in {name}" for name, rows in held.items())
-            hint = "name a ledger that is not there yet, or an empty one"
+            hint = "choose a new or empty ledger"
             raise NotPossible("copy to", target.name, f"not empty ({what})", hint)
         mark = CopyProgress(source.name, word, TABLES[0].name, TABLES[0].start, 0)
-        # Before this process owns it by that word: a ledger with the word and without a mark is a whole copy.
+        # Write the marker before taking ownership: a ledger that has the token but no marker counts as a complete copy.
         target.begin(mark)
     failpoint("copy.marked")
     target.own(word, source.heights())
@@ -129,7 +139,7 @@ def _begun(source: CopyEndpoint, target: CopyEndpoint, word: str, failpoint: Fai
 
 
 def _judge(source: CopyEndpoint, target: CopyEndpoint, mark: CopyProgress, word: str) -> None:
-    """Refuse to go on with the copy of something else."""
+    """Raise `NotPossible` unless the unfinished copy in `target` was made from the current state of `source`."""
     if mark.word == word:
         return
     again = f"{_remedy(target)}, and copy again from the start"
@@ -137,8 +147,8 @@ def _judge(source: CopyEndpoint, target: CopyEndpoint, mark: CopyProgress, word:
         raise NotPossible(
             "copy to", target.name, f"an unfinished copy of {mark.source}", f"finish that one, or {again}"
         )
-    state = f"{mark.rows:,} rows of a state that {source.name} has left: it was worked on since that copy began"
-    raise NotPossible("go on with the copy in", target.name, state, again)
+    state = f"an outdated partial copy ({mark.rows:,} rows): {source.name} has been used since the copy began"
+    raise NotPossible("resume the copy in", target.name, state, again)
 
 
 def _move(
@@ -159,23 +169,23 @@ def _move(
 
 
 def _compare(source: CopyEndpoint, target: CopyEndpoint, listener: CopyListener, counts: dict[str, int]) -> None:
-    """Make sure that both sides have the same rows, by their number and a digest of each table.
+    """Check that both ledgers have the same rows, by comparing the row count and digest of each table.
 
     Raises:
-        LedgerBroken: they have not.
+        LedgerBroken: a table differs.
     """
     done, there = 0, target.counts()
     for table in TABLES:
         (rows, digest), (copied, other) = _digest(source, table), _digest(target, table)
         if not (rows == copied == counts[table.name] == there[table.name] and digest == other):
-            what = f"{copied:,} rows of {table.name} are not the {counts[table.name]:,} of {source.name}"
+            what = f"its {copied:,} rows of {table.name} do not match the {counts[table.name]:,} in {source.name}"
             raise LedgerBroken(target.name, f"{what}; {_remedy(target)}, and copy again from the start")
         done += rows
         listener.advance(done)
 
 
 def _digest(side: CopyEndpoint, table: Table) -> tuple[int, int]:
-    """How many rows there are, and a sum over a digest of each: two sides may have them in different orders."""
+    """Return a table's row count and the sum of its row digests, which does not depend on the order of the rows."""
     encoder, last, count, seen = msgspec.msgpack.Encoder(), table.start, 0, 0
     while rows := side.page(table, last):
         last = table.key_of(rows[-1])
@@ -186,13 +196,13 @@ def _digest(side: CopyEndpoint, table: Table) -> tuple[int, int]:
 
 @contextmanager
 def _kept(*sides: CopyEndpoint) -> Iterator[None]:
-    """Inside, leases are prolonged, however long one step takes."""
+    """Renew the leases from a background thread while the block runs, so that a slow step cannot outlast them."""
     ended = threading.Event()
 
     def beat() -> None:
         while not ended.wait(_BEAT_S):
             for side in sides:
-                # What is wrong, the next step says.
+                # The next step of the copy reports any error.
                 with suppress(WsaiosError):
                     side.renew()
 

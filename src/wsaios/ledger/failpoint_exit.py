@@ -1,4 +1,4 @@
-"""The failpoint of crash tests: kills the process at a named place, and notes which places were reached."""
+"""The failpoint hook for crash tests: kills the process at a named point, and records which points were reached."""
 
 import os
 import signal
@@ -10,16 +10,17 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.ports.failpoints import FAILPOINTS, Failpoint, nothing
 
 TRACE: Final = "WSAIOS_FAILPOINT_TRACE"
-"""The environment variable that names the file into which every place is written when it is first reached."""
+"""The environment variable that names the trace file. Each failpoint is appended to it when first reached."""
 
 
 def from_environment(value: str | None, environment: Mapping[str, str] = os.environ) -> Failpoint:
-    """Die at the n-th hit of a place, without a word; `value` is like ``"ledger.ended@3"`` or ``"ledger.ended"``.
+    """Return a hook that kills the process with SIGKILL at the n-th hit of a failpoint.
 
-    None never dies; then only the trace is kept, if the environment asks for one.
+    `value` looks like ``"ledger.ended@3"``, or ``"ledger.ended"`` for the first hit. If it is None, the hook never
+    kills and only writes the trace, if the environment names a trace file.
 
     Raises:
-        InvalidInput: there is no such place, or the number is none.
+        InvalidInput: the failpoint is unknown, or the hit number is not a positive integer.
     """
     name, hit = _parsed(value) if value else ("", 0)
     trace = environment.get(TRACE)
@@ -40,14 +41,14 @@ def from_environment(value: str | None, environment: Mapping[str, str] = os.envi
 def _parsed(value: str) -> tuple[str, int]:
     name, mark, count = value.partition("@")
     if name not in FAILPOINTS:
-        raise InvalidInput("failpoint", f"there is none called {name!r}; there are {', '.join(FAILPOINTS)}")
+        raise InvalidInput("failpoint", f"no failpoint is named {name!r}; choose from {', '.join(FAILPOINTS)}")
     if mark and (not count.isdecimal() or count == "0"):
         raise InvalidInput("failpoint", f"{value!r} asks for hit {count!r}; hits are counted from 1")
     return name, int(count or 1)
 
 
 def _note(trace: str, place: str) -> None:
-    # One write to a file opened for appending: processes that share the trace do not mix their lines.
+    # A single append-mode write, so that lines from processes that share the trace do not interleave.
     file = os.open(trace, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         os.write(file, f"{place}\n".encode())

@@ -1,4 +1,4 @@
-"""Where a ledger is: a path or a URL such as ``sqlite:///work.db`` or ``postgresql://host/database``."""
+"""Parse a ledger's location: a path, or a URL such as ``sqlite:///work.db`` or ``postgresql://host/database``."""
 
 import os
 import re
@@ -16,9 +16,12 @@ _FORMS: Final = "use a path, sqlite:///relative.db, sqlite:////absolute/path.db,
 
 
 class Location(NamedTuple):
-    """A ledger's place; `name` is what messages call it.
+    """The location of a ledger.
 
-    `path` None: it is on a server when `remote`, else in memory and ends with its process.
+    Attributes:
+        name: the ledger's name in messages.
+        path: the SQLite file. None for a PostgreSQL ledger, and for an in-memory one, which ends with its process.
+        remote: whether it is a PostgreSQL ledger.
     """
 
     name: str
@@ -27,55 +30,55 @@ class Location(NamedTuple):
 
     @property
     def lock(self) -> Path:
-        """The file whose lock says who owns the ledger.
+        """The lock file that identifies the ledger's owner.
 
         Raises:
-            ValueError: it is not in a file.
+            ValueError: the ledger is not stored in a file.
         """
         if self.path is None:
-            raise ValueError("a ledger in memory or on a server has no lock file")
+            raise ValueError("an in-memory or PostgreSQL ledger has no lock file")
         return self.path.with_name(f"{self.path.name}.lock")
 
 
 def locate(path_or_url: str | os.PathLike[str]) -> Location:
-    """Read a path or URL.
+    """Parse a ledger path or URL.
 
     Raises:
-        InvalidInput: it names no place that a ledger can have.
+        InvalidInput: it is not a valid ledger location.
     """
     text = given = os.fspath(path_or_url)
     if is_postgres(text):
         return Location(address_of(text).name, None, remote=True)
-    # Neither is repeated, for it may hold a password.
+    # The next two errors do not quote the input, because it may contain a password.
     if _KEYWORDS.search(text):
-        raise InvalidInput("ledger", f"this looks like a server, and is no URL; {_FORMS}")
+        raise InvalidInput("ledger", f"this looks like a PostgreSQL connection string but is not a URL; {_FORMS}")
     if "://" in text:
         if not text.startswith(_SCHEME):
             raise InvalidInput("ledger", f"{text.partition('://')[0]}://… is not a ledger URL; {_FORMS}")
         text = text.removeprefix(_SCHEME)
         if "?" in text or "#" in text:
-            raise InvalidInput("ledger", f"{given!r} has options, which a ledger URL does not take; {_FORMS}")
+            raise InvalidInput("ledger", f"{given!r} has options, which a SQLite URL does not accept; {_FORMS}")
     if text == _MEMORY:
         return Location(f"{_SCHEME}{_MEMORY}", None)
     if not text or "\0" in text or text.endswith("/"):
-        raise InvalidInput("ledger", f"{given!r} names no file; {_FORMS}")
+        raise InvalidInput("ledger", f"{given!r} is not a file name; {_FORMS}")
     return Location(text, followed(text, "ledger"))
 
 
 def files_of(ledger: Path) -> frozenset[Path]:
-    """The file of a ledger and those that are made and removed beside it, whether they are there now or not."""
+    """Return the paths of a ledger file and all its companion files, whether or not they exist now."""
     return frozenset(ledger.with_name(ledger.name + end) for end in _ENDINGS)
 
 
 def followed(text: str, where: str) -> Path:
-    """The file that has this name, links followed: one file has one lock, by whatever name it was reached.
+    """Resolve a path through symbolic links, so that every name of a file leads to the same lock file.
 
     Raises:
-        InvalidInput: SQLite cannot open it.
+        InvalidInput: the path is not valid UTF-8, which SQLite requires. `where` names the input in the error.
     """
     path = os.path.realpath(text)
     try:
         path.encode()
     except UnicodeEncodeError:
-        raise InvalidInput(where, f"{path!r} is not UTF-8, and SQLite opens no others; rename it") from None
+        raise InvalidInput(where, f"{path!r} is not UTF-8, which SQLite requires; rename it") from None
     return Path(path)

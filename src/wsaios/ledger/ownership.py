@@ -1,4 +1,4 @@
-"""The lock file that says which process owns a ledger; the kernel lets go of it when that process dies."""
+"""The lock file that identifies a ledger's owner. The operating system releases the lock when the owner dies."""
 
 import fcntl
 import os
@@ -17,17 +17,20 @@ from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
 
 Kind = Literal["owner", "client"]
 LEASE_S: Final = 5.0
-"""How long the owner of a ledger on a server may be silent, unless it says otherwise."""
+"""The default lease: how long the owner of a PostgreSQL ledger may be silent before another may take over."""
 _POLL_S: Final = 0.01
 _WRITING_S: Final = 0.2
 _FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC
 _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
-_OWN: Final = "that is this very process: stop that scheduler, on its own event loop, or start the process anew"
+_OWN: Final = "the owner is this process: stop that scheduler on its own event loop, or restart the process"
 _DEAD: Final = frozenset("ZXx")
 
 
 class Holder(msgspec.Struct, frozen=True):
-    """A process that holds a ledger, as it wrote itself into the lock file; `started` is in clock ticks after boot."""
+    """The identity of the process that holds a ledger, as recorded in the lock file.
+
+    `started` is the start time of the process, in clock ticks since boot.
+    """
 
     kind: Kind
     who: str
@@ -38,19 +41,19 @@ class Holder(msgspec.Struct, frozen=True):
     since_us: int
 
     def described(self) -> str:
-        """The holder in words, for messages."""
+        """Describe the holder for use in messages."""
         since = datetime.fromtimestamp(self.since_us / 1_000_000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
         return f"{self.who!r} (pid {self.pid} on {self.host}, since {since})"
 
     def gone(self) -> bool:
-        """Whether it surely no longer lives: it ran on this machine and is not there, or ran before the last boot."""
+        """Return whether the holder is known to be dead: it ran on this host, and has exited or predates the last boot."""
         if self.host != socket.gethostname():
             return False
         return self.boot_id != boot_id() or self.started != process_started(self.pid)
 
 
 def boot_id() -> str:
-    """What names this run of the machine; empty where the system does not say."""
+    """Return the id of the current boot, or an empty string if the system does not provide one."""
     try:
         return _BOOT_ID.read_text("ascii").strip()
     except OSError:
@@ -58,39 +61,39 @@ def boot_id() -> str:
 
 
 def process_started(pid: int) -> str:
-    """When a process of this machine began, in clock ticks after boot; empty when it is dead or nobody says."""
+    """Return a local process's start time in clock ticks since boot, or an empty string if it is dead or unknown."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text("utf-8", "replace")
     except OSError:
         return ""
-    # The name of the program comes second, in parentheses, and may hold spaces: count from its end.
+    # The second field is the program name in parentheses and may contain spaces, so count fields from its end.
     state, *rest = stat.rpartition(")")[2].split()
-    # A dead process stands there until its parent has asked how it ended, and some parents never do.
+    # A dead process remains listed as a zombie until its parent reaps it, and some parents never do.
     return "" if state in _DEAD else rest[18]
 
 
 def myself(kind: Kind, who: str, now_us: int) -> Holder:
-    """This process as a holder."""
+    """Return the `Holder` that identifies this process."""
     pid = os.getpid()
     return Holder(kind, who, socket.gethostname(), pid, boot_id(), process_started(pid), now_us)
 
 
 class OwnerLock:
-    """Exclusive ownership by a lock on a separate file."""
+    """Exclusive ownership of a ledger, enforced by `flock` on a separate file."""
 
     def __init__(self, ledger: str, path: Path) -> None:
-        """`ledger` is what messages call the ledger, `path` the lock file."""
+        """Set up the lock on the file `path`; `ledger` is the ledger's name in messages."""
         self._ledger = ledger
         self._path = path
         self._file: int | None = None
         self._made = False
 
     def acquire(self, holder: Holder, wait_s: float) -> None:
-        """Take the lock; a client that holds it for its one commit is waited for.
+        """Take the lock and record `holder` in the file. Wait up to `wait_s` if a client holds it for a single commit.
 
         Raises:
-            LedgerOwned: an owner holds it, or a client for longer than `wait_s`.
-            LedgerUnavailable: the lock file cannot be made.
+            LedgerOwned: an owner holds the lock, or a client holds it for longer than `wait_s`.
+            LedgerUnavailable: the lock file cannot be created.
         """
         file = self._locked(wait_s)
         try:
@@ -106,20 +109,20 @@ class OwnerLock:
         os.register_at_fork(after_in_child=_forget(self))
 
     def release(self) -> None:
-        """Let go; safe to call twice."""
+        """Release the lock. Safe to call twice."""
         if self._file is not None:
-            # A successor must not read the name of one that left in peace.
+            # Clear the record, so that the next owner does not read the name of one that shut down cleanly.
             os.ftruncate(self._file, 0)
             self.drop()
 
     def undo(self) -> None:
-        """Let go, and take the file away if this made it."""
+        """Release the lock, and delete the lock file if this object created it."""
         if self._file is not None and self._made:
             self._path.unlink(missing_ok=True)
         self.release()
 
     def drop(self) -> None:
-        """Close the file; a lock that another process inherited it from stays as it is."""
+        """Close this process's file descriptor. After a fork, the parent keeps its lock."""
         file, self._file = self._file, None
         if file is not None:
             os.close(file)
@@ -137,7 +140,7 @@ class OwnerLock:
             except BaseException:
                 os.close(file)
                 raise
-            # Whoever held it took the file away, and another may hold the one that is there now.
+            # The previous holder deleted the file, and another process may hold the lock on its replacement.
             os.close(file)
 
     def _open(self) -> int:
@@ -150,7 +153,7 @@ class OwnerLock:
                 return file
             return os.open(self._path, _FLAGS, 0o600)
         except FileNotFoundError as error:
-            reason = f"there is no folder {folder}; create it, or use another path"
+            reason = f"folder {folder} does not exist; create it, or use another path"
             raise LedgerUnavailable(self._ledger, reason) from error
         except OSError as error:
             raise LedgerUnavailable.unwritable(self._ledger, folder, error.strerror) from error
@@ -173,25 +176,25 @@ class OwnerLock:
                 return
 
     def _judge(self, file: int, waited_s: float, wait_s: float) -> None:
-        """Go on waiting, or raise with the name of the holder."""
+        """Return if the caller should keep waiting for the lock; otherwise raise `LedgerOwned`, naming the holder."""
         text = os.pread(file, 65_536, 0)
         try:
             holder = msgspec.json.decode(text, type=Holder)
         except msgspec.DecodeError:
             holder = None
         if holder is None or holder.gone():
-            # Whoever took the lock is about to write its name over what is here.
+            # The process that took the lock is about to overwrite this record with its own.
             if waited_s >= max(_WRITING_S, wait_s):
-                raise LedgerOwned(self._ledger, "a process that does not say its name")
+                raise LedgerOwned(self._ledger, "an unidentified process")
         elif holder.kind == "owner":
             mine = holder == myself(holder.kind, holder.who, holder.since_us)
             raise LedgerOwned(self._ledger, holder.described(), _OWN if mine else "")
         elif waited_s >= wait_s:
-            raise LedgerOwned(self._ledger, holder.described(), "it writes to it for long; try again when it is done")
+            raise LedgerOwned(self._ledger, holder.described(), "it is doing a long write; try again when it is done")
 
 
 def _forget(lock: OwnerLock) -> Callable[[], None]:
-    # A forked child shares the lock; without this it would hold the ledger after the death of its parent.
+    # A forked child shares the lock. Unless it closes its descriptor, the ledger stays locked after the parent dies.
     reference = weakref.ref(lock)
 
     def after_in_child() -> None:

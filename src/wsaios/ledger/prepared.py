@@ -1,4 +1,7 @@
-"""A commit in the words of a database, and the names of statements that every database here has."""
+"""Turn a `Commit` into SQL statements and parameters, and list the statement names that both databases share.
+
+A family is one list field of `Commit`, such as `accepted` or `ended`.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
@@ -10,11 +13,11 @@ from wsaios.ports.failpoints import FAMILIES
 from wsaios.ports.ledger import Commit, Query
 
 STATEMENT_BYTES: Final = 64 << 20
-"""Of arguments, results or checkpoints in one statement; neither database takes more than 1 GB."""
+"""The most bytes of arguments, results or checkpoints in one statement. Neither database accepts more than 1 GB."""
 _HEAVY: Final = {"payloads": "payloads", "passed": "passed", "saved": "saved", "ended": "results"}
-"""Families with bytes of any length, and where these are."""
+"""Maps each family with binary data of unbounded size to the `Commit` field that holds the data."""
 CHECKPOINTS_REMOVE: Final = "checkpoints_remove"
-PASSED: Final = "a stored fence of a task that goes on with another handler"
+PASSED: Final = "the stored fence of a task that moves to its next handler"
 OF_LIVE_TASKS: Final = (
     "tasks_remove",
     "payloads_remove",
@@ -23,7 +26,7 @@ OF_LIVE_TASKS: Final = (
     "links_remove_child",
     "links_remove_parent",
 )
-"""Everything that a live task has: what an aborted batch is removed with."""
+"""The statements that delete a live task and all its data, used to purge an aborted batch."""
 OF_ENDED_TASKS: Final = (
     "outcomes_remove",
     "payloads_remove",
@@ -31,26 +34,29 @@ OF_ENDED_TASKS: Final = (
     "links_remove_parent",
     "links_remove_child",
 )
-"""Everything that a task which ended has: what pruning removes."""
+"""The statements that delete a finished task and all its data, used for pruning."""
 CHECKS: Final = {
-    "check_owner": "rows are missing that say who owns the ledger",
-    "check_both": "tasks are live and ended at once",
+    "check_owner": "owner rows are missing",
+    "check_both": "tasks are both live and finished",
     "check_shards": "tasks belong to a shard that does not exist",
-    "check_counts": "shards count their tasks wrongly",
+    "check_counts": "shards have a wrong task count",
     "check_arguments": "live tasks have no arguments",
     "check_orphans": "arguments, checkpoints or histories belong to no task",
-    "check_releases": "parents are to be released but did not end",
+    "check_releases": "parents are recorded for release but have not finished",
     "check_links": "dependencies point to tasks that do not exist",
     "check_steps": "steps belong to a run or a task that does not exist",
-    "check_runs": "runs have no definition, or ended while tasks of them live",
+    "check_runs": "runs have no definition, or are finished but have live tasks",
     "check_ids": "tables hold an id above the highest one recorded",
-    "check_batches": "batches count their ended rows wrongly",
+    "check_batches": "batches have a wrong count of finished rows",
 }
-"""Statements that count contradictions, and what each of them found."""
+"""Maps each statement that counts inconsistencies to the message that follows its count."""
 
 
 class Write(NamedTuple):
-    """One statement by name; with `matched` it must change `rows` rows, and `matched` is what an error calls them."""
+    """A named statement with its parameters.
+
+    If `matched` is set, the statement must change exactly `rows` rows, and `matched` describes them in the error.
+    """
 
     name: str
     parameters: Mapping[str, Any]
@@ -59,11 +65,11 @@ class Write(NamedTuple):
 
 
 Makers = Mapping[str, Callable[[Commit], list[Write]]]
-"""What each family of a commit writes; purging chooses its rows first and is not among it."""
+"""Maps each family to the function that builds its statements. Purging is separate: it must select its rows first."""
 
 
 class PreparedCommit(NamedTuple):
-    """What a commit writes and asks; nothing in it can change any more."""
+    """A snapshot of a commit's writes and queries, unaffected by later changes to the `Commit`."""
 
     owner: dict[str, int]
     families: list[tuple[str, list[Write]]]
@@ -74,14 +80,14 @@ class PreparedCommit(NamedTuple):
 
 
 def prepare(ledger: str, batch: Commit, makers: Makers) -> PreparedCommit:
-    """Take out of a commit what is written, family by family in their order.
+    """Build the statements of a commit, family by family, in the order in which they must run.
 
     Raises:
-        LedgerBroken: a result belongs to no task that ended.
+        LedgerBroken: a result has no matching outcome in the commit.
     """
     strays = {item.id for item in batch.results}.difference([outcome.id for outcome in batch.ended])
     if strays:
-        raise LedgerBroken(ledger, f"{len(strays)} results belong to no task that ended; nothing was written")
+        raise LedgerBroken(ledger, f"{len(strays)} results belong to no finished task; nothing was written")
     owner = {"epoch": batch.epoch, "id_high": batch.id_high, "now_us": batch.now_us}
     families = [(family, list(_writes(batch, family, makers))) for family in FAMILIES if getattr(batch, family)]
     return PreparedCommit(
@@ -90,7 +96,7 @@ def prepare(ledger: str, batch: Commit, makers: Makers) -> PreparedCommit:
 
 
 def _writes(batch: Commit, family: str, makers: Makers) -> Iterator[Write]:
-    """The statements of a family; several times over where its rows are too large for one."""
+    """Yield the statements of one family, split into chunks if its data exceeds `STATEMENT_BYTES`."""
     heavy = getattr(batch, _HEAVY[family]) if family in _HEAVY else ()
     sizes = [len(item.data) for item in heavy]
     if sum(sizes) <= STATEMENT_BYTES:
@@ -102,10 +108,10 @@ def _writes(batch: Commit, family: str, makers: Makers) -> Iterator[Write]:
 
 
 def matched(ledger: str, write: Write, changed: int) -> None:
-    """Make sure that a statement changed the rows that it was to change.
+    """Check that a statement changed the expected number of rows.
 
     Raises:
-        LedgerBroken: it did not.
+        LedgerBroken: the number differs.
     """
     if write.matched and changed != write.rows:
         what = f"{write.matched} did not match: {changed} of {write.rows} rows; nothing was written"
@@ -113,5 +119,5 @@ def matched(ledger: str, write: Write, changed: int) -> None:
 
 
 def as_json(value: object) -> str:
-    """JSON text of anything that msgspec can write."""
+    """Encode a value as a JSON string."""
     return msgspec.json.encode(value).decode()

@@ -1,4 +1,4 @@
-"""What is copied from one ledger to another: tables in their order, rows in a form that both databases have, a mark."""
+"""The database-independent parts of a ledger copy: table order, row format, progress marker and endpoint interface."""
 
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, Protocol
@@ -12,9 +12,15 @@ _LOWEST: Final = {"integer": -(1 << 63), "name": b"", "text": ""}
 
 
 class Table(NamedTuple):
-    """A table; the first columns, as many as `key` has kinds, are its primary key, and `booleans` the places of others.
+    """A table to copy.
 
-    In a row whole numbers are int, names that may hold any character bytes, JSON and other text str.
+    In a row, integers are int, names that may contain any character are bytes, and JSON and other strings are str.
+
+    Attributes:
+        name: the table's name.
+        columns: the column names, primary key first.
+        key: the type of each primary key column: "integer", "name" or "text".
+        booleans: the indexes of the boolean columns.
     """
 
     name: str
@@ -24,11 +30,11 @@ class Table(NamedTuple):
 
     @property
     def start(self) -> Row:
-        """A key that comes before every other one."""
+        """A key that sorts before every real key."""
         return tuple(_LOWEST[kind] for kind in self.key)
 
     def key_of(self, row: Row) -> Row:
-        """The key of a row."""
+        """Return the primary key of a row."""
         return row[: len(self.key)]
 
 
@@ -59,18 +65,22 @@ TABLES: Final = (
     ),
     _table("step", "run number item task state at_us data failure", "integer integer integer"),
     _table("fact", "component key value version changed_us", "name name"),
-    # After the facts: on SQLite a trigger of theirs writes here too.
+    # Must follow `fact`: on SQLite, a trigger on that table writes to this one.
     _table("fact_log", "component key version value at_us", "name name integer"),
 )
-"""All that a ledger has but its owner's row, in the order in which it is copied."""
+"""Every table of a ledger except the owner row, in the order in which they are copied."""
 
 
 class CopyProgress(NamedTuple):
-    """How far a copy has come, as it stands in the ledger that is written.
+    """The progress marker of an unfinished copy, stored in the target ledger.
 
-    `source` is what messages call the other one, `word` what the copying process called itself as its owner: who had it
-    since changed that. `table` is the one that is written, `last` the highest key that is there, `rows` how many are of
-    all tables.
+    Attributes:
+        source: the source ledger's name in messages.
+        word: the session token with which the copy owned the source. Any later owner replaces it, which reveals that
+        the source may have changed.
+        table: the table being copied.
+        last: the key of the last row copied from that table.
+        rows: the number of rows copied so far, over all tables.
     """
 
     source: str
@@ -81,9 +91,14 @@ class CopyProgress(NamedTuple):
 
 
 class HighWaterMarks(NamedTuple):
-    """What an owner's row must not fall below, and whether the last scheduler stopped in peace.
+    """The values of the owner row that must never decrease, and related state.
 
-    `waiting` counts what clients left that no scheduler has taken in yet: it stands in no table that is copied.
+    Attributes:
+        epoch: the number of owners so far.
+        id_high: the highest id issued.
+        clock_us: the latest time recorded.
+        clean: whether the last scheduler shut down cleanly.
+        waiting: the number of submissions in the intake, which is not copied.
     """
 
     epoch: int
@@ -97,67 +112,72 @@ LOWEST: Final = HighWaterMarks(0, 0, 0, clean=True, waiting=0)
 
 
 class CopyEndpoint(Protocol):
-    """A ledger that is copied, or that a copy is written to."""
+    """A ledger that serves as the source or the target of a copy.
+
+    Attributes:
+        name: the ledger's name in messages.
+        remedy: instructions for deleting the ledger, used in errors about an unfinished copy.
+    """
 
     name: str
     remedy: str
 
     def enter(self, *, make: bool) -> str:
-        """Take the lock; returns what the last owner called itself. With `make`, a new ledger is made where none is.
+        """Take the lock and return the last owner's session token. With `make`, create the ledger if it is missing.
 
         Raises:
-            LedgerOwned: a scheduler lives; names it.
-            LedgerBroken, LedgerTooNew, LedgerUnavailable: it is none, or cannot be used.
+            LedgerOwned: a scheduler is running on it; the error names it.
+            LedgerBroken, LedgerTooNew, LedgerUnavailable: it is not a ledger, or cannot be used.
         """
 
     def own(self, word: str, heights: HighWaterMarks = LOWEST) -> None:
-        """Be the owner, by this word; its high-water marks of ids and time are raised to these."""
+        """Become the owner under the given session token, and raise the id and clock high-water marks."""
 
     def renew(self) -> None:
-        """Make sure that this process still owns the ledger, and for a while more; from any thread.
+        """Check that this process still owns the ledger, and extend its lease. Safe to call from any thread.
 
         Raises:
-            Fenced: it does not.
+            Fenced: another owner has taken over.
         """
 
     def heights(self) -> HighWaterMarks:
-        """What the owner's row says, and what waits beside."""
+        """Return the high-water marks and the number of submissions in the intake."""
 
     def counts(self) -> dict[str, int]:
-        """How many rows each table has."""
+        """Return the number of rows in each table."""
 
     def page(self, table: Table, after: Row) -> list[Row]:
-        """The rows after the one with this key, as many as fit into a page; none: there are no more.
+        """Return the next page of rows after the key `after`, or an empty list at the end of the table.
 
-        Each side has an order of its own, which does not change.
+        The order is stable, but may differ between the two databases.
         """
 
     def mark(self) -> CopyProgress | None:
-        """The mark of an unfinished copy."""
+        """Return the progress marker if this ledger is an unfinished copy, else None."""
 
     def begin(self, mark: CopyProgress) -> None:
-        """Mark the ledger: from now on no scheduler starts on it."""
+        """Mark the ledger as an unfinished copy, which prevents schedulers from starting on it."""
 
     def add(self, table: Table, rows: Sequence[Row], mark: CopyProgress) -> None:
-        """Write rows and the mark, durably or not at all."""
+        """Write rows and the updated progress marker in one durable transaction."""
 
     def check(self) -> list[str]:
-        """As the ledger's own `check`."""
+        """Run the ledger's consistency checks and return the problems found."""
 
     def finish(self, heights: HighWaterMarks) -> None:
-        """Remove the mark, and go on counting owners from there."""
+        """Remove the progress marker, and continue from the source's epoch."""
 
     def close(self) -> None:
-        """Leave the ledger; safe to call twice."""
+        """Release the ledger. Safe to call twice."""
 
 
 def size_of(row: Row) -> int:
-    """About how much memory a row needs besides its numbers."""
+    """Estimate a row's size in memory from its strings and bytes, ignoring numbers."""
     return sum(len(value) for value in row if isinstance(value, str | bytes))
 
 
 def unfinished(ledger: str, source: str) -> LedgerUnavailable:
-    """Why no scheduler starts on half a copy."""
+    """Return the error that refuses to open an unfinished copy."""
     return LedgerUnavailable(
         ledger, f"it is an unfinished copy of {source}; finish it first: wsaios ledger copy {source} {ledger}"
     )

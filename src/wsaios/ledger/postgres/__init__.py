@@ -1,1 +1,1 @@
-"""The Ledger port on PostgreSQL; its driver comes with an extra, so only the modules that need it import it."""
+"""The PostgreSQL implementation of the `Ledger` port. Its driver is optional, so this file imports nothing."""

@@ -1,4 +1,4 @@
-"""What people and gateways ask of a ledger on PostgreSQL, by names of `Reads`; each sees one moment of it."""
+"""Async implementations of the `Reads` methods on PostgreSQL, as functions that take a session."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, TypeVar
@@ -19,43 +19,46 @@ _NOWHERE: Final = Shard(0, "", "", "", 0, "")
 
 
 async def task_view(session: Session, task_id: int) -> TaskView | None:
-    """As `Reads.task_view`."""
+    """Return everything stored about one task, which may still be in the intake, or None if it does not exist."""
     return await _moment(session, _view, task_id)
 
 
 async def task_list(session: Session, states: Sequence[int], after: int, limit: int) -> list[TaskView]:
-    """As `Reads.task_list`."""
+    """Return tasks with id > `after` in one of `states` (empty means any), by id. Tasks in the intake are pending."""
     return await _moment(session, _list, states, after, limit)
 
 
 async def ahead(session: Session, shards: Sequence[int], key: int, task_id: int, limit: int) -> int:
-    """As `Reads.ahead`."""
+    """Count the ready tasks of `shards` that sort before (`key`, `task_id`), up to `limit`."""
     return int(await session.value("ahead", shards=list(shards), key=key, id=task_id, limit=limit))
 
 
 async def batch(session: Session, batch_id: int) -> Batch | None:
-    """As `Reads.batch`."""
+    """Return the batch with this id, which may still be in the intake, or None."""
     return await _moment(session, _batch, batch_id)
 
 
 async def batch_by_key(session: Session, key: str) -> Batch | None:
-    """As `Reads.batch_by_key`."""
+    """Return the newest batch that has this key and is not aborted, or None."""
     return next(iter(records.batches_of(await session.rows("batch_by_key", key=key.encode()))), None)
 
 
 async def batch_list(session: Session, limit: int) -> list[Batch]:
-    """As `Reads.batch_list`."""
+    """Return up to `limit` batches, newest first, including those in the intake."""
     return await _moment(session, _batches, limit)
 
 
 async def outcomes(session: Session, first: int, last: int, limit: int) -> list[tuple[Outcome, bytes]]:
-    """As `Reads.outcomes`."""
+    """Return the outcomes with `first` ≤ id ≤ `last`, by id, each with its result bytes (empty if it has none)."""
     rows = await session.rows("outcomes_between", first=first, last=last, limit=limit)
     return [(outcome, row[11] or b"") for outcome, row in zip(records.outcomes_of(rows), rows, strict=True)]
 
 
 async def ends(session: Session, ids: Sequence[int]) -> Ends:
-    """As `Reads.ends`; what ends between the two questions is in neither answer."""
+    """Return (outcome, result, handler) for the finished tasks among `ids`, and the ids that belong to no task.
+
+    This takes two statements, and a task that finishes between them is in neither list.
+    """
     rows = await session.rows("ends_of", ids=list(ids))
     found = records.outcomes_of(rows)
     ended = {outcome.id for outcome in found}
@@ -67,27 +70,27 @@ async def ends(session: Session, ids: Sequence[int]) -> Ends:
 
 
 async def ended_ids(session: Session, first: int, last: int, limit: int) -> list[tuple[int, int]]:
-    """As `Reads.ended_ids`."""
+    """Return (id, state) for the outcomes with `first` ≤ id ≤ `last`, by id."""
     return [(number, state) for number, state in await session.rows("ended_ids", first=first, last=last, limit=limit)]
 
 
 async def unknown(session: Session, ids: Sequence[int]) -> list[int]:
-    """Those of the ids that no task has, in their order."""
+    """Return those of `ids` that belong to no task, in the order given."""
     return [number for (number,) in await session.rows("unknown_ids", ids=list(ids))]
 
 
 async def asked(session: Session, question: Query) -> Answer:
-    """As `Reads.asked`."""
+    """Answer a ledger query as of the last commit."""
     return await _moment(session, _asked, question)
 
 
 async def totals(session: Session) -> Totals:
-    """As `Reads.totals`."""
+    """Return the task and run counts by state, the size on disk, and the paused scopes."""
     return await _moment(session, _totals)
 
 
 class AsyncReads:
-    """The same through a link: methods by the names of `Reads`, to be awaited."""
+    """An awaitable version of `Reads`: each method runs this module's function of that name on a shared connection."""
 
     def __init__(self, link: SharedConnection) -> None:
         self._link = link
@@ -98,7 +101,7 @@ class AsyncReads:
 
 
 async def _moment(session: Session, asking: Callable[..., Awaitable[T]], *given: Any) -> T:
-    """The answer of several statements that all see the same commit."""
+    """Run a function in a read-only transaction, so that all its statements see the same snapshot."""
     try:
         await session.change("reads_begin", {})
         return await asking(session, *given)
@@ -177,7 +180,7 @@ async def _live(
 
 
 async def _placed(session: Session, views: list[TaskView]) -> list[TaskView]:
-    """The views with their shards."""
+    """Fill in the shard of each view, and return the views."""
     rows = await session.rows("shards_by_id", ids=sorted({view.row.shard for view in views}))
     shards = {shard.id: shard for shard in records.shards_of(rows)}
     for view in views:

@@ -1,4 +1,4 @@
-"""Writes commits: one statement a family, in one transaction under the owner's row."""
+"""Write commits to PostgreSQL: one statement per family, in one transaction that locks the owner row."""
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -13,19 +13,19 @@ from wsaios.ports.failpoints import Failpoint
 
 
 async def hold(session: Session, ledger: str, owner: Mapping[str, int], lease_us: int) -> None:
-    """Make sure that the epoch of a commit is not over, prolong the lease, and raise the high-water marks.
+    """Check that the commit's epoch is current, renew the lease, and raise the high-water marks.
 
     Raises:
-        Fenced: it is.
+        Fenced: the epoch is stale.
     """
     if await session.change("owner_advance", {**owner, "lease_us": lease_us}) != 1:
         raise Fenced(ledger, owner["epoch"])
 
 
 async def undo(session: Session) -> None:
-    """End a transaction and forget what was written in it; a connection that is gone has forgotten by itself.
+    """Roll back the open transaction, if any. The server has already done so for a closed connection.
 
-    Whoever gave up a statement does not know whether one is open.
+    Safe to call outside a transaction, because a caller that cancelled a statement cannot know whether one is open.
     """
     if session.closed():
         return
@@ -33,16 +33,16 @@ async def undo(session: Session) -> None:
         with suppress(*DRIVER_ERRORS):
             await session.change("commit_undo", {})
     except BaseException:
-        # Given up as well: nobody may go on in what is open still.
+        # The rollback was interrupted too. Drop the connection, so that no later statement joins the open transaction.
         session.abandon()
         raise
 
 
 class CommitWriter:
-    """Writes commits through one session; the caller takes care of errors of the database."""
+    """Writes commits through one session. The caller translates database errors."""
 
     def __init__(self, ledger: str, session: Session, failpoint: Failpoint, lease_us: int) -> None:
-        """`ledger` is what messages call it; each commit prolongs the lease to `lease_us` from now."""
+        """Set up the writer. `ledger` is the name in messages; each commit extends the lease to `lease_us` from then."""
         self._ledger = ledger
         self._session = session
         self._failpoint = failpoint
@@ -50,10 +50,11 @@ class CommitWriter:
         self.checkpoints = True
 
     async def write(self, batch: PreparedCommit) -> int:
-        """Write everything in one transaction, or nothing; returns the rows that were purged.
+        """Write a commit in one transaction and return the number of purged rows.
 
         Raises:
-            Fenced, LedgerBroken: as `Ledger.commit`; nothing was written.
+            Fenced: the epoch is stale; nothing was written.
+            LedgerBroken: a stored fence or row did not match; nothing was written.
         """
         purged = 0
         await self._session.change("commit_begin", {})

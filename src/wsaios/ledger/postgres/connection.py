@@ -1,4 +1,4 @@
-"""A connection beside the ledger that is made anew when it breaks; for event loops, where `Bridge` is for threads."""
+"""A self-reconnecting connection, separate from the owner's, for code on an event loop. Threads use `Bridge`."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
@@ -25,13 +25,15 @@ def _sql() -> Mapping[str, Statement]:
 
 
 class SharedConnection:
-    """One session at a time; statements take turns."""
+    """A connection that several coroutines share. It runs one operation at a time, and reconnects after a failure."""
 
     def __init__(self, url: str, *, heard: Callable[[], None] | None = None, channel: Channel = "out") -> None:
-        """`heard` is called on the loop when something was told on the channel, or may have been missed.
+        """Set up the connection without connecting.
+
+        `heard` is called on the event loop when a notification arrives on `channel`, or may have been missed.
 
         Raises:
-            InvalidInput: `url` names no place for a ledger.
+            InvalidInput: `url` is not a valid PostgreSQL ledger URL.
         """
         self._address = address_of(url)
         self.name = self._address.name
@@ -42,37 +44,38 @@ class SharedConnection:
         self._since: datetime | None = None
         self._quiet = True
         self.doubtful = False
-        """Whether a session was lost since `settle`: the server was there, and may come back."""
+        """Whether a session was lost since the last `settle`, which means that the server was up and may come back."""
         self._lost: list[tuple[int, datetime | None]] = []
         self._closed = False
 
     async def rows(self, name: str, **given: Any) -> list[Any]:
-        """The rows of a statement.
+        """Run a named statement and return its rows.
 
         Raises:
-            LedgerUnavailable: the server or the ledger is not there, or nobody knows whether a statement was done.
-            LedgerBroken, LedgerTooNew: as they say.
+            LedgerUnavailable: the server or the ledger is unavailable, or it is unknown whether the statement ran.
+            LedgerBroken: the ledger is damaged.
+            LedgerTooNew: a newer version wrote the ledger.
         """
         return await self._run(lambda session: session.rows(name, **given))
 
     async def change(self, name: str, **given: Any) -> int:
-        """Run a statement that writes; how many rows it touched. Raises as `rows`."""
+        """Run a named write statement and return the number of rows it changed. Raises the same errors as `rows`."""
         return await self._run(lambda session: session.change(name, given))
 
     async def ask(self, work: Callable[[Session], Awaitable[T]]) -> T:
-        """Several statements in a row. Raises as `rows`."""
+        """Run `work` with exclusive use of the session, and return its result. Raises the same errors as `rows`."""
         return await self._run(work)
 
     async def ring(self, channel: Channel) -> None:
-        """Wake who listens there; the owner, whom many may wake, only if nobody has just done so."""
+        """Wake the listeners on a channel. Notifications to the owner, which has many clients, are rate-limited."""
         name = "notify_owner" if channel == "in" else "notify"
         await self.rows(name, channel=channel_of(self._address.schema, channel))
 
     async def settle(self) -> None:
-        """Return when nothing that was sent over a lost session can still be done by the server.
+        """Terminate the lost sessions on the server, and wait until no statement sent over them can still take effect.
 
         Raises:
-            LedgerUnavailable: the server does not end such a session.
+            LedgerUnavailable: a lost session does not terminate in time.
         """
         until_s = asyncio.get_running_loop().time() + _GONE_S
         while self._lost:
@@ -80,23 +83,23 @@ class SharedConnection:
             await self.rows("backend_end", pid=pid, since=since)
             while (await self.rows("backend_lives", pid=pid, since=since))[0][0]:
                 if asyncio.get_running_loop().time() > until_s:
-                    reason = f"a lost session (process {pid} of the server) does not end; see what it waits for"
+                    reason = f"a lost session (server process {pid}) does not terminate; check what it is waiting for"
                     raise LedgerUnavailable(self.name, reason)
                 await asyncio.sleep(_LOOK_S)
-            # Somebody else may have waited for the same.
+            # Another coroutine may have waited for the same session.
             if (pid, since) in self._lost:
                 self._lost.remove((pid, since))
-        # Also when there was nothing to end: the server may not be there yet.
+        # Check that the server is reachable, even if there was no session to terminate.
         await self.rows("backend_since")
         self.doubtful = False
 
     @property
     def unsettled(self) -> bool:
-        """Whether the server may still do something that was sent over a lost session."""
+        """Whether the server may still execute a statement that was sent over a lost session."""
         return bool(self._lost)
 
     async def close(self) -> None:
-        """Say good-bye; safe to call twice."""
+        """Close the connection. Safe to call twice."""
         self._closed = True
         async with self._turn:
             session, self._session = self._session, None
@@ -111,7 +114,7 @@ class SharedConnection:
                 try:
                     found = await work(session)
                 except (*LOST, TimeoutError):
-                    # The server may be doing it still: whoever must know asks `settle`.
+                    # The server may still be running the statement. A caller that needs certainty calls `settle`.
                     session.abandon()
                     self._lose(session)
                     raise
@@ -120,7 +123,7 @@ class SharedConnection:
 
     async def _connected(self) -> Session:
         if self._closed:
-            raise LedgerUnavailable(self.name, "it was closed")
+            raise LedgerUnavailable(self.name, "the connection was closed")
         session = self._session
         if session is not None and not session.closed():
             return session
@@ -144,6 +147,6 @@ class SharedConnection:
     def _lose(self, session: Session) -> None:
         if self._session is session:
             self._session, self.doubtful = None, True
-            # Where everything was answered the server does nothing more for it.
+            # If every statement got its response, the session can have no further effect.
             if not self._quiet:
                 self._lost.append((session.pid, self._since))

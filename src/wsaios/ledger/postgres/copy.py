@@ -1,4 +1,4 @@
-"""A ledger on PostgreSQL, as one that is copied or that a copy is written to."""
+"""A PostgreSQL ledger as the source or target of a ledger copy."""
 
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
@@ -29,13 +29,13 @@ _PLACES: Final = ("first", "second", "third")
 
 
 class PostgresCopyEndpoint:
-    """As `Side`."""
+    """Implements `CopyEndpoint` for a PostgreSQL ledger."""
 
     def __init__(self, url: str, who: str, failpoint: Failpoint = nothing) -> None:
-        """`who` is what others are told about this process.
+        """Set up the endpoint; `who` identifies this process to others that find the ledger locked.
 
         Raises:
-            InvalidInput: `url` names no place for a ledger.
+            InvalidInput: `url` is not a valid PostgreSQL ledger URL.
         """
         self._url = url
         self._address = address_of(url)
@@ -50,23 +50,23 @@ class PostgresCopyEndpoint:
         self._days: set[int] = set()
 
     def enter(self, *, make: bool) -> str:
-        """As `Side.enter`."""
+        """Take the lock and return the last owner's session token. With `make`, create the ledger if it is missing."""
         return self._run(self._enter(make))
 
     def own(self, word: str, heights: HighWaterMarks = LOWEST) -> None:
-        """As `Side.own`."""
+        """Become the owner under the given session token, and raise the id and clock high-water marks."""
         self._run(self._own(word, heights))
 
     def renew(self) -> None:
-        """As `Side.renew`."""
+        """Check that this process still owns the ledger, and extend its lease. Safe to call from any thread."""
         self._run(self._hold(LOWEST))
 
     def heights(self) -> HighWaterMarks:
-        """As `Side.heights`."""
+        """Return the high-water marks and the number of submissions in the intake."""
         return HighWaterMarks(*self._run(self._owner())[1:])
 
     def counts(self) -> dict[str, int]:
-        """As `Side.counts`; through a connection of its own, so that the lease can be prolonged meanwhile."""
+        """Return the number of rows in each table. Uses a second connection, so that the lease can still be renewed."""
         bridge = Bridge()
         try:
             with translated(self.name):
@@ -75,31 +75,31 @@ class PostgresCopyEndpoint:
             bridge.close()
 
     def page(self, table: Table, after: Row) -> list[Row]:
-        """As `Side.page`."""
+        """Return the next page of rows after the key `after`, or an empty list at the end of the table."""
         return self._run(self._page(table, after))
 
     def mark(self) -> CopyProgress | None:
-        """As `Side.mark`."""
+        """Return the progress marker if this ledger is an unfinished copy, else None."""
         return self._run(self._mark())
 
     def begin(self, mark: CopyProgress) -> None:
-        """As `Side.begin`."""
+        """Mark the ledger as an unfinished copy, which prevents schedulers from starting on it."""
         self._run(self._begin(mark))
 
     def add(self, table: Table, rows: Sequence[Row], mark: CopyProgress) -> None:
-        """As `Side.add`."""
+        """Write rows and the updated progress marker in one transaction."""
         self._run(self._add(table, rows, mark))
 
     def check(self) -> list[str]:
-        """As `Side.check`."""
+        """Run the ledger's consistency checks and return the problems found."""
         return PostgresLedger(self._url).check(half=True)
 
     def finish(self, heights: HighWaterMarks) -> None:
-        """As `Side.finish`."""
+        """Remove the progress marker, and continue from the source's epoch."""
         self._run(self._finish(heights))
 
     def close(self) -> None:
-        """As `Side.close`."""
+        """Give up ownership and close the connection. Safe to call twice."""
         session, self._opened = self._opened, None
         if session is not None:
             self._bridge.run(self._leave(session))
@@ -115,7 +115,7 @@ class PostgresCopyEndpoint:
             raise LedgerUnavailable(self.name, "it is not open; call enter() first")
         return self._opened
 
-    async def _enter(self, make: bool) -> str:  # noqa: FBT001  # behind a keyword
+    async def _enter(self, make: bool) -> str:  # noqa: FBT001  # keyword-only in `enter`
         session = await Session.open(self._address, self._sql, "owner")
         try:
             await LockAcquirer(self.name, self._address.schema, session).enter(_WAIT_S)
@@ -199,7 +199,7 @@ class PostgresCopyEndpoint:
         self._epoch = max(self._epoch, heights.epoch)
 
     async def _write(self, work: Callable[[], Awaitable[None]]) -> None:
-        """Do it in one transaction, or not at all."""
+        """Run `work` in one transaction, and roll back if it raises."""
         await self._session.change("commit_begin", {})
         try:
             await work()
@@ -209,7 +209,7 @@ class PostgresCopyEndpoint:
             raise
 
     async def _leave(self, session: Session) -> None:
-        # What cannot be done now, the next owner does.
+        # Best effort: the next owner completes whatever fails here.
         with suppress(*DRIVER_ERRORS, Fenced):
             if self._epoch:
                 await session.change("owner_leave", {"epoch": self._epoch})

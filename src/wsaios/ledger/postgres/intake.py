@@ -1,4 +1,4 @@
-"""What is in the intake, as it is shown to people: tasks and batches that no scheduler has taken in yet."""
+"""Decode and present the intake: tasks and batches that clients have enqueued and no scheduler has admitted yet."""
 
 from contextlib import suppress
 from typing import Any, Final
@@ -20,12 +20,12 @@ _ROWS: Final = msgspec.msgpack.Decoder(IntakeRows)
 
 
 def leavings_of(rows: list[Any]) -> list[IntakeRecord]:
-    """Rows of the intake."""
+    """Convert rows of the `intake` table to records."""
     return [IntakeRecord(*row) for row in rows]
 
 
 def calls_of(leaving: IntakeRecord) -> list[tuple[int, IntakeTask]]:
-    """The tasks of a row that is not the head of a batch, each with its id."""
+    """Decode the tasks in a record, each with its id. The record must not be a batch header."""
     ids = IdRange(leaving.first, leaving.length).span(0, leaving.length)
     if leaving.kind == IntakeKind.TASKS:
         return list(zip(ids, _CALLS.decode(leaving.body), strict=True))
@@ -36,7 +36,10 @@ def calls_of(leaving: IntakeRecord) -> list[tuple[int, IntakeTask]]:
 
 
 def tasks_like(leaving: IntakeRecord) -> list[NewTask]:
-    """The tasks of a row, or what the rows of its batch are like; none where it cannot be read."""
+    """Return the tasks in a record, or the template task of a batch header.
+
+    The list is empty for a record of batch rows, and for one that cannot be decoded.
+    """
     with suppress(msgspec.MsgspecError):
         if leaving.kind == IntakeKind.TASKS:
             return [left.task for _, left in calls_of(leaving)]
@@ -46,7 +49,7 @@ def tasks_like(leaving: IntakeRecord) -> list[NewTask]:
 
 
 def batch_of(leaving: IntakeRecord) -> Batch:
-    """The batch of a head."""
+    """Decode a batch header into a `Batch`."""
     head = _HEAD.decode(leaving.body)
     put_stages(head.meta, head.like.task.then)
     return Batch(
@@ -66,10 +69,10 @@ def batch_of(leaving: IntakeRecord) -> Batch:
 
 
 async def view_of(session: Session, number: int) -> TaskView | None:
-    """A task that is in the intake, or None.
+    """Return the view of a task that is in the intake, or None if it is not there.
 
     Raises:
-        LedgerUnavailable: this version cannot read it.
+        LedgerUnavailable: this version cannot decode the task.
     """
     for leaving in leavings_of(await session.rows("intake_of", id=number)):
         if leaving.kind == IntakeKind.BATCH:
@@ -77,18 +80,18 @@ async def view_of(session: Session, number: int) -> TaskView | None:
         try:
             return next((_view(leaving, *call) for call in calls_of(leaving) if call[0] == number), None)
         except msgspec.MsgspecError as error:
-            reason = f"{encode(number)} was left by another version of wsaios, and waits for a scheduler of that"
+            reason = f"{encode(number)} was enqueued by another version of wsaios and needs a scheduler of that version"
             raise LedgerUnavailable(session.ledger, reason) from error
     return None
 
 
 async def views_after(session: Session, after: int, limit: int) -> list[TaskView]:
-    """Tasks in the intake with ids above `after`, by id."""
+    """Return up to `limit` tasks in the intake with id > `after`, by id."""
     views: list[TaskView] = []
     while len(views) < limit:
         rows = leavings_of(await session.rows("intake_after", after=after, limit=limit))
         for leaving in rows:
-            # What a newer version left is for a scheduler of that version.
+            # Skip records from a newer version; only a scheduler of that version can decode them.
             with suppress(msgspec.MsgspecError):
                 views += [_view(leaving, *call) for call in calls_of(leaving) if call[0] > after]
         if len(rows) < limit:
@@ -98,7 +101,7 @@ async def views_after(session: Session, after: int, limit: int) -> list[TaskView
 
 
 async def batch_in(session: Session, number: int) -> Batch | None:
-    """A batch whose head is in the intake and can be read, or None."""
+    """Return the batch with this id if its header is in the intake and can be decoded, else None."""
     for leaving in leavings_of(await session.rows("intake_of", id=number)):
         if leaving.kind == IntakeKind.BATCH and leaving.first == number:
             with suppress(msgspec.MsgspecError):
@@ -107,7 +110,7 @@ async def batch_in(session: Session, number: int) -> Batch | None:
 
 
 async def batches_in(session: Session, limit: int) -> list[Batch]:
-    """Batches whose heads are in the intake, the latest first."""
+    """Return the batches whose headers are in the intake, newest first."""
     batches: list[Batch] = []
     for leaving in leavings_of(await session.rows("intake_heads", limit=limit)):
         with suppress(msgspec.MsgspecError):

@@ -1,7 +1,8 @@
-"""Keeps the lease of an owner whose session is taken up by a long commit over a slow way.
+"""Keep an owner's lease alive while its session is busy sending a long commit over a slow network.
 
-The owner's row is locked by that very commit, and to the server a session that is still being sent a statement looks
-like one that stands still. So a second session says in its name, which everybody sees, until when the lease is.
+The commit itself locks the owner row, so the lease cannot be renewed there. To the server, a session that is still
+receiving a statement also looks the same as a hung one. A second session therefore advertises the lease's new expiry in
+its application_name, which every user can see.
 """
 
 import asyncio
@@ -15,22 +16,25 @@ from wsaios.ledger.postgres.driver.watchdog import dismiss
 
 T = TypeVar("T")
 _LOOKS: Final = 10
-"""So often in a lease."""
+"""How many times per lease period the connection is checked for traffic."""
 
 
 class LeaseKeeper:
-    """Speaks for a session only while its bytes come or go: not for a process or a network that stands still."""
+    """Extends a session's lease only while it transfers data, so that a hung process or network still loses it."""
 
     def __init__(self, connect: Callable[[], Awaitable[Session]], lease_s: float) -> None:
         self._connect = connect
         self._lease_s = lease_s
 
     async def beside(self, session: Session, work: Awaitable[T], renew: Callable[[Session], Awaitable[None]]) -> T:
-        """What the work brings; where it took long, `renew` writes the lease before nobody speaks for it any more."""
+        """Await `work` and return its result, extending the lease of `session` meanwhile.
+
+        If the work took long, `renew` stores the lease in the owner row before the second session stops advertising it.
+        """
         loop, speaking = asyncio.get_running_loop(), []
 
         def begin() -> None:
-            speaking.append(loop.create_task(self._speak(session), name="wsaios-witness"))
+            speaking.append(loop.create_task(self._speak(session), name="wsaios-lease-keeper"))
 
         timer = loop.call_later(self._lease_s / _LOOKS, begin)
         try:

@@ -1,4 +1,4 @@
-"""The ledger on PostgreSQL: one owner, one transaction a commit, readers beside it."""
+"""The PostgreSQL ledger: a single owner, one transaction per commit, and concurrent readers."""
 
 import threading
 import time
@@ -34,13 +34,15 @@ from wsaios.ports.ledger import Commit, Committed, Reads, RecoveryState
 T = TypeVar("T")
 
 _FETCHED: Final = 256
-"""Arguments of so many tasks are read at once; all may be gigabytes, and the lease is renewed in between."""
+"""How many tasks' arguments are read at once. They may total gigabytes, so the lease is renewed between reads."""
 _SAFE: Final = 0.8
+"""The fraction of the lease period for which the owner trusts its lease."""
 _SOON: Final = 0.3
+"""The fraction of the lease period after which the owner renews its lease."""
 
 
 class _Owned:
-    """What belongs to the session of an owner and ends with it."""
+    """The owner's session and the objects that share its lifetime."""
 
     def __init__(self, ledger: str, session: Session, failpoint: Failpoint, lease_us: int) -> None:
         self.session = session
@@ -53,16 +55,19 @@ class _Owned:
 class PostgresLedger:
     """A ledger in one schema of a PostgreSQL database.
 
-    Safe to use from several threads; `commit` and `prune` take turns.
+    Thread-safe; `commit` and `prune` are serialized.
     """
 
     def __init__(
         self, url: str, *, failpoint: Failpoint = nothing, lock_wait_s: float = 5.0, lease_s: float = LEASE_S
     ) -> None:
-        """`lock_wait_s` is how long `open` waits for a client's commit, `lease_s` how long an owner may be silent.
+        """Set up the ledger without connecting.
+
+        `lock_wait_s` is how long `open` waits for a client's commit. `lease_s` is how long the owner may be silent
+        before another may take over.
 
         Raises:
-            InvalidInput: `url` names no place for a ledger.
+            InvalidInput: `url` is not a valid PostgreSQL ledger URL.
         """
         self.url = url
         self._address = address_of(url)
@@ -84,26 +89,29 @@ class PostgresLedger:
         self._reader: PostgresReads | None = None
 
     def open(self, now_us: int, who: str) -> RecoveryState:
-        """As `Ledger.open`; `who` is what a second owner is told about this one."""
+        """Become the owner: lock, migrate, raise the epoch and return the state to recover.
+
+        `who` identifies this owner to others that find the ledger locked.
+        """
         return self._open(myself("owner", who, now_us))
 
     def open_as_client(self, now_us: int, who: str) -> RecoveryState:
-        """Hold the ledger for one commit while no owner lives; ids are made in slot 0. Otherwise as `open`."""
+        """Open the ledger like `open`, but only for one commit while no scheduler is running. New ids use slot 0."""
         return self._open(myself("client", who, now_us))
 
     def prepare(self, batch: Commit) -> Callable[[], Committed]:
-        """As `Ledger.prepare`."""
+        """Serialize a commit without I/O, and return a function that writes it and answers its queries."""
         return partial(self._commit, prepare(self.name, batch, MAKERS))
 
     def commit(self, batch: Commit) -> Committed:
-        """As `Ledger.commit`."""
+        """Write a commit atomically and durably, then answer its queries."""
         return self._commit(prepare(self.name, batch, MAKERS))
 
     def reopen(self, now_us: int) -> RecoveryState:
-        """As `Ledger.reopen`.
+        """Reload the state after a failed commit, under a new epoch, reconnecting if necessary.
 
         Raises:
-            Fenced: another owner took the ledger.
+            Fenced: another owner has taken over the ledger.
         """
         with self._gate:
             if self._holder is None:
@@ -113,27 +121,27 @@ class PostgresLedger:
                 return self._bridge.run(self._begin_again(holder))
 
     def holds(self) -> bool:
-        """As `Ledger.holds`."""
+        """Return whether the lease is still safely valid. Does no I/O."""
         return time.monotonic() - self._renewed_s < self.lease_s * _SAFE
 
     def renew(self) -> None:
-        """As `Ledger.renew`."""
+        """Check that this process still owns the ledger and extend its lease, unless that was done recently."""
         with self._gate:
             owned = self._sound()
             if time.monotonic() - self._renewed_s >= self.lease_s * _SOON:
                 self._run(owned, self._renew(owned.session))
 
     def prune(self, before_us: int, rows: int, held: Collection[int] | None = None) -> int:
-        """As `Ledger.prune`."""
+        """Run one pruning step and return the number of rows deleted. `Ledger.prune` describes the arguments."""
         with self._gate:
             owned = self._sound()
             return self._run(owned, owned.pruner.prune(self._epoch, before_us, rows, held))
 
     def reads(self) -> Reads:
-        """As `Ledger.reads`; also without `open`. All that it gives out share one connection.
+        """Return a read-only view of the ledger, which does not have to be opened first. All callers share one view.
 
         Raises:
-            LedgerUnavailable: there is no ledger yet, it has an older schema, or it is half a copy.
+            LedgerUnavailable: the ledger does not exist, has an older schema, or is an unfinished copy.
         """
         with self._gate:
             if self._reader is None:
@@ -141,12 +149,12 @@ class PostgresLedger:
             return self._reader
 
     def check(self, *, half: bool = False) -> list[str]:
-        """What is wrong inside the ledger, in words with counts; empty when nothing is. Reads everything.
+        """Scan the whole ledger and return a message, with a count, for each kind of inconsistency found.
 
-        With `half` also in a copy that is not finished.
+        With `half`, an unfinished copy is checked instead of rejected.
 
         Raises:
-            LedgerBroken, LedgerTooNew, LedgerUnavailable: it cannot be read at all.
+            LedgerBroken, LedgerTooNew, LedgerUnavailable: the ledger cannot be read at all.
         """
         bridge = Bridge()
         try:
@@ -156,7 +164,7 @@ class PostgresLedger:
             bridge.close()
 
     def holder(self) -> Holder | None:
-        """Who owns the ledger now, seen from outside and without waiting; None when nobody lives."""
+        """Return the current owner, or None if there is none. Neither takes the lock nor waits for it."""
         bridge = Bridge()
         try:
             with translated(self.name):
@@ -165,7 +173,7 @@ class PostgresLedger:
             bridge.close()
 
     def close(self) -> None:
-        """As `Ledger.close`; also closes what `reads` gave out."""
+        """Close the ledger and the reader returned by `reads`, and release the lock. Safe to call twice."""
         with self._gate:
             reader, self._reader = self._reader, None
             if reader is not None:
@@ -183,7 +191,7 @@ class PostgresLedger:
             return self._run(owned, self._witness.beside(owned.session, self._write(owned, batch), self._renew))
 
     def _run(self, owned: _Owned, work: Coroutine[Any, Any, T]) -> T:
-        """What the work on an owner's session brings; when nobody knows how it ended, the session is not used again."""
+        """Run `work` on the owner's session and return its result. If its outcome is unknown, stop using the session."""
         try:
             with translated(self.name):
                 return self._bridge.run(work)
@@ -216,7 +224,7 @@ class PostgresLedger:
     def _open(self, holder: Holder) -> RecoveryState:
         with self._gate:
             if self._holder is not None:
-                raise LedgerOwned(self.name, f"this very object, opened as {self._holder.who!r}")
+                raise LedgerOwned(self.name, f"this same object, already opened as {self._holder.who!r}")
             try:
                 with translated(self.name):
                     opening = self._bridge.run(self._begin(holder))
@@ -227,7 +235,7 @@ class PostgresLedger:
             return opening
 
     async def _begin(self, holder: Holder) -> RecoveryState:
-        """Connect, take the lock, bring the schema up to date, raise the epoch and read what an owner needs."""
+        """Connect, take the lock, migrate the schema, raise the epoch and load the recovery state."""
         session = await Session.open(self._address, self._sql, "owner")
         try:
             await LockAcquirer(self.name, self._address.schema, session).enter(self._lock_wait_s, self.lease_s)
@@ -261,7 +269,7 @@ class PostgresLedger:
     async def _take(self, session: Session, holder: Holder) -> RecoveryState:
         began_s = time.monotonic()
         wanted = 0 if holder.kind == "client" else None
-        # Noted before it is written: whether it was is unknown when the connection breaks here.
+        # Remember the token before writing it: if the connection breaks now, it is unknown whether the write succeeded.
         self._mine.append(token_hex(8))
         given = {"slot": wanted, "session": self._mine[-1], "now_us": holder.since_us, "lease_us": self._lease_us}
         await session.change("commit_begin", {})
@@ -319,7 +327,7 @@ class PostgresLedger:
             await session.close()
 
     async def _leave(self, owned: _Owned) -> None:
-        # What cannot be done now, the next owner does.
+        # Best effort: the next owner completes whatever fails here.
         with suppress(*DRIVER_ERRORS):
             if owned.sound:
                 self._failpoint("close.begin")
@@ -333,14 +341,14 @@ class PostgresLedger:
             raise LedgerUnavailable(self.name, "it is not open; call open() first")
         if not self._owned.sound:
             raise LedgerUnavailable(
-                self.name, "a commit before this one failed; nothing is written until the ledger is reopened"
+                self.name, "an earlier commit failed; nothing is written until the ledger is reopened"
             )
         return self._owned
 
 
 class TemporaryPostgresLedger(PostgresLedger):
-    """A ledger that a client holds for a moment while no owner lives."""
+    """A PostgreSQL ledger that a client owns briefly while no scheduler is running."""
 
     def open(self, now_us: int, who: str) -> RecoveryState:
-        """As `Ledger.open`, but a starting owner waits for this holder; ids are made in the ledger's own slot."""
+        """Open the ledger as a client: a starting scheduler waits for it instead of failing, and new ids use slot 0."""
         return self.open_as_client(now_us, who)

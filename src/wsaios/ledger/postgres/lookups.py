@@ -1,4 +1,4 @@
-"""Questions that the ledger answers, each with one statement or two."""
+"""Answer ledger queries on PostgreSQL, each with one or two statements."""
 
 from collections.abc import Sequence
 from functools import singledispatchmethod
@@ -37,22 +37,22 @@ from wsaios.ports.ledger import (
 
 
 class PostgresLookups:
-    """Reads through one session what questions ask for."""
+    """Answers ledger queries through one session."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
 
     @singledispatchmethod
     async def answer(self, question: Query) -> Answer:
-        """The answer as of now."""
-        raise TypeError(f"{type(question).__name__} is no question to a ledger")
+        """Answer a query from the current state of the ledger."""
+        raise TypeError(f"{type(question).__name__} is not a ledger query")
 
     async def payloads(self, name: str, ids: Sequence[int]) -> dict[int, Payload]:
-        """Bytes by task; `name` is the statement that finds them."""
+        """Return arguments, results or checkpoints by task id; `name` is the statement that selects them."""
         return records.payloads_of(await self._session.rows(name, ids=ids))
 
     async def shards(self, questions: Sequence[Query], answers: Sequence[Answer]) -> list[Shard]:
-        """Those of the tasks and outcomes in answers, but for `ReadyAfter`."""
+        """Return the shards of the tasks and outcomes in `answers`, skipping answers to `ReadyAfter`."""
         found: set[int] = set()
         for question, answer in zip(questions, answers, strict=True):
             if type(question) is not ReadyAfter:
@@ -116,7 +116,8 @@ class PostgresLookups:
 
     @answer.register
     async def _(self, question: StepsOf) -> Answer:
-        # In two parts, so that of the days of outcomes only those are looked at that can have them.
+        # Two statements instead of a join, so that the server scans only the outcome partitions that can hold these
+        # tasks.
         rows = await self._session.rows("steps_of", **asdict(question))
         tasks = [row[3] for row in rows if row[3]]
         return Answer(steps=records.steps_of(rows, await self._session.rows("ends_of_steps", ids=tasks)))

@@ -1,8 +1,8 @@
-"""Who owns a ledger: an advisory lock of a session, and beside it a lease by the clock of the database.
+"""Ownership of a PostgreSQL ledger: a session-level advisory lock, plus a lease measured by the database's clock.
 
-The lock is gone with its session, so nobody waits for an owner that died on a machine that says so. The lease ends an
-owner that is silent: one that stands still, or whose machine or network is gone while the server still holds its
-session. What makes either safe is neither, but the epoch that every commit checks.
+The lock ends with its session, so a new owner need not wait when the old one died and its connection was closed. The
+lease covers an owner that goes silent while the server keeps its session: one that hangs, or whose machine or network
+has failed. Neither mechanism provides safety; that comes from the epoch that every commit checks.
 """
 
 import asyncio
@@ -23,10 +23,14 @@ _GRACE_S: Final = 0.5
 
 
 class OwnerClaim(NamedTuple):
-    """What the owner's row says; `session` is a word that each opening makes up for itself.
+    """The ownership state recorded in the owner row.
 
-    `left_us` is None when that owner left, and below 0 when its lease is over. `gone`: its process is not there, and no
-    other session has the lock. `clean`: the last scheduler stopped in good order, or there never was one.
+    Attributes:
+        session: the random token that the owner chose when it opened the ledger.
+        holder: the owner's process.
+        left_us: the time left on the lease. Negative if it has expired; None if the owner has closed the ledger.
+        gone: whether the owner's process is dead and no other session holds the lock.
+        clean: whether the last scheduler shut down cleanly, or none has ever run.
     """
 
     session: str
@@ -37,37 +41,38 @@ class OwnerClaim(NamedTuple):
 
     @property
     def free(self) -> bool:
-        """Whether nobody owns the ledger any more, if nobody has the lock."""
+        """Whether the ledger has no owner, provided that no session holds the lock."""
         return self.left_us is None or self.left_us < 0 or self.gone
 
     @property
     def lapsed(self) -> bool:
-        """Whether it is free for nothing but its lease: its owner may live."""
+        """Whether the ledger is free only because the lease has expired, so that its owner may still be running."""
         return self.left_us is not None and self.left_us < 0 and not self.gone
 
 
 async def claim_of(session: Session) -> OwnerClaim:
-    """What the owner's row of a ledger says.
+    """Read the ownership state of a ledger.
 
     Raises:
-        LedgerBroken: it is not there.
+        LedgerBroken: the owner row is missing.
     """
     found = await session.rows("owner_now")
     if not found:
-        raise LedgerBroken(session.ledger, "the row that says who owns it is gone; put back a copy of the ledger")
+        raise LedgerBroken(session.ledger, "the owner row is missing; restore the ledger from a backup")
     ((_, named, kind, host, pid, boot_id, started, who, since_us, left_us, clean),) = found
     holder = Holder(kind, who, host, pid, boot_id, started, since_us)
     gone, late = holder.gone(), left_us is not None and left_us < 0
     locked = await session.value("lock_holder") if gone or late else None
     if late and not gone and locked is not None and await _as_login(session, "session_busy", locked):
-        # It waits for a lock, a slow disk or a slow way: it is not silent, and another one would wait there too.
+        # The owner is not hung: it is waiting for a lock, a slow disk or a slow network, and a successor would wait
+        # too.
         left_us = 0
-    # A container may have the name of this machine and processes of its own.
+    # A pid check is not enough: a container may share this host name and have its own pids.
     return OwnerClaim(named, holder, left_us, gone and locked is None, clean)
 
 
 async def _as_login(session: Session, name: str, pid: int) -> Any:
-    """What a statement about another session says to the login itself, whatever role that was given."""
+    """Run a statement about session `pid` as the login role, regardless of the role that is currently set."""
     await session.change("role_login", {})
     try:
         return await session.value(name, pid=pid)
@@ -77,22 +82,23 @@ async def _as_login(session: Session, name: str, pid: int) -> Any:
 
 
 class LockAcquirer:
-    """The way to the lock of a ledger, for one session."""
+    """Acquires a ledger's owner lock for one session."""
 
     def __init__(self, ledger: str, schema: str, session: Session) -> None:
-        """`ledger` is what messages call it."""
+        """Set up the acquirer; `ledger` is the ledger's name in messages."""
         self._ledger = ledger
         self._schema = schema
         self._session = session
 
     async def enter(self, wait_s: float, lease_s: float = LEASE_S) -> None:
-        """Take the lock; a client that holds it for its one commit is waited for, and so is the end of a lease.
+        """Take the lock, waiting for a client's single commit or for a disconnected owner's lease to expire.
 
-        No lease can be renewed while the server is away, so after that its owner has `lease_s` from now to come back.
+        Leases cannot be renewed while the server is down. After an outage, the previous owner therefore gets another
+        `lease_s` to reconnect.
 
         Raises:
-            LedgerOwned: an owner holds it, or a client for longer than `wait_s`.
-            LedgerUnavailable: the session of an owner whose lease is over cannot be ended.
+            LedgerOwned: an owner holds the ledger, or a client holds it for longer than `wait_s`.
+            LedgerUnavailable: the session of an owner whose lease has expired cannot be terminated.
         """
         began, until_s = time.monotonic(), 0.0
         while True:
@@ -105,7 +111,7 @@ class LockAcquirer:
                     return
                 await self.leave()
             elif locked:
-                # Its connection was cut, or its machine is gone: it may come back while its lease runs.
+                # The owner lost its connection or its machine, and may reconnect until its lease expires.
                 await self.leave()
                 until_s = until_s or waited_s + _left_s(claim) + _GRACE_S
                 if claim is not None and waited_s > until_s:
@@ -115,13 +121,13 @@ class LockAcquirer:
             await asyncio.sleep(_POLL_S)
 
     async def enter_again(self, mine: Collection[str], old_pid: int, wait_s: float, fenced: Fenced) -> None:
-        """Take the lock back after this owner lost its session, which the server may still think alive.
+        """Retake the lock after this owner lost its session, `old_pid`, which may still exist on the server.
 
-        `mine` are the words by which this owner may have named itself.
+        `mine` holds the session tokens that this owner may have written to the owner row.
 
         Raises:
-            Fenced: another owner took the ledger meanwhile; the one that is given.
-            LedgerUnavailable: somebody keeps the lock without becoming the owner.
+            Fenced: another owner has taken over; the error passed as `fenced` is raised.
+            LedgerUnavailable: another session holds the lock for `wait_s` without becoming the owner.
         """
         until_s = time.monotonic() + wait_s
         while True:
@@ -134,32 +140,32 @@ class LockAcquirer:
             if await self._holding() == old_pid:
                 await self._break(old_pid)
             if time.monotonic() > until_s:
-                raise LedgerUnavailable(self._ledger, "another session keeps the lock of its owner; end that session")
+                raise LedgerUnavailable(self._ledger, "another session holds the owner lock; terminate that session")
             await asyncio.sleep(_POLL_S)
 
     async def leave(self) -> None:
-        """Give the lock back."""
+        """Release the lock."""
         await self._session.value("lock_release", schema=self._schema)
 
     async def claim(self) -> OwnerClaim | None:
-        """What the owner's row says; None while there is no ledger."""
+        """Return the ownership state, or None if the ledger does not exist yet."""
         ours, _ = await tables_in(self._session, self._ledger, self._schema)
         if not ours:
             return None
         return await claim_of(self._session)
 
     async def _judge(self, claim: OwnerClaim | None, waited_s: float, wait_s: float) -> None:
-        """Go on waiting for a lock that another session has, or raise with the name of its holder."""
+        """Handle a lock that another session holds: keep waiting, terminate that session, or raise `LedgerOwned`."""
         if claim is None or claim.left_us is None:
-            # Whoever took the lock is about to write its name, unless it stands still.
+            # The process that took the lock is about to record itself as the owner, unless it is hung.
             if waited_s >= max(_WRITING_S, wait_s):
                 pid = await self._holding()
                 if pid is None or await _as_login(self._session, "session_busy", pid):
-                    raise LedgerOwned(self._ledger, "a process that does not say its name")
+                    raise LedgerOwned(self._ledger, "an unidentified process")
                 await self._break(pid)
         elif claim.left_us < 0:
             pid = await self._holding()
-            # A session that is at work may be that of a successor, who is about to write its name.
+            # A busy session may belong to a successor that is about to record itself as the owner.
             if pid is not None and (waited_s >= wait_s or not await _as_login(self._session, "session_busy", pid)):
                 await self._break(pid)
         elif (claim.holder.kind == "owner" and not claim.holder.gone()) or waited_s >= wait_s:
@@ -174,8 +180,8 @@ class LockAcquirer:
             await _as_login(self._session, "lock_break", pid)
         except asyncpg.InsufficientPrivilegeError as error:
             reason = (
-                f"the lease of its owner is over, but its session (process {pid} of the server) belongs to another "
-                "user; end it with pg_terminate_backend, connect as that user, or GRANT pg_signal_backend to this one"
+                f"the owner's lease has expired, but its session (server process {pid}) belongs to another user; "
+                "end it with pg_terminate_backend, connect as that user, or GRANT pg_signal_backend to this one"
             )
             raise LedgerUnavailable(self._ledger, reason) from error
 

@@ -1,4 +1,4 @@
-"""Partitions by day: made ahead of need, dropped when all of a day is over."""
+"""Daily table partitions: created in advance, and dropped once all tasks of their day have expired."""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -10,16 +10,16 @@ from wsaios.ledger.postgres.driver.session import Session
 
 DAY_US: Final = 86_400_000_000
 BY_DAY: Final = ("outcome", "payload", "history_part")
-"""The tables that have partitions by the day of a task's id, which comes first in them."""
+"""The tables that are partitioned by the day encoded in the task id, which is their first column."""
 PATIENCE_US: Final = DAY_US
-"""How long a day that is over waits for the last of its tasks before they go one by one."""
+"""How long an expired day waits for its last tasks to expire before its rows are pruned individually."""
 SHORT_US: Final = 3 * DAY_US
-"""A retention below this is kept row by row: a whole day would be too much more than what was asked for."""
+"""A shorter retention is enforced row by row, because waiting for a whole day would exceed it by too much."""
 MOST_DAYS: Final = 60
-"""Each partition costs every statement that looks for an id a little; beyond so many, new days stand in the rest.
+"""The most days that get their own partitions; later days go to the default partition.
 
-Source: docs/adr/0029; the statements of a small commit took as long with 30 days as with none, and twice as long with
-365.
+Each partition slows every lookup by id a little. Source: docs/adr/0029; the statements of a small commit took as long
+with 30 days as with none, and twice as long with 365.
 """
 _DAY_IDS: Final = (DAY_US // 1000) << 22
 _AGAIN_US: Final = DAY_US // 24
@@ -31,24 +31,24 @@ _EVERY_ID: Final = (1 << 63) - 1
 
 
 def day_of(at_us: int) -> int:
-    """The day of a time, counted from 2020-01-01 UTC."""
+    """Return the day that contains a time, counted from 2020-01-01 UTC."""
     return (at_us - EPOCH_MS * 1000) // DAY_US
 
 
 def start_us(day: int) -> int:
-    """When a day begins."""
+    """Return the time at which a day begins."""
     return EPOCH_MS * 1000 + day * DAY_US
 
 
 def first_id(day: int) -> int:
-    """No id of a day is smaller."""
+    """Return the lowest id that can belong to a day."""
     return day * _DAY_IDS
 
 
 async def make_ahead(session: Session, now_us: int) -> list[int]:
-    """Make today and tomorrow, if that can be done now; what has no partition of its own stands in the rest.
+    """Create the partitions for today and tomorrow, if possible now. Rows without one go to the default partition.
 
-    Returns the days that were there before, oldest first.
+    Return the days that already had partitions, oldest first.
     """
     known = [day for (day,) in await session.rows("days_known")]
     today = day_of(now_us)
@@ -60,7 +60,10 @@ async def make_ahead(session: Session, now_us: int) -> list[int]:
 
 
 async def make_for(session: Session, ids: Iterable[int], now_us: int, known: set[int]) -> None:
-    """Make the days of ids that are written at once, as far back as a retention commonly reaches; `known` are tried."""
+    """Create partitions for the days of `ids` before a bulk load, as far back as a typical retention reaches.
+
+    `known` holds the days that were already tried, and is updated.
+    """
     today = day_of(now_us)
     for day in sorted({number // _DAY_IDS for number in ids} - known):
         known.add(day)
@@ -69,9 +72,10 @@ async def make_for(session: Session, ids: Iterable[int], now_us: int, known: set
 
 
 class _Count:
-    """The tasks of a day by shard, as far as they are counted.
+    """A running count, by shard, of one day's finished tasks.
 
-    A replay meanwhile does no harm: its task lives, or ended after `before_us`, and then the day is not over.
+    A replay during the count is harmless: the replayed task is then live or finished after `before_us`, and in both
+    cases the day is not dropped.
     """
 
     def __init__(self, day: int, before_us: int) -> None:
@@ -82,7 +86,7 @@ class _Count:
 
 
 class Partitions:
-    """Drops days, oldest first, each in a transaction of its own."""
+    """Drops the partitions of expired days, oldest first, each day in its own transaction."""
 
     def __init__(self, ledger: str, session: Session, lease_us: int) -> None:
         self._ledger = ledger
@@ -91,13 +95,16 @@ class Partitions:
         self._again_us: dict[int, int] = {}
         self._count: _Count | None = None
         self.unfinished = False
-        """Whether the last sweep ended early: in the middle of counting a day, or at one that it could not drop."""
+        """Whether the last sweep stopped early, either while counting a day or at a day that it could not drop."""
 
     async def sweep(self, epoch: int, before_us: int, *, patient: bool) -> tuple[int, int]:
-        """Drop the days that were over before a time: how many tasks went, and below which id they may go one by one.
+        """Drop the days whose tasks all finished before `before_us`.
 
-        With `patient` no more is done than holds up nobody, and days that may still be dropped wait for that, unless so
-        little is kept that this would be long.
+        With `patient`, do only as much work as will not delay other commits. Also exempt days that may still be dropped
+        from row-by-row pruning, unless the retention is short.
+
+        Returns:
+            The number of tasks dropped, and the id below which tasks may be pruned row by row.
         """
         clock_us = await self._session.value("clock_of")
         removed, self.unfinished = 0, False
@@ -125,7 +132,7 @@ class Partitions:
             if await self._alone(epoch, "day_drop", day=day, before_us=count.before_us, shards=shards, counts=counts):
                 self._again_us.pop(day, None)
                 return count.shards.total()
-            # It has waited for a lock, and so would the next day.
+            # The drop timed out on a lock, and so would the drop of the next day.
             self.unfinished = patient
         self._count = None
         self._again_us[day] = before_us + _AGAIN_US
@@ -134,7 +141,7 @@ class Partitions:
         return 0
 
     async def _counted(self, epoch: int, count: _Count) -> bool:
-        """Count some more; whether there may be more."""
+        """Count the next chunk of the day's tasks, and return whether more may remain."""
         beyond = first_id(count.day + 1)
         rows = await self._session.rows("day_count", after=count.after, beyond=beyond, limit=_STEP)
         await hold(self._session, self._ledger, {"epoch": epoch, "id_high": 0, "now_us": 0}, self._lease_us)

@@ -1,4 +1,4 @@
-"""Pruning in small steps, and the search for contradictions."""
+"""Incremental pruning and consistency checks for a PostgreSQL ledger."""
 
 from collections.abc import Collection, Mapping
 from typing import Any
@@ -14,7 +14,7 @@ from wsaios.ports.failpoints import Failpoint
 
 
 class Pruner:
-    """Deletes old outcomes step by step; each call goes on where the one before it came to."""
+    """Deletes old outcomes in small steps; each call resumes where the previous one stopped."""
 
     def __init__(self, ledger: str, session: Session, failpoint: Failpoint, lease_us: int) -> None:
         self._failpoint = failpoint
@@ -26,12 +26,14 @@ class Pruner:
         self._beyond = 0
 
     async def prune(self, epoch: int, before_us: int, limit: int, in_memory: Collection[int] | None) -> int:
-        """As `Ledger.prune`; counts outcomes, steps, runs, keys, old values of facts and shards that are not in memory.
+        """Run one pruning step and return the number of rows deleted.
 
-        A scheduler (`in_memory` is given) waits for no lock: its commits and its stop would wait with it.
+        The count covers outcomes, steps, runs, idempotency keys, fact log entries, and shards that are not `in_memory`.
+        A running scheduler passes `in_memory`; the step then uses a short lock timeout, because waiting for a lock
+        would also block the scheduler's commits and its shutdown.
 
         Raises:
-            Fenced: the epoch is over.
+            Fenced: the epoch is stale.
         """
         if in_memory is None:
             return await self._step(epoch, before_us, limit, None)
@@ -78,7 +80,7 @@ class Pruner:
         return removed
 
     async def _runs(self, before_us: int, limit: int) -> int:
-        """First the steps, so that what they name may go after them."""
+        """Delete expired runs, steps first, so that the tasks that the steps refer to can be pruned next."""
         await self._run("runs_going", before_us=before_us, limit=limit)
         removed = await self._run("steps_forget", limit=limit)
         gone = await self._run("runs_forget")
@@ -91,7 +93,7 @@ class Pruner:
         chosen = await self._session.rows(
             "prune_choose", from_us=self._from_us, before_us=before_us, beyond=self._beyond, pinned=pinned, limit=limit
         )
-        # Rows that must stay are passed once a sweep, not at every step of it.
+        # Keep a cursor, so that rows that must stay are scanned once per sweep instead of at every step.
         self._from_us = chosen[-1][2] if len(chosen) == limit else 0
         if chosen:
             await self._session.value("pruned_note", ended_us=chosen[-1][2])
@@ -106,7 +108,7 @@ class Pruner:
 
 
 async def contradictions(session: Session) -> list[str]:
-    """What is wrong in a ledger, in words with counts, as of one moment."""
+    """Check one snapshot of the ledger and return a message, with a count, for each kind of inconsistency."""
     await session.change("reads_begin", {})
     found = []
     for name, words in CHECKS.items():

@@ -1,4 +1,4 @@
-"""The second, read-only way into a ledger."""
+"""Blocking, read-only access to a PostgreSQL ledger."""
 
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -18,13 +18,13 @@ T = TypeVar("T")
 
 
 class PostgresReads:
-    """`Reads` through a connection of their own; each call sees one moment of the ledger."""
+    """Implements `Reads` on a dedicated connection. Each call sees a consistent snapshot."""
 
     def __init__(self, address: PostgresAddress, sql: Mapping[str, Statement]) -> None:
-        """Connect.
+        """Connect to the ledger.
 
         Raises:
-            LedgerUnavailable: there is no ledger yet, it has an older schema, or it is half a copy.
+            LedgerUnavailable: the ledger does not exist, has an older schema, or is an unfinished copy.
         """
         self._address = address
         self._ledger = address.name
@@ -41,51 +41,51 @@ class PostgresReads:
             raise
 
     def task_view(self, task_id: int) -> TaskView | None:
-        """As `Reads.task_view`."""
+        """Return everything stored about one task, or None if it does not exist."""
         return self._run(lambda session: async_reads.task_view(session, task_id))
 
     def task_list(self, states: Sequence[int], after: int, limit: int) -> list[TaskView]:
-        """As `Reads.task_list`."""
+        """Return tasks with id > `after` in one of `states` (empty means any), by id."""
         return self._run(lambda session: async_reads.task_list(session, states, after, limit))
 
     def ahead(self, shards: Sequence[int], key: int, task_id: int, limit: int) -> int:
-        """As `Reads.ahead`."""
+        """Count the ready tasks of `shards` that sort before (`key`, `task_id`), up to `limit`."""
         return self._run(lambda session: async_reads.ahead(session, shards, key, task_id, limit))
 
     def batch(self, batch_id: int) -> Batch | None:
-        """As `Reads.batch`."""
+        """Return the batch with this id, or None."""
         return self._run(lambda session: async_reads.batch(session, batch_id))
 
     def batch_by_key(self, key: str) -> Batch | None:
-        """As `Reads.batch_by_key`."""
+        """Return the newest batch that has this key and is not aborted, or None."""
         return self._run(lambda session: async_reads.batch_by_key(session, key))
 
     def batch_list(self, limit: int) -> list[Batch]:
-        """As `Reads.batch_list`."""
+        """Return up to `limit` batches, newest first."""
         return self._run(lambda session: async_reads.batch_list(session, limit))
 
     def outcomes(self, first: int, last: int, limit: int) -> list[tuple[Outcome, bytes]]:
-        """As `Reads.outcomes`."""
+        """Return the outcomes with `first` ≤ id ≤ `last`, by id, each with its result bytes (empty if it has none)."""
         return self._run(lambda session: async_reads.outcomes(session, first, last, limit))
 
     def ends(self, ids: Sequence[int]) -> Ends:
-        """As `Reads.ends`."""
+        """Return (outcome, result, handler) for the finished tasks among `ids`, and the ids that belong to no task."""
         return self._run(lambda session: async_reads.ends(session, ids))
 
     def ended_ids(self, first: int, last: int, limit: int) -> list[tuple[int, int]]:
-        """As `Reads.ended_ids`."""
+        """Return (id, state) for the outcomes with `first` ≤ id ≤ `last`, by id."""
         return self._run(lambda session: async_reads.ended_ids(session, first, last, limit))
 
     def asked(self, question: Query) -> Answer:
-        """As `Reads.asked`."""
+        """Answer a ledger query as of the last commit."""
         return self._run(lambda session: async_reads.asked(session, question))
 
     def totals(self) -> Totals:
-        """As `Reads.totals`."""
+        """Return the task and run counts by state, the size on disk, and the paused scopes."""
         return self._run(async_reads.totals)
 
     def close(self) -> None:
-        """Let go of the connection; safe to call twice."""
+        """Close the connection. Safe to call twice."""
         with self._gate:
             self._closed = True
             session, self._session = self._session, None
@@ -104,7 +104,7 @@ class PostgresReads:
         try:
             return await ask(await self._connected())
         except LOST:
-            # The server may have been restarted since the last question; asking again changes nothing.
+            # The server may have restarted since the last query, and a read is safe to retry.
             if fresh:
                 raise
             return await ask(await self._connected())

@@ -1,4 +1,4 @@
-"""From rows of PostgreSQL to what the ledger stores."""
+"""Decode PostgreSQL result rows into the ledger's structs."""
 
 from collections.abc import Sequence
 from typing import Any, Final
@@ -20,8 +20,8 @@ Rows = Sequence[Any]
 
 
 def tasks_of(rows: Rows) -> list[Task]:
-    """Live tasks."""
-    # All bodies at once: each one alone costs five times as much.
+    """Decode rows into live tasks."""
+    # Decode all bodies in one call: decoding them one at a time costs five times as much.
     bodies = _BODIES.decode(f"[{','.join([row[7] for row in rows])}]")
     return [
         Task(id_, shard, state, fence, key, due_us, expires_us, body, fence)
@@ -30,7 +30,7 @@ def tasks_of(rows: Rows) -> list[Task]:
 
 
 def outcomes_of(rows: Rows) -> list[Outcome]:
-    """Outcomes; what a row holds beyond them is left alone."""
+    """Decode rows into outcomes, ignoring any extra trailing columns."""
     bodies = _BODIES.decode(f"[{','.join([row[10] for row in rows])}]")
     failures = _FAILURES.decode(f"[{','.join([row[9] or 'null' for row in rows])}]")
     found = []
@@ -41,7 +41,7 @@ def outcomes_of(rows: Rows) -> list[Outcome]:
 
 
 def batches_of(rows: Rows) -> list[Batch]:
-    """Batches."""
+    """Decode rows into batches."""
     found = []
     for row in rows:
         id_, state, handler, tenant, created_us, sealed_us, count, keep, key, ranges, ended, meta = row
@@ -65,7 +65,7 @@ def batches_of(rows: Rows) -> list[Batch]:
 
 
 def runs_of(rows: Rows) -> list[Run]:
-    """Runs."""
+    """Decode rows into workflow runs."""
     found = [Run(*row[:11]) for row in rows]
     for run, row in zip(found, rows, strict=True):
         run.failure, run.callback = _failure(row[11]), row[12]
@@ -73,7 +73,7 @@ def runs_of(rows: Rows) -> list[Run]:
 
 
 def steps_of(rows: Rows, ends: Rows) -> list[StepRow]:
-    """Rows of steps, with how their tasks ended."""
+    """Decode step rows, adding each task's final state and result size from the (id, state, size) rows in `ends`."""
     known = {number: (state, size) for number, state, size in ends}
     found = [StepRow(*row[:7]) for row in rows]
     for step, row in zip(found, rows, strict=True):
@@ -87,17 +87,17 @@ def _failure(text: str | None) -> Failure | None:
 
 
 def shards_of(rows: Rows) -> list[Shard]:
-    """Shards."""
+    """Decode rows into shards."""
     return [Shard(*row) for row in rows]
 
 
 def payloads_of(rows: Rows) -> dict[int, Payload]:
-    """Arguments, results or checkpoints by task."""
+    """Decode rows into arguments, results or checkpoints, keyed by task id."""
     return {row[0]: Payload(*row) for row in rows}
 
 
 def keys_of(rows: Rows) -> list[IdempotencyRow]:
-    """Idempotency keys."""
+    """Decode rows into idempotency keys."""
     return [
         IdempotencyRow(tenant.decode(), key.decode(), task, digest, until_us)
         for tenant, key, task, digest, until_us in rows

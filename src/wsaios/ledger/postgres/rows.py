@@ -1,4 +1,4 @@
-"""From a commit to statements and their parameters, family by family: each is one statement over one array a column."""
+"""Build the PostgreSQL statements and parameters for each family of a commit, with one array per column."""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -12,7 +12,7 @@ from wsaios.ports.ledger import Commit, Payload, StageAdvance
 
 
 def growth(shards: Iterable[int], step: int) -> dict[str, list[int]]:
-    """By how much shards grow when each of these has one task more, or with a step of −1 one less."""
+    """Build the parameters of `shards_grow`: each entry in `shards` adds `step` (1 or −1) to that shard's task count."""
     counted = Counter(shards)
     return {"ids": list(counted), "tasks": [step * count for count in counted.values()]}
 
@@ -22,10 +22,10 @@ def _columns(names: Sequence[str], rows: Sequence[Sequence[object]]) -> dict[str
 
 
 def _array(values: Sequence[int | str | None]) -> str:
-    """Numbers, or texts of JSON, as the server reads an array: what JSON makes of them, but for the brackets.
+    """Format integers or JSON strings as a PostgreSQL array literal: their JSON array, with braces for brackets.
 
-    A text of JSON has no control characters, so quotes and backslashes are all that is escaped, and both do that alike.
-    The driver takes much longer, for it asks of every element whether that is an array itself.
+    A JSON string has no control characters, so only quotes and backslashes are escaped, and both formats escape them
+    the same way. The driver's own encoding is much slower, because it checks whether each element is itself an array.
     """
     return f"{{{as_json(values)[1:-1]}}}"
 
@@ -75,7 +75,7 @@ _BATCH_COLUMNS: Final = (
 
 
 def _batches(batch: Commit) -> list[Write]:
-    # A statement may touch a row once only; the last word is the one that counts.
+    # A statement may change a row only once, so keep only the last version of each batch.
     latest = {row.id: row for row in batch.batches}
     return [Write("batches_put", _columns(_BATCH_COLUMNS, [_batch(row) for row in latest.values()]))]
 
@@ -114,7 +114,7 @@ def _passed(batch: Commit) -> list[Write]:
     growth = {"ids": list(grown), "tasks": list(grown.values())}
     return [
         Write("tasks_pass", columns, len(moves), PASSED),
-        Write("shards_grow", growth, len(grown), "a shard of a task that goes on"),
+        Write("shards_grow", growth, len(grown), "the shard of a task that moves to its next handler"),
         *_bytes("payloads_change", batch.passed),
         Write(CHECKPOINTS_REMOVE, columns),
     ]
@@ -131,7 +131,7 @@ def _replayed(batch: Commit) -> list[Write]:
 def _updated(batch: Commit) -> list[Write]:
     columns = _tasks(batch.updated)
     columns["stored_fences"] = _array([task.stored_fence for task in batch.updated])
-    return [Write("tasks_change", columns, len(batch.updated), "a stored fence of a changed task")]
+    return [Write("tasks_change", columns, len(batch.updated), "the stored fence of a changed task")]
 
 
 def _ended(batch: Commit) -> list[Write]:
@@ -153,7 +153,7 @@ def _ended(batch: Commit) -> list[Write]:
         "results": [results.get(number) for number in ids],
     }
     return [
-        Write("outcomes_add", columns, len(outcomes), "a stored fence of a task that ended"),
+        Write("outcomes_add", columns, len(outcomes), "the stored fence of a finished task"),
         Write("tasks_remove", {"ids": ids}),
         Write(CHECKPOINTS_REMOVE, {"ids": ids}),
     ]
@@ -168,7 +168,7 @@ def _links(name: str, links: Sequence[tuple[int, int]]) -> list[Write]:
 
 
 def _keys(batch: Commit) -> list[Write]:
-    # The same word twice is one; two tasks that claim one key in one commit are refused by the statement.
+    # Merge duplicate entries. If two different tasks claim one key in the same commit, the statement fails.
     each = {(row.tenant, row.key, row.task if row.digest else 0): row for row in batch.keys}
     rows = [(row.tenant.encode(), row.key.encode(), row.task, row.digest, row.until_us) for row in each.values()]
     columns: dict[str, object] = {**_columns(("tenants", "keys", "tasks", "digests", "until_us"), rows)}

@@ -1,4 +1,4 @@
-"""The schema of a ledger: made, brought up to date, or refused."""
+"""Create, migrate and validate the schema of a PostgreSQL ledger."""
 
 import asyncio
 import time
@@ -18,30 +18,30 @@ _PAUSE_S: Final = 0.5
 
 
 async def tables_in(session: Session, ledger: str, schema: str) -> tuple[bool, bool]:
-    """Whether a table of ours is in the schema, and whether any table is.
+    """Return whether the schema contains a ledger's tables, and whether it contains any table.
 
     Raises:
-        LedgerUnavailable: this user may not look at them.
+        LedgerUnavailable: the current user lacks USAGE on the schema.
     """
     ((ours, any_table, barred),) = await session.rows("tables_there", schema=schema)
     if barred is not None:
         grant = f"GRANT USAGE ON SCHEMA {schema} TO {barred}"
-        raise LedgerUnavailable(ledger, f"user {barred} may not look into its schema; have its owner run: {grant}")
+        raise LedgerUnavailable(ledger, f"user {barred} has no access to its schema; have its owner run: {grant}")
     return ours, any_table
 
 
 async def found(session: Session, ledger: str, schema: str) -> int:
-    """Which migrations the schema has: the number of the last one, 0 for none.
+    """Return the number of the last applied migration, or 0 for an empty or missing schema.
 
     Raises:
-        LedgerBroken: it belongs to another program.
+        LedgerBroken: the schema belongs to another program.
         LedgerTooNew: a newer version wrote it.
-        LedgerUnavailable: as `tables_in`.
+        LedgerUnavailable: the current user lacks USAGE on the schema.
     """
     ours, any_table = await tables_in(session, ledger, schema)
     if not ours:
         if any_table:
-            raise LedgerBroken(ledger, f"schema {schema!r} has tables of another program; name another with ?schema=")
+            raise LedgerBroken(ledger, f"schema {schema!r} has tables of another program; choose another with ?schema=")
         return 0
     known, version = len(migrations("postgres")), int(await session.value("schema_version"))
     if version > known:
@@ -50,13 +50,13 @@ async def found(session: Session, ledger: str, schema: str) -> int:
 
 
 async def upgrade(session: Session, ledger: str, schema: str, failpoint: Failpoint = nothing) -> None:
-    """Apply the migrations that are missing, all or none. The caller holds the lock of the ledger.
+    """Apply the missing migrations, all or none. The caller holds the ledger's lock.
 
-    A schema that was renamed is put right.
+    If the schema was renamed, also point its functions at the new name.
 
     Raises:
-        LedgerBroken, LedgerTooNew: as `found`.
-        LedgerUnavailable: somebody uses the tables for long.
+        LedgerBroken, LedgerTooNew: see `found`.
+        LedgerUnavailable: a long transaction keeps the tables locked.
     """
     until_s = time.monotonic() + _PATIENCE_S
     missing = range(await found(session, ledger, schema) + 1, len(migrations("postgres")) + 1)
@@ -66,7 +66,7 @@ async def upgrade(session: Session, ledger: str, schema: str, failpoint: Failpoi
             break
         except asyncpg.LockNotAvailableError as error:
             if time.monotonic() > until_s:
-                reason = "its tables must be changed for this version, and a long transaction uses them; end that one"
+                reason = "this version must migrate its tables, but a long transaction is using them; end it"
                 raise LedgerUnavailable(ledger, reason) from error
         await asyncio.sleep(_PAUSE_S)
     if mend := await session.value("schema_renamed", schema=schema):
@@ -74,7 +74,7 @@ async def upgrade(session: Session, ledger: str, schema: str, failpoint: Failpoi
 
 
 async def _advance(session: Session, schema: str, versions: range, failpoint: Failpoint) -> None:
-    """Apply these migrations in one transaction: with a part of them neither version could use the ledger."""
+    """Apply the migrations in one transaction, because neither version could use a partly migrated ledger."""
     await session.change("commit_begin", {})
     try:
         await session.change("schema_patience", {})
@@ -91,11 +91,11 @@ async def _advance(session: Session, schema: str, versions: range, failpoint: Fa
 
 
 async def require(session: Session, ledger: str, schema: str) -> None:
-    """Make sure that the schema is the one this version reads.
+    """Check that the schema has the version that this release uses.
 
     Raises:
-        LedgerBroken, LedgerTooNew: as `found`.
-        LedgerUnavailable: it is not there, older or renamed, and only an owner may change it.
+        LedgerBroken, LedgerTooNew: see `found`.
+        LedgerUnavailable: the schema is missing, older or renamed; only an owner may fix that.
     """
     known, version = len(migrations("postgres")), await found(session, ledger, schema)
     if version == 0:
@@ -107,10 +107,6 @@ async def require(session: Session, ledger: str, schema: str) -> None:
 
 
 async def refuse_half(session: Session, ledger: str) -> None:
-    """Make sure that this is no copy that was begun and not finished.
-
-    Raises:
-        LedgerUnavailable: it is.
-    """
+    """Raise `LedgerUnavailable` if the ledger is an unfinished copy."""
     if await session.value("copying_there"):
         raise unfinished(ledger, await session.value("copying_source"))

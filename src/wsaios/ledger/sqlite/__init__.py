@@ -1,4 +1,4 @@
-"""The Ledger port on SQLite."""
+"""The SQLite implementation of the `Ledger` port."""
 
 from wsaios.ledger.sqlite.ledger import SqliteLedger
 

@@ -1,4 +1,4 @@
-"""A copy of a ledger as it stands at one moment, made while its owner goes on."""
+"""Online backup: copy a consistent snapshot of a SQLite ledger while its owner keeps running."""
 
 import fcntl
 import os
@@ -26,13 +26,13 @@ _FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
 
 
 def backup(location: Location, file: str, advance: Advance) -> int:
-    """Copy the ledger of a file to `file`, which appears whole or not at all; returns its size in bytes.
+    """Back up a ledger to `file` and return the size of the backup in bytes. The file appears atomically.
 
-    `advance` hears after each step how many bytes are copied, and of how many.
+    `advance` is called after each step with the bytes copied so far and the total.
 
     Raises:
-        InvalidInput: nothing may or can be written there.
-        LedgerBroken, LedgerUnavailable: the ledger cannot be read, or the copy not written.
+        InvalidInput: `file` is not an acceptable or writable destination.
+        LedgerBroken, LedgerUnavailable: the ledger cannot be read, or the backup cannot be written.
     """
     ledger = location.path
     if ledger is None:
@@ -43,7 +43,7 @@ def backup(location: Location, file: str, advance: Advance) -> int:
     try:
         with translated(location.name, ledger):
             if source.pragma("application_id") != APPLICATION_ID:
-                raise LedgerBroken(location.name, "it is a SQLite database of another program; name another file")
+                raise LedgerBroken(location.name, "it is a SQLite database of another program; choose another file")
             refuse_half(source, location.name)
         partial = _beside(target, _PARTIAL)
         with _aside(partial, ledger.stat().st_mode & 0o777) as number:
@@ -56,22 +56,23 @@ def backup(location: Location, file: str, advance: Advance) -> int:
 
 
 def _place(ledger: Path, file: str) -> Path:
-    """Where the copy will be; links are followed."""
+    """Validate the backup's destination and return its path, with symbolic links resolved."""
     if not file or "\0" in file or "://" in file or file.endswith(os.sep):
-        raise InvalidInput("FILE", f"{file!r} names no file; name one that is not there yet, such as work-copy.db")
+        raise InvalidInput("FILE", f"{file!r} is not a file name; choose a new file, such as work-copy.db")
     target = followed(file, "FILE")
     if target in files_of(ledger):
-        raise InvalidInput("FILE", f"{file!r} is the ledger itself, or a file of it; name another one")
+        raise InvalidInput("FILE", f"{file!r} is the ledger itself or one of its files; choose another file")
     if ledger in {_beside(target, _PARTIAL), *files_of(target)}:
-        raise InvalidInput("FILE", f"a copy in {file!r} needs the name {ledger.name!r} for itself; name another file")
+        raise InvalidInput("FILE", f"a backup to {file!r} would also use the name {ledger.name!r}; choose another file")
     if os.path.lexists(target):
         raise _taken(target)
     for log in (_beside(target, end) for end in _LOGS):
-        # SQLite would write what stands there into the copy; a mere look at a ledger leaves an empty log.
+        # SQLite would replay a leftover log into the backup. An empty log is harmless: merely reading a ledger leaves
+        # one.
         if log.exists() and log.stat().st_size:
-            raise InvalidInput("FILE", f"{log} is left of another database; remove it, or name another file")
+            raise InvalidInput("FILE", f"{log} is left over from another database; remove it, or choose another file")
     if not target.parent.is_dir():
-        raise InvalidInput("FILE", f"there is no folder {target.parent}; create it, or name another")
+        raise InvalidInput("FILE", f"folder {target.parent} does not exist; create it, or choose another")
     return target
 
 
@@ -80,12 +81,12 @@ def _beside(path: Path, end: str) -> Path:
 
 
 def _taken(target: Path) -> InvalidInput:
-    return InvalidInput("FILE", f"{target} is there already; remove it, or name another file")
+    return InvalidInput("FILE", f"{target} already exists; remove it, or choose another file")
 
 
 @contextmanager
 def _aside(partial: Path, mode: int) -> Iterator[int]:
-    """An empty file that only this process writes to; it is gone afterwards, and what an earlier copy left is too."""
+    """Yield the descriptor of a new, locked temporary file that replaces any leftover one, and delete it afterwards."""
     number = _empty(partial)
     try:
         os.fchmod(number, mode)
@@ -105,11 +106,12 @@ def _empty(partial: Path) -> int:
             fcntl.flock(number, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             os.close(number)
-            raise InvalidInput("FILE", f"another backup writes {partial} now; name another file") from None
+            raise InvalidInput("FILE", f"another backup is writing {partial}; choose another file") from None
         if _is_there(number, partial):
             if not os.fstat(number).st_size:
                 return number
-            # Never written over: killed at its end, a backup leaves the finished copy under this name too.
+            # Unlink it instead of truncating it: if a backup was killed at the very end, this is a hard link to its
+            # finished copy.
             partial.unlink()
         os.close(number)
 
@@ -122,16 +124,16 @@ def _is_there(number: int, path: Path) -> bool:
 
 
 def _copy(source: apsw.Connection, partial: Path, number: int, advance: Advance) -> None:
-    """Copy one moment of the ledger, step by step, and make it durable."""
+    """Copy one snapshot of the ledger in small steps, then sync it to disk."""
     made = apsw.Connection(str(partial))
     try:
-        # A copy that breaks off is thrown away: it needs no journal, and is synced here.
+        # An interrupted backup is discarded, so it needs no journal. This function syncs the file itself.
         made.pragma("journal_mode", "OFF")
         made.pragma("synchronous", "OFF")
         made.pragma("cache_size", -_CACHE_KIB)
-        # Inside, the source stands still: else every commit of the owner would begin the copy anew.
+        # Hold a read transaction; otherwise every commit by the owner would restart the backup.
         with source:
-            source.pragma("schema_version")  # the first read is the moment that is copied
+            source.pragma("schema_version")  # the first read fixes the snapshot
             size = int(source.pragma("page_size") or 0)
             with made.backup("main", source, "main") as work:
                 steps = 0
@@ -139,7 +141,7 @@ def _copy(source: apsw.Connection, partial: Path, number: int, advance: Advance)
                     steps += 1
                     advance(size * (work.page_count - work.remaining), size * work.page_count)
                     if not steps % _SYNC_STEPS:
-                        # Little by little, so that the last one does not hold up the commits of the owner.
+                        # Sync as we go, so that one large final sync does not delay the owner's commits.
                         os.fdatasync(number)
                     time.sleep(PAUSE_S)
                 advance(size * work.page_count, size * work.page_count)
@@ -152,14 +154,14 @@ def _copy(source: apsw.Connection, partial: Path, number: int, advance: Advance)
 
 
 def _publish(partial: Path, target: Path) -> None:
-    """Give the finished copy its name, unless something has taken it meanwhile."""
+    """Give the finished backup its final name, unless a file with that name has appeared meanwhile."""
     try:
         # Unlike a rename, a link never replaces a file.
         os.link(partial, target)
     except FileExistsError:
         raise _taken(target) from None
     except OSError:
-        # A file system without links.
+        # The file system does not support hard links.
         if os.path.lexists(target):
             raise _taken(target) from None
         partial.rename(target)

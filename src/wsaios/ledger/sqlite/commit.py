@@ -1,4 +1,4 @@
-"""Writes commits: one statement a family, so the thread returns to Python once for each."""
+"""Write commits to SQLite with one statement per family, so that the thread re-enters Python once per family."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -15,10 +15,10 @@ _PAIRS: Final = msgspec.json.Decoder(list[tuple[int, int]])
 
 
 def hold(connection: apsw.Connection, advance: str, ledger: str, owner: Mapping[str, int]) -> None:
-    """Make sure, inside a transaction, that the epoch of a commit is not over, and raise the high-water marks.
+    """Check that the commit's epoch is current and raise the high-water marks. Call this inside a transaction.
 
     Raises:
-        Fenced: it is.
+        Fenced: the epoch is stale.
     """
     connection.execute(advance, owner)
     if connection.changes() != 1:
@@ -26,10 +26,10 @@ def hold(connection: apsw.Connection, advance: str, ledger: str, owner: Mapping[
 
 
 class CommitWriter:
-    """Writes commits through one connection; the caller takes care of errors of the database."""
+    """Writes commits through one connection. The caller translates database errors."""
 
     def __init__(self, ledger: str, connection: apsw.Connection, sql: Mapping[str, str], failpoint: Failpoint) -> None:
-        """`ledger` is what messages call it."""
+        """Set up the writer; `ledger` is the ledger's name in messages."""
         self._ledger = ledger
         self._connection = connection
         self._cursor = connection.cursor()
@@ -38,10 +38,11 @@ class CommitWriter:
         self.checkpoints = bool(connection.execute(sql["checkpoints_any"]).get)
 
     def write(self, batch: PreparedCommit) -> int:
-        """Write everything in one transaction, or nothing; returns the rows that were purged.
+        """Write a commit in one transaction and return the number of purged rows.
 
         Raises:
-            Fenced, LedgerBroken: as `Ledger.commit`; nothing was written.
+            Fenced: the epoch is stale; nothing was written.
+            LedgerBroken: a stored fence or row did not match; nothing was written.
         """
         purged = 0
         self._run("commit_begin")
@@ -60,7 +61,7 @@ class CommitWriter:
             self._failpoint("ledger.before_commit")
             self._run("commit_end")
         except BaseException:
-            # Some errors of the database have already undone the transaction.
+            # Some SQLite errors roll the transaction back themselves.
             if self._connection.in_transaction:
                 self._run("commit_undo")
             raise

@@ -1,4 +1,4 @@
-"""Connections to the database of a ledger, and what their errors mean."""
+"""Open SQLite connections, and translate SQLite errors into ledger errors."""
 
 import errno
 import os
@@ -18,20 +18,20 @@ BUSY_MS: Final = 5_000
 CHECKPOINT_PAGES: Final = 4_000
 _CACHE_KIB: Final = 16_384
 _MEANINGS: Final[tuple[tuple[type[apsw.Error], type[LedgerBroken | LedgerUnavailable], str], ...]] = (
-    (apsw.NotADBError, LedgerBroken, "it is not a SQLite database; name another file"),
-    (apsw.CorruptError, LedgerBroken, "the file is damaged; put back a copy of it"),
-    (apsw.ConstraintError, LedgerBroken, "a rule of the ledger was violated, nothing was written"),
-    (apsw.FullError, LedgerUnavailable, "the disk is full; make room and start again"),
+    (apsw.NotADBError, LedgerBroken, "it is not a SQLite database; choose another file"),
+    (apsw.CorruptError, LedgerBroken, "the file is damaged; restore it from a backup"),
+    (apsw.ConstraintError, LedgerBroken, "a database constraint was violated; nothing was written"),
+    (apsw.FullError, LedgerUnavailable, "the disk is full; free some space and start again"),
     (apsw.ReadOnlyError, LedgerUnavailable, "it cannot be written; check the permissions of the file and its folder"),
-    (apsw.CantOpenError, LedgerUnavailable, "it cannot be opened; check that it is a file and its permissions"),
-    (apsw.IOError, LedgerUnavailable, "it cannot be read or written; check that it is a file, and the disk"),
+    (apsw.CantOpenError, LedgerUnavailable, "it cannot be opened; check that it is a file and check its permissions"),
+    (apsw.IOError, LedgerUnavailable, "it cannot be read or written; check that it is a file and check the disk"),
     (apsw.BusyError, LedgerUnavailable, "another program has locked the database file; end its transaction"),
     (apsw.LockedError, LedgerUnavailable, "another program has locked the database file; end its transaction"),
 )
 
 
 def connect(path: Path | None, synchronous: Synchronous = "FULL") -> apsw.Connection:
-    """A connection that writes; None is a database in memory. The file is not touched yet.
+    """Open a read-write connection, to an in-memory database if `path` is None. Nothing is written to the file yet.
 
     Raises:
         LedgerUnavailable: this process was forked while the file was open.
@@ -46,15 +46,15 @@ def connect(path: Path | None, synchronous: Synchronous = "FULL") -> apsw.Connec
 
 
 def write_ahead(connection: apsw.Connection) -> None:
-    """Switch to the write-ahead log; this connection is the only one that moves pages from the log to the file."""
+    """Switch to write-ahead logging. This connection is the only one that checkpoints the log into the file."""
     connection.pragma("journal_mode", "WAL")
     connection.pragma("wal_autocheckpoint", CHECKPOINT_PAGES)
-    # The log is written over from its start, not made anew: a file that does not grow is synced faster.
+    # Reuse the log from its start instead of truncating it: a file that does not grow syncs faster.
     connection.pragma("journal_size_limit", -1)
 
 
 def connect_reader(path: Path) -> apsw.Connection:
-    """A connection that cannot write; otherwise as `connect`."""
+    """Open a read-only connection. Like `connect`, it refuses a file that was open when this process was forked."""
     connection = _opened(path, apsw.SQLITE_OPEN_READONLY)
     connection.set_busy_timeout(BUSY_MS)
     connection.pragma("query_only", value=True)
@@ -63,23 +63,23 @@ def connect_reader(path: Path) -> apsw.Connection:
 
 
 def file_at(ledger: str, path: Path) -> tuple[int, int] | None:
-    """What tells the file that is there now from any other; None when there is none.
+    """Return the (device, inode) of the file at `path`, or None if there is no such file.
 
     Raises:
-        LedgerUnavailable: nobody can tell now.
+        LedgerUnavailable: `stat` failed for another reason.
     """
     try:
         found = path.stat()
     except (FileNotFoundError, NotADirectoryError):
         return None
     except OSError as error:
-        raise LedgerUnavailable(ledger, f"cannot look at {path}: {error.strerror}") from error
+        raise LedgerUnavailable(ledger, f"cannot access {path}: {error.strerror}") from error
     return found.st_dev, found.st_ino
 
 
 @contextmanager
 def translated(ledger: str, path: Path | None = None) -> Iterator[None]:
-    """Turn errors of the database, and rows that cannot be read, into errors of the ledger; `path` is its file."""
+    """Translate SQLite and row decoding errors into ledger errors. With `path`, also diagnose an unwritable folder."""
     try:
         yield
     except apsw.Error as error:
@@ -87,7 +87,7 @@ def translated(ledger: str, path: Path | None = None) -> Iterator[None]:
             _check_folder(ledger, path.parent, error)
         raise meaning(ledger, error) from error
     except msgspec.DecodeError as error:
-        raise LedgerBroken(ledger, f"a row cannot be read ({error}); put back a copy of the file") from error
+        raise LedgerBroken(ledger, f"a row cannot be read ({error}); restore the file from a backup") from error
 
 
 def _opened(path: Path, flags: int = apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE) -> apsw.Connection:
@@ -100,7 +100,7 @@ def _opened(path: Path, flags: int = apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OP
 
 
 def _check_folder(ledger: str, folder: Path, error: apsw.Error) -> None:
-    # Who only reads needs the index of the log beside the file as well, and SQLite does not say that it cannot make it.
+    # Even a reader must create the log's index file in this folder, and SQLite's error does not name that as the cause.
     if not os.access(folder, os.W_OK, effective_ids=True):
         fixed = os.statvfs(folder).f_flag & os.ST_RDONLY
         why = os.strerror(errno.EROFS if fixed else errno.EACCES)
@@ -108,8 +108,8 @@ def _check_folder(ledger: str, folder: Path, error: apsw.Error) -> None:
 
 
 def meaning(ledger: str, error: apsw.Error) -> OperatorError:
-    """What an error of the database means to a person."""
+    """Convert a SQLite error into a ledger error that names the cause and, if known, the remedy."""
     for kind, wrap, reason in _MEANINGS:
         if isinstance(error, kind):
             return wrap(ledger, f"{reason} ({error})")
-    return LedgerUnavailable(ledger, f"the database says: {error}")
+    return LedgerUnavailable(ledger, f"SQLite error: {error}")

@@ -1,4 +1,4 @@
-"""A ledger in a file, as one that is copied or that a copy is written to."""
+"""A SQLite ledger as the source or target of a ledger copy."""
 
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -25,10 +25,10 @@ _PLACES: Final = ("first", "second", "third")
 
 
 class SqliteCopyEndpoint:
-    """As `Side`."""
+    """Implements `CopyEndpoint` for a ledger in a SQLite file."""
 
     def __init__(self, place: Location, who: str, failpoint: Failpoint = nothing) -> None:
-        """`who` is what others are told about this process."""
+        """Set up the endpoint; `who` identifies this process to others that find the ledger locked."""
         if place.path is None:
             raise ValueError("only a ledger in a file can be copied")
         self.name = str(place.path)
@@ -42,7 +42,7 @@ class SqliteCopyEndpoint:
         self._epoch = 0
 
     def enter(self, *, make: bool) -> str:
-        """As `Side.enter`."""
+        """Take the lock and return the last owner's session token. With `make`, create the ledger if it is missing."""
         if not make and not self._path.exists():
             raise LedgerUnavailable.missing(self.name)
         self._lock.acquire(myself("client", self._who, time.time_ns() // 1000), _WAIT_S)
@@ -55,13 +55,13 @@ class SqliteCopyEndpoint:
                 write_ahead(connection)
                 return str(self._owner()[0])
         except BaseException:
-            # What is refused is left as it was found.
+            # Leave no lock file behind for a ledger that was rejected.
             self._disconnect()
             self._lock.undo()
             raise
 
     def own(self, word: str, heights: HighWaterMarks = LOWEST) -> None:
-        """As `Side.own`."""
+        """Become the owner under the given session token, and raise the id and clock high-water marks."""
         holder = myself("client", self._who, time.time_ns() // 1000)
         given = {**asdict(holder), "slot": 0, "session": word, "now_us": holder.since_us}
 
@@ -72,21 +72,21 @@ class SqliteCopyEndpoint:
         self._write(take)
 
     def renew(self) -> None:
-        """As `Side.renew`; the lock has no end."""
+        """Do nothing: a file lock does not expire."""
 
     def heights(self) -> HighWaterMarks:
-        """As `Side.heights`."""
+        """Return the high-water marks of the owner row."""
         with translated(self.name):
             _, epoch, id_high, clock_us, clean, waiting = self._owner()
             return HighWaterMarks(epoch, id_high, clock_us, bool(clean), waiting)
 
     def counts(self) -> dict[str, int]:
-        """As `Side.counts`."""
+        """Return the number of rows in each table."""
         with translated(self.name):
             return dict(self._connection.execute(self._sql["copy_counts"]))
 
     def page(self, table: Table, after: Row) -> list[Row]:
-        """As `Side.page`."""
+        """Return the next page of rows after the key `after`, or an empty list at the end of the table."""
         found: list[Row] = []
         size = 0
         given = {**dict(zip(_PLACES, after, strict=False)), "limit": PAGE_ROWS}
@@ -100,7 +100,7 @@ class SqliteCopyEndpoint:
         return found
 
     def mark(self) -> CopyProgress | None:
-        """As `Side.mark`."""
+        """Return the progress marker if this ledger is an unfinished copy, else None."""
         with translated(self.name):
             if not self._connection.execute(self._sql["copying_there"]).get:
                 return None
@@ -108,7 +108,7 @@ class SqliteCopyEndpoint:
             return CopyProgress(source, word, place, tuple(msgspec.msgpack.decode(last)), rows)
 
     def begin(self, mark: CopyProgress) -> None:
-        """As `Side.begin`."""
+        """Mark the ledger as an unfinished copy, which prevents schedulers from starting on it."""
 
         def make(connection: apsw.Connection) -> None:
             connection.execute(self._sql["copy_mark_make"])
@@ -117,7 +117,7 @@ class SqliteCopyEndpoint:
         self._write(make)
 
     def add(self, table: Table, rows: Sequence[Row], mark: CopyProgress) -> None:
-        """As `Side.add`."""
+        """Write rows and the updated progress marker in one transaction."""
 
         def put(connection: apsw.Connection) -> None:
             self._advance(LOWEST)
@@ -130,11 +130,11 @@ class SqliteCopyEndpoint:
         self._write(put)
 
     def check(self) -> list[str]:
-        """As `Side.check`."""
+        """Run the ledger's consistency checks and return the problems found."""
         return SqliteLedger(self._path).check(half=True)
 
     def finish(self, heights: HighWaterMarks) -> None:
-        """As `Side.finish`."""
+        """Remove the progress marker, and continue from the source's epoch."""
 
         def unmark(connection: apsw.Connection) -> None:
             given = {"epoch": self._epoch, "next": heights.epoch, "clean": heights.clean}
@@ -145,7 +145,7 @@ class SqliteCopyEndpoint:
         self._epoch = max(self._epoch, heights.epoch)
 
     def close(self) -> None:
-        """As `Side.close`."""
+        """Close the connection and release the lock. Safe to call twice."""
         self._disconnect()
         self._lock.release()
 
@@ -166,7 +166,7 @@ class SqliteCopyEndpoint:
             raise Fenced(self.name, self._epoch)
 
     def _write(self, work: Callable[[apsw.Connection], None]) -> None:
-        """Do it in one transaction, or not at all."""
+        """Run `work` in one transaction, and roll back if it raises."""
         connection = self._connection
         with translated(self.name):
             connection.execute(self._sql["commit_begin"])

@@ -1,7 +1,7 @@
-"""Database files that a process must leave alone, for the one that forked it had them open.
+"""Track the database files that this process must not use because they were open when it was forked.
 
-SQLite notes once for a whole process which locks it has on a file. A forked one gets the notes and not the locks, and
-others write while it believes that they cannot.
+SQLite tracks its file locks per process. A forked child inherits that record but not the locks, so other processes
+could write to the file while the child assumes that they are locked out.
 """
 
 import os
@@ -17,19 +17,19 @@ _INHERITED: Final[set[Path]] = set()
 
 
 def inherited(path: Path) -> bool:
-    """Whether this process was forked while the file was open."""
+    """Return whether this process was forked while the file was open."""
     return path in _INHERITED
 
 
 def note(connection: apsw.Connection, path: Path) -> None:
-    """Processes that are forked before this connection is closed leave its file alone."""
+    """Register a connection, so that processes forked before it is closed refuse to use its file."""
     _watch()
     _CONNECTIONS[connection] = path
 
 
 @cache
 def _watch() -> None:
-    # Hooks of forks cannot be taken back, so there is one for all, at the first use.
+    # Fork hooks cannot be unregistered, so register a single one, on first use.
     os.register_at_fork(after_in_child=_forked)
 
 

@@ -1,4 +1,4 @@
-"""The Ledger port on SQLite: one connection that writes, owned through a lock file."""
+"""The SQLite ledger: a single writing connection, with ownership enforced by a lock file."""
 
 import os
 import threading
@@ -44,11 +44,11 @@ _TASKS: Final = msgspec.json.Decoder(list[Task])
 _RUNS: Final = msgspec.json.Decoder(list[Run])
 _IDS: Final = msgspec.json.Decoder(list[int])
 _FACTS: Final = msgspec.json.Decoder(list[tuple[str, str, str]])
-_GONE: Final = "the file was removed, moved or replaced while it was in use; put it back if you can, and start again"
+_GONE: Final = "the file was removed, moved or replaced while it was in use; restore it if you can, and start again"
 
 
 class _Session:
-    """What belongs to one writing connection and ends with it."""
+    """The writing connection and the objects that share its lifetime."""
 
     def __init__(self, ledger: str, connection: apsw.Connection, sql: Mapping[str, str], failpoint: Failpoint) -> None:
         self.connection = connection
@@ -59,9 +59,9 @@ class _Session:
 
 
 class SqliteLedger:
-    """A ledger in one SQLite file, or in memory for a process that keeps nothing.
+    """A ledger in one SQLite file, or in memory if nothing has to outlive the process.
 
-    Safe to use from several threads; `commit` and `prune` take turns.
+    Thread-safe; `commit` and `prune` are serialized.
     """
 
     lease_s = 0.0
@@ -74,12 +74,13 @@ class SqliteLedger:
         lock_wait_s: float = 60.0,
         synchronous: Synchronous = "FULL",
     ) -> None:
-        """`lock_wait_s` is how long `open` waits for a client that writes, be it a large batch.
+        """Set up the ledger without opening it.
 
-        Only FULL survives a power cut.
+        `lock_wait_s` is how long `open` waits for a client that is writing, possibly a large batch. Of the
+        `synchronous` modes, only FULL survives a power failure.
 
         Raises:
-            InvalidInput: `path_or_url` names no place for a ledger.
+            InvalidInput: `path_or_url` is not a valid ledger location.
         """
         self._location = locate(path_or_url)
         self.name = self._location.name
@@ -96,27 +97,30 @@ class SqliteLedger:
         self._readers: WeakSet[SqliteReads] = WeakSet()
 
     def open(self, now_us: int, who: str) -> RecoveryState:
-        """As `Ledger.open`; `who` is what a second owner is told about this one."""
+        """Become the owner: lock, migrate, raise the epoch and return the state to recover.
+
+        `who` identifies this owner to others that find the ledger locked.
+        """
         return self._open(myself("owner", who, now_us))
 
     def open_as_client(self, now_us: int, who: str) -> RecoveryState:
-        """Hold the ledger for one commit while no owner lives; ids are made in slot 0. Otherwise as `open`."""
+        """Open the ledger like `open`, but only for one commit while no scheduler is running. New ids use slot 0."""
         return self._open(myself("client", who, now_us))
 
     def prepare(self, batch: Commit) -> Callable[[], Committed]:
-        """As `Ledger.prepare`."""
+        """Serialize a commit without I/O, and return a function that writes it and answers its queries."""
         return partial(self._commit, prepare(self.name, batch, MAKERS))
 
     def commit(self, batch: Commit) -> Committed:
-        """As `Ledger.commit`."""
+        """Write a commit atomically and durably, then answer its queries."""
         return self._commit(prepare(self.name, batch, MAKERS))
 
     def reopen(self, now_us: int) -> RecoveryState:
-        """As `Ledger.reopen`."""
+        """Reload the state after a failed commit, under the same lock and a new epoch."""
         with self._gate:
             if self._holder is None:
                 raise LedgerUnavailable(self.name, "it is not open; call open() first")
-            # Opened again, a file that is gone would be made anew, and empty.
+            # Check first: reconnecting to a missing file would create a new, empty one.
             self._stay()
             holder = myself(self._holder.kind, self._holder.who, now_us)
             session = self._session
@@ -127,24 +131,24 @@ class SqliteLedger:
             return self._begin(holder)
 
     def holds(self) -> bool:
-        """As `Ledger.holds`; the lock has no end."""
+        """Return True: ownership through a file lock does not expire."""
         return True
 
     def renew(self) -> None:
-        """As `Ledger.renew`."""
+        """Do nothing: there is no lease to renew."""
 
     def prune(self, before_us: int, rows: int, held: Collection[int] | None = None) -> int:
-        """As `Ledger.prune`."""
+        """Run one pruning step and return the number of rows deleted. `Ledger.prune` describes the arguments."""
         with self._gate:
             session = self._sound()
             with translated(self.name):
                 return session.pruner.prune(self._epoch, before_us, rows, held)
 
     def reads(self) -> Reads:
-        """As `Ledger.reads`; of a file also without `open`.
+        """Return a read-only view of the ledger. A ledger in a file does not have to be opened first.
 
         Raises:
-            LedgerUnavailable: there is no ledger yet, it has an older schema, or it is half a copy.
+            LedgerUnavailable: the ledger does not exist, has an older schema, or is an unfinished copy.
         """
         path = self._location.path
         with self._gate:
@@ -156,12 +160,12 @@ class SqliteLedger:
             return reader
 
     def check(self, *, half: bool = False) -> list[str]:
-        """What is wrong inside the ledger, in words with counts; empty when nothing is. Reads everything.
+        """Scan the whole ledger and return a message, with a count, for each kind of inconsistency found.
 
-        With `half` also in a copy that is not finished.
+        With `half`, an unfinished copy is checked instead of rejected.
 
         Raises:
-            LedgerBroken, LedgerTooNew, LedgerUnavailable: it cannot be read at all.
+            LedgerBroken, LedgerTooNew, LedgerUnavailable: the ledger cannot be read at all.
         """
         with self._gate, translated(self.name):
             if self._location.path is None:
@@ -173,7 +177,7 @@ class SqliteLedger:
                 connection.close()
 
     def close(self) -> None:
-        """As `Ledger.close`; also closes what `reads` gave out."""
+        """Close the ledger and the readers returned by `reads`, and release the lock. Safe to call twice."""
         self._close(OwnerLock.release)
 
     def _close(self, let_go: Callable[[OwnerLock], None]) -> None:
@@ -183,13 +187,14 @@ class SqliteLedger:
             self._readers.clear()
             session, self._session = self._session, None
             if session is not None:
-                # What cannot be done now, the next owner does.
+                # Best effort: the next owner completes whatever fails here.
                 with suppress(apsw.Error):
                     if session.sound:
                         self._failpoint("close.begin")
                         session.connection.execute(self._sql["owner_leave"], {"epoch": self._epoch})
                         self._failpoint("close.left")
-                        # A reader elsewhere must not hold up a stop; then the next owner empties the log.
+                        # Do not let a reader in another process delay the shutdown; the next owner then truncates the
+                        # log.
                         session.connection.set_busy_timeout(0)
                         session.connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
                         self._failpoint("close.emptied")
@@ -222,10 +227,10 @@ class SqliteLedger:
                 raise
 
     def _stay(self) -> None:
-        """Make sure that the file is still in its place: what is written to one that is not, nobody finds again.
+        """Check that the opened file is still at its path. Writes to a removed or replaced file would be lost.
 
         Raises:
-            LedgerBroken: it is not.
+            LedgerBroken: the file was removed, moved or replaced.
         """
         path = self._location.path
         if path is not None and (self._file is None or file_at(self.name, path) != self._file):
@@ -234,7 +239,7 @@ class SqliteLedger:
     def _open(self, holder: Holder) -> RecoveryState:
         with self._gate:
             if self._holder is not None:
-                raise LedgerOwned(self.name, f"this very object, opened as {self._holder.who!r}")
+                raise LedgerOwned(self.name, f"this same object, already opened as {self._holder.who!r}")
             if self._lock is not None:
                 self._lock.acquire(holder, self._lock_wait_s)
             self._holder = holder
@@ -242,12 +247,12 @@ class SqliteLedger:
                 self._failpoint("open.locked")
                 return self._begin(holder)
             except BaseException:
-                # A path that is refused is left as it was found.
+                # Leave no lock file behind for a ledger that was rejected.
                 self._close(OwnerLock.undo)
                 raise
 
     def _begin(self, holder: Holder) -> RecoveryState:
-        """Connect under the lock that is held, raise the epoch and read what an owner needs."""
+        """Connect, raise the epoch and load the recovery state. The caller holds the lock."""
         with translated(self.name):
             if self._session is None:
                 self._session = _Session(self.name, self._connect(), self._sql, self._failpoint)
@@ -323,6 +328,6 @@ class SqliteLedger:
             raise LedgerUnavailable(self.name, "it is not open; call open() first")
         if not self._session.sound:
             raise LedgerUnavailable(
-                self.name, "a commit before this one failed; nothing is written until the ledger is reopened"
+                self.name, "an earlier commit failed; nothing is written until the ledger is reopened"
             )
         return self._session

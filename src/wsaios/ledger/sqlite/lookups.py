@@ -1,4 +1,4 @@
-"""Questions that the ledger answers, each with one row."""
+"""Answer ledger queries on SQLite, with statements that each return a single row."""
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import singledispatchmethod
@@ -49,7 +49,7 @@ T = TypeVar("T")
 
 
 def in_parts(read: Callable[[Sequence[int]], T], ids: Sequence[int]) -> list[T]:
-    """What is read of these ids: at once, or in halves by id where SQLite cannot join so many bytes."""
+    """Call `read` on all ids at once, halving the sorted ids whenever the result exceeds SQLite's size limit."""
     try:
         return [read(ids)]
     except apsw.TooBigError:
@@ -60,7 +60,7 @@ def in_parts(read: Callable[[Sequence[int]], T], ids: Sequence[int]) -> list[T]:
 
 
 class SqliteLookups:
-    """Reads through one connection what questions ask for."""
+    """Answers ledger queries through one connection."""
 
     def __init__(self, connection: apsw.Connection, sql: Mapping[str, str]) -> None:
         self._cursor = connection.cursor()
@@ -68,11 +68,11 @@ class SqliteLookups:
 
     @singledispatchmethod
     def answer(self, question: Query) -> Answer:
-        """The answer as of now."""
-        raise TypeError(f"{type(question).__name__} is no question to a ledger")
+        """Answer a query from the current state of the ledger."""
+        raise TypeError(f"{type(question).__name__} is not a ledger query")
 
     def payloads(self, name: str, ids: Sequence[int]) -> dict[int, Payload]:
-        """Bytes by task; `name` is the statement that finds them."""
+        """Return arguments, results or checkpoints by task id; `name` is the statement that selects them."""
         found, sql = {}, self._sql[name]
         for places, data in in_parts(lambda some: self._cursor.execute(sql, {"ids": as_json(some)}).get, ids):
             place = 0
@@ -82,7 +82,7 @@ class SqliteLookups:
         return found
 
     def shards(self, questions: Sequence[Query], answers: Sequence[Answer]) -> list[Shard]:
-        """Those of the tasks and outcomes in answers, but for `ReadyAfter`."""
+        """Return the shards of the tasks and outcomes in `answers`, skipping answers to `ReadyAfter`."""
         found: set[int] = set()
         for question, answer in zip(questions, answers, strict=True):
             if type(question) is not ReadyAfter:

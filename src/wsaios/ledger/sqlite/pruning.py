@@ -1,4 +1,4 @@
-"""Pruning in small steps, and the search for contradictions."""
+"""Incremental pruning and consistency checks for a SQLite ledger."""
 
 from collections import Counter
 from collections.abc import Collection, Mapping
@@ -16,7 +16,7 @@ _CHECKS: Final = {**CHECKS, "check_json": "tasks have a record that cannot be re
 
 
 class Pruner:
-    """Deletes old outcomes step by step; each call goes on where the one before it came to."""
+    """Deletes old outcomes in small steps; each call resumes where the previous one stopped."""
 
     def __init__(
         self, ledger: str, connection: apsw.Connection, sql: Mapping[str, str], failpoint: Failpoint = nothing
@@ -28,10 +28,12 @@ class Pruner:
         self._from_us = 0
 
     def prune(self, epoch: int, before_us: int, limit: int, in_memory: Collection[int] | None) -> int:
-        """As `Ledger.prune`; counts outcomes, steps, runs, keys, old values of facts and shards that are not in memory.
+        """Run one pruning step in one transaction and return the number of rows deleted.
+
+        The count covers outcomes, steps, runs, idempotency keys, fact log entries, and shards that are not `in_memory`.
 
         Raises:
-            Fenced: the epoch is over.
+            Fenced: the epoch is stale.
         """
         self._run("commit_begin")
         try:
@@ -64,7 +66,7 @@ class Pruner:
         return removed
 
     def _runs(self, before_us: int, limit: int) -> int:
-        """First the steps, so that what they name may go after them."""
+        """Delete expired runs, steps first, so that the tasks that the steps refer to can be pruned next."""
         self._run("runs_going", before_us=before_us, limit=limit)
         removed = self._run("steps_forget", limit=limit)
         gone = self._run("runs_forget")
@@ -75,7 +77,7 @@ class Pruner:
     def _outcomes(self, before_us: int, limit: int) -> int:
         place = {"from_us": self._from_us, "before_us": before_us, "limit": limit}
         chosen = _CHOSEN.decode(self._connection.execute(self._sql["prune_choose"], place).get)
-        # Rows that must stay are passed once a sweep, not at every step of it.
+        # Keep a cursor, so that rows that must stay are scanned once per sweep instead of at every step.
         self._from_us = chosen[-1][2] if len(chosen) == limit else 0
         if chosen:
             ids = as_json([task for task, _, _ in chosen])
@@ -91,7 +93,7 @@ class Pruner:
 
 
 def contradictions(connection: apsw.Connection, sql: Mapping[str, str]) -> list[str]:
-    """What is wrong in a ledger, in words with counts, as of one moment."""
+    """Check one snapshot of the ledger and return a message, with a count, for each kind of inconsistency."""
     with connection:
         lines = [str(line) for (line,) in connection.execute(sql["check_pages"])]
         found = [] if lines == ["ok"] else [f"the file is damaged: {line}" for line in lines]

@@ -1,4 +1,4 @@
-"""The second, read-only way into a ledger."""
+"""Read-only access to a SQLite ledger."""
 
 import threading
 from collections.abc import Iterator, Mapping, Sequence
@@ -31,7 +31,7 @@ _NOWHERE: Final = Shard(0, "", "", "", 0, "")
 
 
 class SqliteReads:
-    """`Reads` through one connection; each call sees one moment of the ledger."""
+    """Implements `Reads` on one connection. Each call sees a consistent snapshot."""
 
     def __init__(
         self,
@@ -41,7 +41,7 @@ class SqliteReads:
         gate: threading.RLock,
         path: Path | None = None,
     ) -> None:
-        """`gate` guards the connection, which this object closes when `path`, its file, is given."""
+        """Wrap a connection that `gate` guards. If `path`, the database file, is given, `close` closes the connection."""
         self._ledger = ledger
         self._connection: apsw.Connection | None = connection
         self._answers = SqliteLookups(connection, sql)
@@ -50,7 +50,7 @@ class SqliteReads:
         self._path = path
 
     def task_view(self, task_id: int) -> TaskView | None:
-        """As `Reads.task_view`."""
+        """Return everything stored about one task, or None if it does not exist."""
         with self._moment() as connection:
             row = connection.execute(self._sql["task_view"], {"id": task_id}).get
             live, outcome, codec, data, result_codec, result, spilled = row
@@ -65,7 +65,7 @@ class SqliteReads:
             return self._placed(connection, [view])[0] if view.live or view.outcome else None
 
     def task_list(self, states: Sequence[int], after: int, limit: int) -> list[TaskView]:
-        """As `Reads.task_list`."""
+        """Return tasks with id > `after` in one of `states` (empty means any), by id, without arguments or results."""
         with self._moment() as connection:
             place = {"after": after, "limit": limit}
             ended = tuple(state for state in states or ENDED if state in ENDED)
@@ -77,24 +77,24 @@ class SqliteReads:
             return self._placed(connection, sorted(views, key=lambda view: view.row.id)[:limit])
 
     def ahead(self, shards: Sequence[int], key: int, task_id: int, limit: int) -> int:
-        """As `Reads.ahead`."""
+        """Count the ready tasks of `shards` that sort before (`key`, `task_id`), up to `limit`."""
         parameters = {"shards": as_json(list(shards)), "key": key, "id": task_id, "limit": limit}
         return int(self._one("ahead", parameters))
 
     def batch(self, batch_id: int) -> Batch | None:
-        """As `Reads.batch`."""
+        """Return the batch with this id, or None."""
         return next(iter(_BATCHES.decode(self._one("batch_by_id", {"id": batch_id}))), None)
 
     def batch_by_key(self, key: str) -> Batch | None:
-        """As `Reads.batch_by_key`."""
+        """Return the newest batch that has this key and is not aborted, or None."""
         return next(iter(_BATCHES.decode(self._one("batch_by_key", {"key": key}))), None)
 
     def batch_list(self, limit: int) -> list[Batch]:
-        """As `Reads.batch_list`."""
+        """Return up to `limit` batches, newest first."""
         return _BATCHES.decode(self._one("batch_list", {"limit": limit}))
 
     def outcomes(self, first: int, last: int, limit: int) -> list[tuple[Outcome, bytes]]:
-        """As `Reads.outcomes`."""
+        """Return the outcomes with `first` ≤ id ≤ `last`, by id, each with its result bytes (empty if it has none)."""
         parameters = {"first": first, "last": last, "limit": limit}
         with self._moment() as connection, suppress(apsw.TooBigError):
             texts, data = connection.execute(self._sql["outcomes_between"], parameters).get
@@ -103,7 +103,7 @@ class SqliteReads:
         return [(outcome, result) for outcome, result, _ in ended]
 
     def ends(self, ids: Sequence[int]) -> Ends:
-        """As `Reads.ends`."""
+        """Return (outcome, result, handler) for the finished tasks among `ids`, and the ids that belong to no task."""
         with self._moment() as connection:
 
             def read(some: Sequence[int]) -> list[tuple[Outcome, bytes, str]]:
@@ -117,16 +117,16 @@ class SqliteReads:
             return ended, _NUMBERS.decode(connection.execute(self._sql["unknown_ids"], {"ids": as_json(list(ids))}).get)
 
     def ended_ids(self, first: int, last: int, limit: int) -> list[tuple[int, int]]:
-        """As `Reads.ended_ids`."""
+        """Return (id, state) for the outcomes with `first` ≤ id ≤ `last`, by id."""
         return _PAIRS.decode(self._one("ended_ids", {"first": first, "last": last, "limit": limit}))
 
     def asked(self, question: Query) -> Answer:
-        """As `Reads.asked`."""
+        """Answer a ledger query as of the last commit."""
         with self._moment():
             return self._answers.answer(question)
 
     def totals(self) -> Totals:
-        """As `Reads.totals`."""
+        """Return the task and run counts by state, the size on disk, and the paused scopes."""
         with self._moment() as connection:
             live = dict(_PAIRS.decode(connection.execute(self._sql["totals_live"]).get))
             ended = dict(_PAIRS.decode(connection.execute(self._sql["totals_ended"]).get))
@@ -138,7 +138,7 @@ class SqliteReads:
         return Totals(live, ended, size, runs, paused)
 
     def close(self) -> None:
-        """Let go of the connection; safe to call twice."""
+        """Release the connection. Safe to call twice."""
         with self._gate:
             connection, self._connection = self._connection, None
             if connection is not None and self._path is not None:
@@ -146,7 +146,7 @@ class SqliteReads:
 
     @contextmanager
     def _moment(self) -> Iterator[apsw.Connection]:
-        """The connection, on which every statement sees the same commit."""
+        """Yield the connection inside a read transaction, so that every statement sees the same snapshot."""
         with self._gate, translated(self._ledger):
             if self._connection is None:
                 raise NotRunning
@@ -168,7 +168,7 @@ class SqliteReads:
         return found
 
     def _placed(self, connection: apsw.Connection, views: list[TaskView]) -> list[TaskView]:
-        """The views with their shards."""
+        """Fill in the shard of each view, and return the views."""
         ids = as_json(sorted({view.row.shard for view in views}))
         found = _SHARDS.decode(connection.execute(self._sql["shards_by_id"], {"ids": ids}).get)
         shards = {shard.id: shard for shard in found}
@@ -178,7 +178,7 @@ class SqliteReads:
 
 
 def _with_results(outcomes: list[Outcome], data: bytes) -> list[tuple[Outcome, bytes]]:
-    """Outcomes, each with its part of the bytes of all results."""
+    """Pair each outcome with its slice of the concatenated result bytes."""
     found, place = [], 0
     for outcome in outcomes:
         found.append((outcome, data[place : place + outcome.size] if outcome.size else b""))

@@ -1,4 +1,4 @@
-"""From a commit to statements and their parameters, family by family: each is one statement over one JSON array."""
+"""Build the SQLite statements and parameters for each family of a commit. Rows are passed as one JSON array."""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -39,7 +39,7 @@ def _passed(batch: Commit) -> list[Write]:
     grown.subtract([one.was for one in rows])
     return [
         *_rows("tasks_pass", [(one.id, one.stored_fence, one.was, one.shard) for one in rows], PASSED),
-        *_rows("shards_grow", list(grown.items()), "a shard of a task that goes on"),
+        *_rows("shards_grow", list(grown.items()), "the shard of a task that moves to its next handler"),
         *_bytes("payloads_change", rows),
         *_ids(CHECKPOINTS_REMOVE, [one.id for one in rows]),
     ]
@@ -56,7 +56,7 @@ def _ended(batch: Commit) -> list[Write]:
     outcomes = batch.ended
     ids = {"ids": as_json([outcome.id for outcome in outcomes])}
     return [
-        Write("outcomes_add", _outcomes(outcomes, batch.results), len(outcomes), "a stored fence of a task that ended"),
+        Write("outcomes_add", _outcomes(outcomes, batch.results), len(outcomes), "the stored fence of a finished task"),
         Write("tasks_remove", ids),
         Write(CHECKPOINTS_REMOVE, ids),
     ]
@@ -115,7 +115,7 @@ def _facts(batch: Commit) -> list[Write]:
 
 
 def _joined(chunks: list[bytes]) -> bytes:
-    # Never empty: SQLite takes a slice of an empty blob for NULL.
+    # Append a byte, because SQLite returns NULL for a slice of an empty blob.
     return b"".join((*chunks, b"\0"))
 
 
@@ -126,7 +126,7 @@ MAKERS: Final[Makers] = {
     "accepted": _accepted,
     "payloads": lambda batch: _bytes("payloads_add", batch.payloads),
     "passed": _passed,
-    "updated": lambda batch: _rows("tasks_change", batch.updated, "a stored fence of a changed task"),
+    "updated": lambda batch: _rows("tasks_change", batch.updated, "the stored fence of a changed task"),
     "spilled": lambda batch: _rows("history_add", batch.spilled),
     "saved": lambda batch: _bytes("checkpoints_put", batch.saved),
     "ended": _ended,
@@ -141,7 +141,7 @@ MAKERS: Final[Makers] = {
     "runs": lambda batch: _rows("runs_put", batch.runs),
     "steps_gone": lambda batch: _rows("steps_remove", batch.steps_gone),
     "steps": lambda batch: _rows("steps_put", batch.steps),
-    # Clients come through a socket; what they hand in is acknowledged by the commit itself.
+    # SQLite has no intake: clients submit through a socket, and the commit itself acknowledges their work.
     "taken": lambda _: [],
     "purged": lambda _: [],
 }

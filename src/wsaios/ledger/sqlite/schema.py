@@ -1,4 +1,4 @@
-"""The schema of a ledger: made, brought up to date, or refused."""
+"""Create, migrate and validate the schema of a SQLite ledger."""
 
 from typing import Final
 
@@ -10,20 +10,20 @@ from wsaios.ledger.transfer import unfinished
 from wsaios.ports.failpoints import Failpoint, nothing
 
 APPLICATION_ID: Final = 0x57534149
-"""What marks a SQLite file as a ledger: "WSAI" in its header."""
+"""The value in the SQLite header that marks the file as a ledger: "WSAI" in ASCII."""
 
 
 def version_of(connection: apsw.Connection, ledger: str) -> int:
-    """Which migrations the schema has: the number of the last one, 0 for none.
+    """Return the number of the last applied migration, or 0 for an empty database.
 
     Raises:
-        LedgerBroken: it belongs to another program.
+        LedgerBroken: the database belongs to another program.
         LedgerTooNew: a newer version wrote it.
     """
     empty, known = connection.pragma("schema_version") == 0, len(migrations("sqlite"))
     marked = connection.pragma("application_id")
     if marked != APPLICATION_ID and not (empty and marked == 0):
-        raise LedgerBroken(ledger, "it is a SQLite database of another program; name another file")
+        raise LedgerBroken(ledger, "it is a SQLite database of another program; choose another file")
     found = int(connection.pragma("user_version") or 0)
     if found > known:
         raise LedgerTooNew(ledger, found, known)
@@ -31,10 +31,10 @@ def version_of(connection: apsw.Connection, ledger: str) -> int:
 
 
 def upgrade(connection: apsw.Connection, ledger: str, failpoint: Failpoint = nothing) -> None:
-    """Apply the migrations that are missing, each in one transaction. The caller holds the lock of the ledger.
+    """Apply the missing migrations, each in its own transaction. The caller holds the ledger's lock.
 
     Raises:
-        LedgerBroken, LedgerTooNew: as `version_of`.
+        LedgerBroken, LedgerTooNew: see `version_of`.
     """
     steps = migrations("sqlite")
     found = version_of(connection, ledger)
@@ -47,11 +47,11 @@ def upgrade(connection: apsw.Connection, ledger: str, failpoint: Failpoint = not
 
 
 def require(connection: apsw.Connection, ledger: str) -> None:
-    """Make sure that the schema is the one this version reads.
+    """Check that the schema has the version that this release uses.
 
     Raises:
-        LedgerBroken, LedgerTooNew: as `version_of`.
-        LedgerUnavailable: it is older, and only an owner may change it.
+        LedgerBroken, LedgerTooNew: see `version_of`.
+        LedgerUnavailable: the schema is older; only an owner may migrate it.
     """
     known = len(migrations("sqlite"))
     found = version_of(connection, ledger)
@@ -60,11 +60,7 @@ def require(connection: apsw.Connection, ledger: str) -> None:
 
 
 def refuse_half(connection: apsw.Connection, ledger: str) -> None:
-    """Make sure that this is no copy that was begun and not finished.
-
-    Raises:
-        LedgerUnavailable: it is.
-    """
+    """Raise `LedgerUnavailable` if the ledger is an unfinished copy."""
     sql = statements("sqlite", "recovery")
     if connection.execute(sql["copying_there"]).get:
         raise unfinished(ledger, connection.execute(sql["copying_source"]).get)

@@ -1,4 +1,4 @@
-"""Where a ledger on PostgreSQL is: a URL such as ``postgresql://user@host/database?schema=wsaios``."""
+"""Parse the URL of a PostgreSQL ledger, such as ``postgresql://user@host/database?schema=wsaios``."""
 
 import re
 import shlex
@@ -10,18 +10,22 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.ledger.postgres.driver.options import CONNECT_S, options_of
 
 Channel = Literal["in", "out"]
-"""Work and questions come in, ends and answers go out."""
+"""A NOTIFY channel: "in" announces work and requests to the owner, "out" outcomes and responses to clients."""
 SCHEMES: Final = ("postgresql", "postgres")
 SCHEMA: Final = "wsaios"
 _NAME: Final = re.compile(r"[a-z_][a-z0-9_]{0,62}")
 _NOT_DUMPED: Final = ("schema", "password", "sslpassword")
-_FORM: Final = "use postgresql://user:password@host:5432/database, with ?schema=name for another schema than wsaios"
+_FORM: Final = "use postgresql://user:password@host:5432/database, with ?schema=name for a schema other than wsaios"
 
 
 class PostgresAddress(NamedTuple):
-    """A ledger's place; `name` is what messages call it and has no password, `dsn` is what the driver connects to.
+    """The parsed URL of a PostgreSQL ledger.
 
-    `connect_s` is how long that may take.
+    Attributes:
+        name: the ledger's name in messages; it contains no password.
+        dsn: the connection string for the driver.
+        schema: the schema that holds the ledger's tables.
+        connect_s: the connection timeout.
     """
 
     name: str
@@ -31,26 +35,26 @@ class PostgresAddress(NamedTuple):
 
 
 def is_postgres(path_or_url: str) -> bool:
-    """Whether the text names a ledger on PostgreSQL, be it with a driver as SQLAlchemy writes it."""
+    """Return whether a string is a PostgreSQL URL. A SQLAlchemy-style ``+driver`` suffix on the scheme is accepted."""
     return path_or_url.partition("://")[0].partition("+")[0] in SCHEMES and "://" in path_or_url
 
 
 def address_of(url: str) -> PostgresAddress:
-    """Read a URL.
+    """Parse a PostgreSQL ledger URL.
 
     Raises:
-        InvalidInput: it is none, or has an option that cannot be had; the message does not repeat it, for it may hold
-            a password.
+        InvalidInput: the URL is invalid or has an unsupported option. The message does not quote the URL, which may
+        contain a password.
     """
     try:
         parts = urlsplit(url)
         hosts = ",".join(map(_host, parts.netloc.rpartition("@")[2].split(",")))
     except ValueError:
-        raise InvalidInput("ledger", f"the URL cannot be read; {_FORM}") from None
+        raise InvalidInput("ledger", f"the URL cannot be parsed; {_FORM}") from None
     if not is_postgres(url) or parts.fragment:
-        raise InvalidInput("ledger", f"the URL is none of PostgreSQL; {_FORM}")
+        raise InvalidInput("ledger", f"not a PostgreSQL URL; {_FORM}")
     if "@" in parts.path:
-        raise InvalidInput("ledger", f"the URL cannot be read; / in a password is %2F; {_FORM}")
+        raise InvalidInput("ledger", f"the URL cannot be parsed; write / in a password as %2F; {_FORM}")
     asked = dict(parse_qsl(parts.query, keep_blank_values=True))
     schema = checked_schema(asked.pop("schema", SCHEMA))
     options = options_of(asked)
@@ -59,10 +63,10 @@ def address_of(url: str) -> PostgresAddress:
 
 
 def checked_schema(schema: str) -> str:
-    """The name of a schema that a ledger can have.
+    """Validate the name of a ledger's schema and return it.
 
     Raises:
-        InvalidInput: it is none.
+        InvalidInput: the name is not allowed.
     """
     if not _NAME.fullmatch(schema) or schema.startswith("pg_"):
         raise InvalidInput("ledger", f"schema {schema!r:.80} must be a lower-case name of at most 63 characters")
@@ -70,20 +74,20 @@ def checked_schema(schema: str) -> str:
 
 
 def channel_of(schema: str, channel: Channel) -> str:
-    """The name under which the server tells those who listen."""
+    """Return the name of a ledger's LISTEN/NOTIFY channel."""
     return f"wsaios_{channel}_{md5(schema.encode(), usedforsecurity=False).hexdigest()[:16]}"
 
 
 def dump_command(url: str, file: str) -> str:
-    """The command for a shell that copies a ledger to a file; it has no password.
+    """Return a `pg_dump` shell command that backs up the ledger to `file`. The command contains no password.
 
     Raises:
-        InvalidInput: as `address_of`.
+        InvalidInput: the URL is invalid or has an unsupported option.
     """
     address = address_of(url)
     parts = urlsplit(url)
     account, at, hosts = parts.netloc.rpartition("@")
-    # pg_dump knows all options of libpq, and takes + for itself.
+    # pg_dump accepts all libpq options, but reads "+" literally, so spaces must be encoded as %20.
     asked = [(key, value) for key, value in parse_qsl(parts.query) if key not in _NOT_DUMPED]
     query = urlencode(asked, quote_via=quote)
     where = f"{account.partition(':')[0]}{at}{hosts}{parts.path}{query and '?'}{query}"
@@ -92,7 +96,7 @@ def dump_command(url: str, file: str) -> str:
 
 
 def _host(text: str) -> str:
-    """One host with its port; ValueError where it is none."""
+    """Normalize one ``host[:port]`` entry. Raises ValueError if it is malformed."""
     parts = urlsplit(f"//{text}")
     host = parts.hostname or ""
     where = f"[{host}]" if ":" in host else host

@@ -1,4 +1,4 @@
-"""Blocking calls into an event loop of their own: the driver of PostgreSQL is asynchronous, the Ledger port is not."""
+"""Run coroutines from blocking code on a private event loop: the driver is async, but the `Ledger` port is not."""
 
 import asyncio
 import threading
@@ -10,9 +10,10 @@ T = TypeVar("T")
 
 
 class Bridge:
-    """Runs one coroutine after the other, each in the thread that calls; its loop stands still in between.
+    """Runs coroutines one at a time, each in the calling thread. Its event loop does not run between calls.
 
-    Ctrl-C cancels the coroutine and is raised when that has ended: inside the driver it would leave half a message.
+    Ctrl-C cancels the coroutine, and `KeyboardInterrupt` is raised once it has finished. Raised inside the driver, the
+    exception could leave a protocol message half processed.
     """
 
     def __init__(self) -> None:
@@ -20,22 +21,22 @@ class Bridge:
         self._runner: asyncio.Runner | None = None
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """What the coroutine returns or raises."""
+        """Run a coroutine to completion and return its result."""
         with self._turn:
             if self._runner is None:
                 self._runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
             if not _inside_a_loop():
                 return self._runner.run(work)
-            # Two loops cannot run in one thread, even when the outer one is blocked by this very call.
+            # A thread cannot run two event loops, even if this call blocks the outer one.
             with ThreadPoolExecutor(1, "wsaios-postgres") as helper:
                 return helper.submit(self._runner.run, work).result()
 
     def close(self) -> None:
-        """Let go of the loop; safe to call twice, and `run` makes a new one."""
+        """Close the event loop. Safe to call twice; a later `run` creates a new loop."""
         with self._turn:
             runner, self._runner = self._runner, None
             if runner is not None:
-                # Its own close would run the loop, which cannot be done inside another one.
+                # `Runner.close` would run the loop, which is impossible inside another running loop.
                 runner.get_loop().close()
 
 

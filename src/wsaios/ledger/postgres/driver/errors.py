@@ -1,4 +1,4 @@
-"""What errors of PostgreSQL and its driver mean to a person."""
+"""Translate PostgreSQL and driver errors into ledger errors that name the cause and the remedy."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -12,7 +12,7 @@ from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable, OperatorError
 
 Meaning = tuple[type[BaseException] | tuple[type[BaseException], ...], type[LedgerBroken | LedgerUnavailable], str]
 DRIVER_ERRORS: Final = (PostgresError, InterfaceError, InternalClientError, OSError)
-"""Everything by which the driver says that something went wrong; time-outs are among them."""
+"""Every exception type with which the driver reports a failure, including timeouts."""
 LOST: Final = (
     asyncpg.PostgresConnectionError,
     asyncpg.OperatorInterventionError,
@@ -20,76 +20,77 @@ LOST: Final = (
     InternalClientError,
     OSError,
 )
-"""The connection is gone, or the server is about to go."""
+"""The exception types that mean that the connection is lost or the server is shutting down."""
 _MEANINGS: Final[tuple[Meaning, ...]] = (
     (
         asyncpg.InvalidAuthorizationSpecificationError,
         LedgerUnavailable,
-        "the server refuses this user; check user and password in the URL, PGPASSWORD and pg_hba.conf",
+        "the server rejected the login; check user and password in the URL, PGPASSWORD and pg_hba.conf",
     ),
-    (asyncpg.InvalidCatalogNameError, LedgerUnavailable, "there is no such database; make it with createdb"),
+    (asyncpg.InvalidCatalogNameError, LedgerUnavailable, "there is no such database; create it with createdb"),
     (
         asyncpg.InsufficientPrivilegeError,
         LedgerUnavailable,
-        "the user may not do that; make it the owner of the schema and its tables, or grant it CREATE on the database",
+        "permission denied; make the user the owner of the schema and its tables, or grant it CREATE on the database",
     ),
     (
         ClientConfigurationError,
         LedgerUnavailable,
-        "the driver cannot connect with these options; check the URL and the variables PG… of the environment",
+        "the driver cannot connect with these options; check the URL and the PG* environment variables",
     ),
-    (asyncpg.TooManyConnectionsError, LedgerUnavailable, "the server has no connection left; raise max_connections"),
-    (asyncpg.DiskFullError, LedgerUnavailable, "the server's disk is full; make room"),
+    (asyncpg.TooManyConnectionsError, LedgerUnavailable, "the server has no free connections; raise max_connections"),
+    (asyncpg.DiskFullError, LedgerUnavailable, "the server's disk is full; free some space"),
     (
         asyncpg.ReadOnlySQLTransactionError,
         LedgerUnavailable,
-        "the server takes no writes; name the primary, not a standby",
+        "the server is read-only; connect to the primary, not a standby",
     ),
     (
         (asyncpg.UndefinedTableError, asyncpg.UndefinedColumnError, asyncpg.UndefinedFunctionError),
         LedgerBroken,
-        "a part of its schema is gone; put back a copy of it",
+        "part of its schema is missing; restore it from a backup",
     ),
     (
         (asyncpg.DataCorruptedError, asyncpg.IndexCorruptedError),
         LedgerBroken,
-        "its files are damaged; put back a copy of it",
+        "its files are damaged; restore it from a backup",
     ),
     (
         (asyncpg.IntegrityConstraintViolationError, asyncpg.CardinalityViolationError, asyncpg.DataError),
         LedgerBroken,
-        "a rule of the ledger was violated, nothing was written",
+        "a database constraint was violated; nothing was written",
     ),
-    (asyncpg.QueryCanceledError, LedgerUnavailable, "somebody had the server cancel a statement; try again"),
+    (asyncpg.QueryCanceledError, LedgerUnavailable, "a statement was cancelled on the server; try again"),
     (
         (asyncpg.PostgresConnectionError, asyncpg.OperatorInterventionError, InterfaceError, InternalClientError),
         LedgerUnavailable,
-        "the connection to the server is lost; see whether it runs",
+        "the connection to the server was lost; check that it is running",
     ),
-    (TimeoutError, LedgerUnavailable, "the server did not answer in time; see whether it runs and can be reached"),
-    (OSError, LedgerUnavailable, "the server cannot be reached; check host and port, and that it runs"),
+    (TimeoutError, LedgerUnavailable, "the server did not respond in time; check that it is running and reachable"),
+    (OSError, LedgerUnavailable, "the server cannot be reached; check host and port, and that it is running"),
 )
-# Classes of SQLSTATE: connections, the state of a session, who may enter, conflicts of transactions, resources, locks,
-# an operator's hand, and the system below. All others come from what was asked or written, and come again with it.
+# The SQLSTATE classes of transient errors: connection, transaction state, authorization, transaction conflict,
+# resources, locks, operator intervention and system errors. Any other error is caused by the statement or its data, and
+# would recur on a retry.
 _PASSING: Final = frozenset({"08", "25", "28", "40", "53", "55", "57", "58"})
 
 
 @contextmanager
 def translated(ledger: str) -> Iterator[None]:
-    """Turn errors of the database, and rows that cannot be read, into errors of the ledger."""
+    """Translate driver errors and row decoding errors into ledger errors."""
     try:
         yield
     except DRIVER_ERRORS as error:
         raise meaning(ledger, error) from error
     except msgspec.DecodeError as error:
-        raise LedgerBroken(ledger, f"a row cannot be read ({error}); put back a copy of the ledger") from error
+        raise LedgerBroken(ledger, f"a row cannot be read ({error}); restore the ledger from a backup") from error
 
 
 def meaning(ledger: str, error: BaseException) -> OperatorError:
-    """What an error means; messages of the driver name no password."""
+    """Convert a driver error into a ledger error. It quotes the driver's message, which contains no password."""
     said = str(error) or type(error).__name__
     for kind, wrap, reason in _MEANINGS:
         if isinstance(error, kind):
             return wrap(ledger, f"{reason} ({said})")
     passes = str(getattr(error, "sqlstate", ""))[:2] in _PASSING
-    return (LedgerUnavailable if passes else LedgerBroken)(ledger, f"the server says: {said}")
+    return (LedgerUnavailable if passes else LedgerBroken)(ledger, f"PostgreSQL error: {said}")

@@ -1,6 +1,6 @@
-"""Options in the URL of a ledger: those of libpq, as far as the driver (asyncpg) has them.
+"""Validate the options in a ledger URL: those of libpq, as far as the driver (asyncpg) supports them.
 
-The driver itself takes a name that it does not know for a setting of the server, and ignores what it cannot do.
+Left to itself, the driver treats an unknown option as a server setting, and ignores options that it cannot honour.
 """
 
 import re
@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from wsaios.kernel.errors import InvalidInput
 
 CONNECT_S: Final = 5.0
-"""How long it may take to connect, unless the URL says otherwise."""
+"""The connection timeout, unless the URL sets ``connect_timeout``."""
 _LONGEST_S: Final = 3600
 _PASSED: Final = (
     *("host", "port", "dbname", "user", "password", "passfile", "service", "options"),
@@ -22,26 +22,26 @@ _CHOICES: Final = {
     "sslnegotiation": ("postgres", "direct"),
     "target_session_attrs": ("any", "read-write", "read-only", "primary", "standby", "prefer-standby"),
 }
-# Nothing is done with them here: sessions have names of their own, and ask themselves whether the server is there.
+# Accepted but unused: sessions set their own application_name, and the watchdog detects a dead connection.
 _IGNORED: Final = (
     *("application_name", "fallback_application_name", "sslcompression", "tcp_user_timeout"),
     *("keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count"),
 )
-# What the driver does whatever is asked for, and why it does nothing else.
+# Options on which the driver's behaviour is fixed: the values that match it, and the explanation for any other value.
 _ALWAYS: Final = {
     "channel_binding": (
         ("disable", "prefer"),
-        "the driver has no channel binding; sslmode=verify-full with sslrootcert proves who the server is",
+        "the driver has no channel binding; use sslmode=verify-full with sslrootcert to authenticate the server",
     ),
     "client_encoding": (
         ("utf8", "utf-8", "unicode"),
-        "text is sent as UTF8, whatever the client's own is; leave it out",
+        "the driver always sends text as UTF8; remove the option",
     ),
-    "gssencmode": (("disable", "prefer"), "the driver encrypts by TLS and not by GSSAPI; use sslmode"),
-    "gssdelegation": (("0",), "the driver hands on no credentials; leave it out"),
-    "load_balance_hosts": (("disable",), "hosts are tried in their order; leave it out"),
-    "sslcertmode": (("allow",), "a certificate is sent when there is one and the server asks; leave it out"),
-    "sslsni": (("1",), "the driver always names the host to the server; leave it out"),
+    "gssencmode": (("disable", "prefer"), "the driver encrypts with TLS, not GSSAPI; use sslmode"),
+    "gssdelegation": (("0",), "the driver does not delegate credentials; remove the option"),
+    "load_balance_hosts": (("disable",), "hosts are always tried in order; remove the option"),
+    "sslcertmode": (("allow",), "a certificate is sent if one exists and the server requests it; remove the option"),
+    "sslsni": (("1",), "the driver always sends the host name to the server; remove the option"),
 }
 _KNOWN: Final = sorted({*_PASSED, *_CHOICES, *_IGNORED, *_ALWAYS, "connect_timeout", "schema"})
 _PLAIN: Final = re.compile(r"[a-z_]{1,40}")
@@ -50,17 +50,17 @@ _PORTS: Final = re.compile(r"[0-9]{1,5}(,[0-9]{1,5})*")
 
 
 class DriverOptions(NamedTuple):
-    """What the driver is told; `connect_s` is how long it may take to connect."""
+    """Validated URL options: `passed` go to the driver, and `connect_s` is the connection timeout."""
 
     passed: dict[str, str]
     connect_s: float
 
 
 def options_of(asked: Mapping[str, str]) -> DriverOptions:
-    """Sort what a URL asks for.
+    """Validate a URL's query options and select those to pass to the driver.
 
     Raises:
-        InvalidInput: it cannot be done; nothing that was asked for is left out silently if it matters.
+        InvalidInput: an option is invalid or unsupported. Only options that make no difference are silently ignored.
     """
     passed: dict[str, str] = {}
     connect_s = CONNECT_S
@@ -73,7 +73,7 @@ def options_of(asked: Mapping[str, str]) -> DriverOptions:
         elif key in _ALWAYS:
             allowed, reason = _ALWAYS[key]
             if value.lower() not in allowed:
-                raise InvalidInput("ledger", f"{key}={value:.40} in the URL cannot be had: {reason}")
+                raise InvalidInput("ledger", f"{key}={value:.40} in the URL is not supported: {reason}")
         elif key not in _IGNORED:
             raise _unknown(key, value)
     return DriverOptions(passed, connect_s)
@@ -86,8 +86,8 @@ def _check(key: str, value: str) -> None:
     if key == "port" and not _PORTS.fullmatch(value):
         raise InvalidInput("ledger", f"port in the URL must be a number, or one for each host, not {value!r:.40}")
     if key == "sslrootcert" and value == "system":
-        reason = "the driver takes a file; name that of the system, such as /etc/ssl/certs/ca-certificates.crt"
-        raise InvalidInput("ledger", f"sslrootcert=system in the URL cannot be had: {reason}")
+        reason = "the driver needs a file; give the system's CA bundle, such as /etc/ssl/certs/ca-certificates.crt"
+        raise InvalidInput("ledger", f"sslrootcert=system in the URL is not supported: {reason}")
 
 
 def _seconds(value: str) -> float:
@@ -100,11 +100,11 @@ def _seconds(value: str) -> float:
 
 def _unknown(key: str, value: str) -> InvalidInput:
     if key == "ssl":
-        return InvalidInput("ledger", "the URL has the option ssl; write sslmode in its place, as in sslmode=require")
-    # It may be the rest of a password with a question mark in it.
+        return InvalidInput("ledger", "the URL has the option ssl; use sslmode instead, as in sslmode=require")
+    # Do not quote a suspicious key: it may be the tail of a password that contains a question mark.
     named = f"the option {key}" if _PLAIN.fullmatch(key) and "@" not in value else "an option"
     return InvalidInput(
         "ledger",
-        f"the URL has {named}, which the driver (asyncpg) does not have; leave it out. These can be given: "
-        f"{', '.join(_KNOWN)}; settings of the server go into options=-c%20name%3Dvalue, and ? in a password is %3F",
+        f"the URL has {named}, which the driver (asyncpg) does not support; remove it. Supported options: "
+        f"{', '.join(_KNOWN)}; pass server settings as options=-c%20name%3Dvalue, and write ? in a password as %3F",
     )

@@ -1,4 +1,4 @@
-"""One connection to PostgreSQL, spoken to in named statements."""
+"""A PostgreSQL connection that runs named statements."""
 
 import math
 import re
@@ -18,10 +18,9 @@ Purpose = Literal["owner", "reader", "upkeep", "intake"]
 _ANSWER_S: Final = 60.0
 _PREFETCH: Final = 64
 _ENCODING: Final = "UTF8"
-_REMEDY: Final = "make one with: createdb --encoding=UTF8 --locale=C --template=template0 NAME"
+_REMEDY: Final = "create one with: createdb --encoding=UTF8 --locale=C --template=template0 NAME"
 _PARAMETER: Final = re.compile(r"(?<!:):([a-z_]+)")
-# Statements are planned once and stay as they are: always by index, whatever the statistics say of a table that was
-# empty a moment ago.
+# Plan each statement once, and always with indexes: the statistics may describe a table that was empty a moment ago.
 _BY_INDEX: Final = {
     "plan_cache_mode": "force_generic_plan",
     "enable_seqscan": "off",
@@ -29,7 +28,7 @@ _BY_INDEX: Final = {
     "enable_hashjoin": "off",
     "enable_mergejoin": "off",
 }
-# What the role or the database says of these is meant for people and other programs; the driver has its own limits.
+# Override the role's or database's defaults, which are meant for other clients. Sessions enforce their own timeouts.
 _OWN: Final = {"statement_timeout": "0", "default_transaction_read_only": "off"}
 _SETTINGS: Final[Mapping[Purpose, Mapping[str, str]]] = {
     "owner": {**_BY_INDEX, "synchronous_commit": "on", "default_transaction_isolation": "read committed"},
@@ -40,14 +39,14 @@ _SETTINGS: Final[Mapping[Purpose, Mapping[str, str]]] = {
 
 
 class Statement(NamedTuple):
-    """A statement in the form of the driver; `parameters` are the names of $1, $2, …."""
+    """A statement in the driver's format; `parameters` holds the names of $1, $2, …."""
 
     text: str
     parameters: tuple[str, ...]
 
 
 def named(*families: str) -> Mapping[str, Statement]:
-    """The statements of these files by name."""
+    """Load the statements of the given query files, keyed by name, with their parameters numbered."""
     return {name: _numbered(text) for name, text in statements("postgres", *families).items()}
 
 
@@ -66,7 +65,7 @@ def _forgotten() -> str:
 
 
 class Session:
-    """A connection; the caller takes care of errors."""
+    """One connection to a PostgreSQL ledger, monitored by a watchdog. The caller translates driver errors."""
 
     def __init__(self, connection: Any, address: PostgresAddress, sql: Mapping[str, Statement], limit_s: float) -> None:
         self._connection = connection
@@ -78,10 +77,11 @@ class Session:
 
     @classmethod
     async def open(cls, address: PostgresAddress, sql: Mapping[str, Statement], purpose: Purpose) -> "Session":
-        """Connect; unqualified names stand for tables of the ledger's schema.
+        """Connect with the settings for `purpose`. Unqualified table names resolve to the ledger's schema.
 
         Raises:
-            LedgerUnavailable: the database cannot keep every text, or, as SQL_ASCII, does not know what it keeps.
+            LedgerUnavailable: the database's encoding is not UTF8. Other encodings cannot store every string, and
+            SQL_ASCII does not validate what it stores.
         """
         settings = {
             "search_path": f'"{address.schema}"',
@@ -97,7 +97,7 @@ class Session:
             statement_cache_size=200,
         )
         session = cls(connection, address, sql, math.inf if purpose == "upkeep" else _ANSWER_S)
-        # The server says it as it greets; what stands in front of it may not.
+        # The server reports its encoding at startup, but a proxy in front of it may not pass that on.
         encoding = getattr(connection.get_settings(), "server_encoding", _ENCODING)
         if encoding != _ENCODING:
             await session.close()
@@ -106,50 +106,50 @@ class Session:
         return session
 
     async def rows(self, name: str, **given: Any) -> list[Any]:
-        """The rows of a statement."""
+        """Run a named statement and return its rows."""
         text, parameters = self._sql[name]
         found: list[Any] = await self._answered(self._connection.fetch(text, *[given[each] for each in parameters]))
         return found
 
     async def page(self, name: str, enough: Callable[[Any], bool], **given: Any) -> list[Any]:
-        """The rows of a statement up to the first that is enough; what comes after them stays on the server."""
+        """Return a statement's rows up to and including the first for which `enough` is true, using a cursor."""
         return await self._answered(self._page(name, enough, given))
 
     async def load(self, table: str, columns: Sequence[str], rows: Sequence[Sequence[Any]]) -> None:
-        """Write rows into a table as fast as the server takes them."""
+        """Bulk-load rows into a table with COPY."""
         await self._answered(self._connection.copy_records_to_table(table, records=rows, columns=columns))
 
     async def value(self, name: str, **given: Any) -> Any:
-        """The first value of the first row; None without a row."""
+        """Run a named statement and return the first column of its first row, or None if it returns no row."""
         rows = await self.rows(name, **given)
         return rows[0][0] if rows else None
 
     async def change(self, name: str, given: Mapping[str, Any]) -> int:
-        """Run a statement that writes; how many rows it touched."""
+        """Run a named write statement and return the number of rows it changed."""
         text, parameters = self._sql[name]
         tag: str = await self._answered(self._connection.execute(text, *[given[each] for each in parameters]))
         count = tag.rpartition(" ")[2]
         return int(count) if count.isdecimal() else 0
 
     async def script(self, text: str) -> None:
-        """Run several statements."""
+        """Run a SQL script, which may contain several statements."""
         await self._answered(self._connection.execute(text))
 
     async def listen(self, channel: str, heard: Callable[[], None]) -> None:
-        """Have `heard` called on the loop whenever something is told on the channel, and when the connection ends."""
+        """Call `heard` on the event loop for each notification on `channel`, and when the connection ends."""
         await self._answered(self._connection.add_listener(channel, lambda *_: heard()))
         self._connection.add_termination_listener(lambda _: heard())
 
     def closed(self) -> bool:
-        """Whether the connection is known to be gone."""
+        """Return whether the connection is known to be closed."""
         return bool(self._connection.is_closed())
 
     def abandon(self) -> None:
-        """Drop the connection without a word."""
+        """Drop the connection immediately, without notifying the server."""
         self._connection.terminate()
 
     async def close(self) -> None:
-        """Say good-bye, or go without when nobody listens."""
+        """Close the connection gracefully, or drop it if the server does not respond."""
         try:
             await self._connection.close(timeout=2.0)
         except DRIVER_ERRORS:

@@ -1,8 +1,8 @@
-"""Notices that an answer will never come: the way to the server is gone, and neither side was told.
+"""Detect a connection that has died silently, so that a statement does not wait forever for its response.
 
-A machine that vanished, a firewall that forgot a connection, an address that moved to another server: statements are
-accepted by the network and reach nobody. Whoever waits for long asks over another connection whether the server works
-for this one; what is slow, or on its way, is never given up.
+This happens when a machine disappears, a firewall drops the connection, or an address moves to another server: the
+network accepts statements that never arrive. When a response is late, the watchdog opens a second connection and asks
+the server whether it is working for the first. A slow statement or transfer is not mistaken for a dead connection.
 """
 
 import asyncio
@@ -17,24 +17,28 @@ from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS
 
 T = TypeVar("T")
 SILENT_S: Final = 3.0
-"""How long an answer may take before anybody asks."""
+"""How long a response may take before the watchdog starts checking."""
 _ASK_S: Final = 2.0
 _TCP_INFO: Final = getattr(socket, "TCP_INFO", None)
-# struct tcp_info of Linux: how many bytes the other side has acknowledged, and how many came from it.
+# The fields of Linux's struct tcp_info that count the bytes acknowledged by the peer and the bytes received.
 _COUNTED: Final = slice(120, 136)
 
 
 class Watchdog:
-    """Watches one connection.
+    """Monitors one connection, and terminates it when a response can no longer be expected.
 
-    `patience_s` is how long an answer may take while the server cannot be asked; None: `limit_s`.
-    Neither time runs while bytes come or go.
+    `patience_s` is the response timeout while the second connection cannot reach the server; if it is None, only
+    `limit_s` applies. Both timeouts restart whenever data is transferred.
     """
 
     def __init__(self, connection: Any, dsn: str, question: str, limit_s: float) -> None:
-        """`question` is the text of a statement: whether process $1 of the server has had nothing to do for $2 s.
+        """Set up the watchdog.
 
-        `limit_s` is how long an answer may take at all.
+        Args:
+            connection: the driver connection to monitor.
+            dsn: the connection string for the second connection.
+            question: SQL that checks whether server process $1 is gone or has been idle for $2 seconds.
+            limit_s: the overall response timeout.
         """
         self._limit_s = limit_s
         self._connection = connection
@@ -44,15 +48,15 @@ class Watchdog:
         self.patience_s: float | None = None
 
     async def answered(self, work: Awaitable[T]) -> T:
-        """What the work brings; the connection is dropped when no answer will come.
+        """Await `work` and return its result. If the connection is found to be dead, terminate it, which fails `work`.
 
         Raises:
-            TimeoutError: `limit_s` is over.
+            TimeoutError: no response arrived within `limit_s`.
         """
         loop, asking = asyncio.get_running_loop(), []
 
         def ask() -> None:
-            asking.append(loop.create_task(self._ask(), name="wsaios-attention"))
+            asking.append(loop.create_task(self._ask(), name="wsaios-watchdog"))
 
         timer = loop.call_later(SILENT_S, ask)
         try:
@@ -67,7 +71,7 @@ class Watchdog:
                 await dismiss(task)
 
     async def _ask(self) -> bool:
-        """Return when the connection is dropped; whether that was for `limit_s`."""
+        """Monitor the connection until it is closed, and return whether it was terminated for exceeding `limit_s`."""
         began_s = time.monotonic() - SILENT_S
         counted: bytes | None = None
         while not self._connection.is_closed():
@@ -80,14 +84,14 @@ class Watchdog:
                     self._connection.terminate()
                     return not forgotten
             elif before is not None:
-                # A large statement, or a large answer, over a slow way.
+                # Data is flowing: a large statement or response is crossing a slow network.
                 began_s = time.monotonic()
             await asyncio.sleep(SILENT_S / 2)
         return False
 
     async def _forgotten(self) -> bool | None:
-        """Whether the server has nothing to do for this connection; None: it cannot be asked."""
-        named = {"application_name": "wsaios attention"}
+        """Return whether the server is doing no work for this connection, or None if it cannot be reached."""
+        named = {"application_name": "wsaios watchdog"}
         try:
             other = await asyncpg.connect(self._dsn, timeout=_ASK_S, command_timeout=_ASK_S, server_settings=named)
             try:
@@ -98,8 +102,8 @@ class Watchdog:
             return None
 
     def counted(self) -> bytes | None:
-        """What the network has carried so far; None where the system does not say."""
-        transport = self._connection._transport  # noqa: SLF001  # the driver has no other way to its socket
+        """Return the socket's raw TCP byte counters, which change with any traffic, or None if they are unavailable."""
+        transport = self._connection._transport  # noqa: SLF001  # the driver does not expose its socket
         connection = None if transport is None else transport.get_extra_info("socket")
         if _TCP_INFO is None or connection is None:
             return None
@@ -111,8 +115,8 @@ class Watchdog:
 
 
 async def dismiss(task: "asyncio.Task[Any]") -> None:
-    """End a task that has a connection of its own."""
+    """Cancel a task that has its own connection, and wait until that connection is closed."""
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
-    # A connection that was cut off is closed in the next turn of the loop, which may be its last one.
+    # A terminated connection is closed in the next loop iteration. Yield, because the loop may stop after this call.
     await asyncio.sleep(0)
