@@ -14,8 +14,8 @@ from wsaios.ledger.transfer import TABLES, CopyEndpoint, CopyProgress, Table, un
 from wsaios.ports.failpoints import Failpoint, nothing
 
 WHO: Final = "wsaios ledger copy"
-_WORD: Final = "copy-"
-_BEAT_S: Final = 1.0
+_SESSION_PREFIX: Final = "copy-"
+_RENEW_INTERVAL_S: Final = 1.0
 
 
 class CopyListener(Protocol):
@@ -56,36 +56,36 @@ def copy(source: CopyEndpoint, target: CopyEndpoint, listener: CopyListener, fai
         LedgerTooNew, LedgerUnavailable: a ledger cannot be used.
     """
     try:
-        word = source.enter(make=False)
+        token = source.enter(make=False)
         half = source.mark()
         if half is not None:
             raise unfinished(source.name, half.source)
-        word = word if word.startswith(_WORD) else f"{_WORD}{token_hex(8)}"
-        source.own(word)
-        _refuse_waiting(source)
+        token = token if token.startswith(_SESSION_PREFIX) else f"{_SESSION_PREFIX}{token_hex(8)}"
+        source.own(token)
+        _require_empty_intake(source)
         failpoint("copy.owned")
-        mark = _begun(source, target, word, failpoint)
-        with _kept(source, target):
+        mark = _prepare_target(source, target, token, failpoint)
+        with _renewing_leases(source, target):
             counts = source.counts()
             total = sum(counts.values())
             if mark is not None:
                 listener.phase("move", total)
                 _move(source, target, listener, mark, failpoint)
                 failpoint("copy.moved")
-            _refuse_waiting(source, target)
+            _require_empty_intake(source, target)
             listener.phase("verify", total)
             _compare(source, target, listener, counts)
             failpoint("copy.compared")
             found = target.check()
             if found:
                 # The two ledgers were just found to be equal, so the source has the same problems.
-                said = f"the ledger is inconsistent: {'; '.join(found)}"
-                raise LedgerBroken(source.name, f"{said}; the identical copy in {target.name} is unfinished")
+                problem = f"the ledger is inconsistent: {'; '.join(found)}"
+                raise LedgerBroken(source.name, f"{problem}; the identical copy in {target.name} is unfinished")
         # Detect a takeover by another owner before the copy is marked complete.
         source.renew()
-        _refuse_waiting(source, target)
+        _require_empty_intake(source, target)
         if mark is not None:
-            target.finish(source.heights())
+            target.finish(source.high_water())
         failpoint("copy.finished")
         return Copied({table.name: counts[table.name] for table in TABLES}, total if mark is None else mark.rows)
     finally:
@@ -93,12 +93,12 @@ def copy(source: CopyEndpoint, target: CopyEndpoint, listener: CopyListener, fai
         source.close()
 
 
-def _refuse_waiting(source: CopyEndpoint, target: CopyEndpoint | None = None) -> None:
+def _require_empty_intake(source: CopyEndpoint, target: CopyEndpoint | None = None) -> None:
     """Raise `NotPossible` if the source's intake holds submissions, because the intake is not copied.
 
     Pass `target` once the copy has begun: the error then also explains how to start over.
     """
-    waiting = source.heights().waiting
+    waiting = source.high_water().waiting
     if waiting:
         hint = "start a scheduler on it to admit them, stop the scheduler, and copy"
         if target is not None:
@@ -108,12 +108,14 @@ def _refuse_waiting(source: CopyEndpoint, target: CopyEndpoint | None = None) ->
 
 def _remedy(target: CopyEndpoint) -> str:
     """Describe how to remove an unfinished copy, with a warning about submissions that exist only in its intake."""
-    waiting = target.heights().waiting
+    waiting = target.high_water().waiting
     lost = f" (its intake holds {waiting:,} submissions: resubmit them elsewhere first)" if waiting else ""
     return f"{target.remedy}{lost}"
 
 
-def _begun(source: CopyEndpoint, target: CopyEndpoint, word: str, failpoint: Failpoint) -> CopyProgress | None:
+def _prepare_target(
+    source: CopyEndpoint, target: CopyEndpoint, token: str, failpoint: Failpoint
+) -> CopyProgress | None:
     """Take ownership of the target and return the position from which to copy.
 
     Return None if the copy is already complete and no other process has owned the target since.
@@ -122,25 +124,25 @@ def _begun(source: CopyEndpoint, target: CopyEndpoint, word: str, failpoint: Fai
     failpoint("copy.entered")
     mark = target.mark()
     if mark is not None:
-        _judge(source, target, mark, word)
-    elif last != word:
-        there = {**target.counts(), "intake": target.heights().waiting}
-        held = {name: rows for name, rows in there.items() if rows}
+        _check_resumable(source, target, mark, token)
+    elif last != token:
+        target_counts = {**target.counts(), "intake": target.high_water().waiting}
+        held = {name: rows for name, rows in target_counts.items() if rows}
         if held:
             what = ", ".join(f"{rows:,} in {name}" for name, rows in held.items())
             hint = "choose a new or empty ledger"
             raise NotPossible("copy to", target.name, f"not empty ({what})", hint)
-        mark = CopyProgress(source.name, word, TABLES[0].name, TABLES[0].start, 0)
+        mark = CopyProgress(source.name, token, TABLES[0].name, TABLES[0].start, 0)
         # Write the marker before taking ownership: a ledger that has the token but no marker counts as a complete copy.
         target.begin(mark)
     failpoint("copy.marked")
-    target.own(word, source.heights())
+    target.own(token, source.high_water())
     return mark
 
 
-def _judge(source: CopyEndpoint, target: CopyEndpoint, mark: CopyProgress, word: str) -> None:
+def _check_resumable(source: CopyEndpoint, target: CopyEndpoint, mark: CopyProgress, token: str) -> None:
     """Raise `NotPossible` unless the unfinished copy in `target` was made from the current state of `source`."""
-    if mark.word == word:
+    if mark.word == token:
         return
     again = f"{_remedy(target)}, and copy again from the start"
     if mark.source != source.name:
@@ -174,10 +176,10 @@ def _compare(source: CopyEndpoint, target: CopyEndpoint, listener: CopyListener,
     Raises:
         LedgerBroken: a table differs.
     """
-    done, there = 0, target.counts()
+    done, target_counts = 0, target.counts()
     for table in TABLES:
         (rows, digest), (copied, other) = _digest(source, table), _digest(target, table)
-        if not (rows == copied == counts[table.name] == there[table.name] and digest == other):
+        if not (rows == copied == counts[table.name] == target_counts[table.name] and digest == other):
             what = f"its {copied:,} rows of {table.name} do not match the {counts[table.name]:,} in {source.name}"
             raise LedgerBroken(target.name, f"{what}; {_remedy(target)}, and copy again from the start")
         done += rows
@@ -195,18 +197,18 @@ def _digest(side: CopyEndpoint, table: Table) -> tuple[int, int]:
 
 
 @contextmanager
-def _kept(*sides: CopyEndpoint) -> Iterator[None]:
+def _renewing_leases(*sides: CopyEndpoint) -> Iterator[None]:
     """Renew the leases from a background thread while the block runs, so that a slow step cannot outlast them."""
     ended = threading.Event()
 
-    def beat() -> None:
-        while not ended.wait(_BEAT_S):
+    def renew_loop() -> None:
+        while not ended.wait(_RENEW_INTERVAL_S):
             for side in sides:
                 # The next step of the copy reports any error.
                 with suppress(WsaiosError):
                     side.renew()
 
-    thread = threading.Thread(target=beat, name="wsaios-copy", daemon=True)
+    thread = threading.Thread(target=renew_loop, name="wsaios-copy", daemon=True)
     thread.start()
     try:
         yield

@@ -22,7 +22,7 @@ def from_environment(value: str | None, environment: Mapping[str, str] = os.envi
     Raises:
         InvalidInput: the failpoint is unknown, or the hit number is not a positive integer.
     """
-    name, hit = _parsed(value) if value else ("", 0)
+    name, hit = _parse(value) if value else ("", 0)
     trace = environment.get(TRACE)
     if not value and not trace:
         return nothing
@@ -31,14 +31,14 @@ def from_environment(value: str | None, environment: Mapping[str, str] = os.envi
     def reached(place: str) -> None:
         hits[place] += 1
         if trace and hits[place] == 1:
-            _note(trace, place)
+            _append_trace(trace, place)
         if place == name and hits[place] == hit:
             os.kill(os.getpid(), signal.SIGKILL)
 
     return reached
 
 
-def _parsed(value: str) -> tuple[str, int]:
+def _parse(value: str) -> tuple[str, int]:
     name, mark, count = value.partition("@")
     if name not in FAILPOINTS:
         raise InvalidInput("failpoint", f"no failpoint is named {name!r}; choose from {', '.join(FAILPOINTS)}")
@@ -47,7 +47,7 @@ def _parsed(value: str) -> tuple[str, int]:
     return name, int(count or 1)
 
 
-def _note(trace: str, place: str) -> None:
+def _append_trace(trace: str, place: str) -> None:
     # A single append-mode write, so that lines from processes that share the trace do not interleave.
     file = os.open(trace, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:

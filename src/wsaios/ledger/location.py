@@ -62,7 +62,7 @@ def locate(path_or_url: str | os.PathLike[str]) -> Location:
         return Location(f"{_SCHEME}{_MEMORY}", None)
     if not text or "\0" in text or text.endswith("/"):
         raise InvalidInput("ledger", f"{given!r} is not a file name; {_FORMS}")
-    return Location(text, followed(text, "ledger"))
+    return Location(text, resolve_path(text, "ledger"))
 
 
 def files_of(ledger: Path) -> frozenset[Path]:
@@ -70,7 +70,7 @@ def files_of(ledger: Path) -> frozenset[Path]:
     return frozenset(ledger.with_name(ledger.name + end) for end in _ENDINGS)
 
 
-def followed(text: str, where: str) -> Path:
+def resolve_path(text: str, where: str) -> Path:
     """Resolve a path through symbolic links, so that every name of a file leads to the same lock file.
 
     Raises:

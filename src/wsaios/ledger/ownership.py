@@ -22,7 +22,9 @@ _POLL_S: Final = 0.01
 _WRITING_S: Final = 0.2
 _FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC
 _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
-_OWN: Final = "the owner is this process: stop that scheduler on its own event loop, or restart the process"
+_SELF_OWNED_ADVICE: Final = (
+    "the owner is this process: stop that scheduler on its own event loop, or restart the process"
+)
 _DEAD: Final = frozenset("ZXx")
 
 
@@ -46,7 +48,7 @@ class Holder(msgspec.Struct, frozen=True):
         return f"{self.who!r} (pid {self.pid} on {self.host}, since {since})"
 
     def gone(self) -> bool:
-        """Return whether the holder is known to be dead: it ran on this host, and has exited or predates the last boot."""
+        """Return whether the holder is known to be dead: it ran on this host and has exited or predates a reboot."""
         if self.host != socket.gethostname():
             return False
         return self.boot_id != boot_id() or self.started != process_started(self.pid)
@@ -72,7 +74,7 @@ def process_started(pid: int) -> str:
     return "" if state in _DEAD else rest[18]
 
 
-def myself(kind: Kind, who: str, now_us: int) -> Holder:
+def current_holder(kind: Kind, who: str, now_us: int) -> Holder:
     """Return the `Holder` that identifies this process."""
     pid = os.getpid()
     return Holder(kind, who, socket.gethostname(), pid, boot_id(), process_started(pid), now_us)
@@ -106,7 +108,7 @@ class OwnerLock:
             os.close(file)
             raise
         self._file = file
-        os.register_at_fork(after_in_child=_forget(self))
+        os.register_at_fork(after_in_child=_fork_hook(self))
 
     def release(self) -> None:
         """Release the lock. Safe to call twice."""
@@ -132,7 +134,7 @@ class OwnerLock:
             file = self._open()
             try:
                 self._wait(file, wait_s)
-                if self._is_there(file):
+                if self._is_current_file(file):
                     return file
             except OSError as error:
                 os.close(file)
@@ -158,7 +160,7 @@ class OwnerLock:
         except OSError as error:
             raise LedgerUnavailable.unwritable(self._ledger, folder, error.strerror) from error
 
-    def _is_there(self, file: int) -> bool:
+    def _is_current_file(self, file: int) -> bool:
         try:
             return os.path.samestat(os.fstat(file), self._path.stat())
         except FileNotFoundError:
@@ -170,12 +172,12 @@ class OwnerLock:
             try:
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                self._judge(file, time.monotonic() - began, wait_s)
+                self._check_holder(file, time.monotonic() - began, wait_s)
                 time.sleep(_POLL_S)
             else:
                 return
 
-    def _judge(self, file: int, waited_s: float, wait_s: float) -> None:
+    def _check_holder(self, file: int, waited_s: float, wait_s: float) -> None:
         """Return if the caller should keep waiting for the lock; otherwise raise `LedgerOwned`, naming the holder."""
         text = os.pread(file, 65_536, 0)
         try:
@@ -187,13 +189,13 @@ class OwnerLock:
             if waited_s >= max(_WRITING_S, wait_s):
                 raise LedgerOwned(self._ledger, "an unidentified process")
         elif holder.kind == "owner":
-            mine = holder == myself(holder.kind, holder.who, holder.since_us)
-            raise LedgerOwned(self._ledger, holder.described(), _OWN if mine else "")
+            mine = holder == current_holder(holder.kind, holder.who, holder.since_us)
+            raise LedgerOwned(self._ledger, holder.described(), _SELF_OWNED_ADVICE if mine else "")
         elif waited_s >= wait_s:
             raise LedgerOwned(self._ledger, holder.described(), "it is doing a long write; try again when it is done")
 
 
-def _forget(lock: OwnerLock) -> Callable[[], None]:
+def _fork_hook(lock: OwnerLock) -> Callable[[], None]:
     # A forked child shares the lock. Unless it closes its descriptor, the ledger stays locked after the parent dies.
     reference = weakref.ref(lock)
 

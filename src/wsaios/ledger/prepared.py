@@ -14,7 +14,7 @@ from wsaios.ports.ledger import Commit, Query
 
 STATEMENT_BYTES: Final = 64 << 20
 """The most bytes of arguments, results or checkpoints in one statement. Neither database accepts more than 1 GB."""
-_HEAVY: Final = {"payloads": "payloads", "passed": "passed", "saved": "saved", "ended": "results"}
+_BINARY_FIELDS: Final = {"payloads": "payloads", "passed": "passed", "saved": "saved", "ended": "results"}
 """Maps each family with binary data of unbounded size to the `Commit` field that holds the data."""
 CHECKPOINTS_REMOVE: Final = "checkpoints_remove"
 PASSED: Final = "the stored fence of a task that moves to its next handler"
@@ -97,7 +97,7 @@ def prepare(ledger: str, batch: Commit, makers: Makers) -> PreparedCommit:
 
 def _writes(batch: Commit, family: str, makers: Makers) -> Iterator[Write]:
     """Yield the statements of one family, split into chunks if its data exceeds `STATEMENT_BYTES`."""
-    heavy = getattr(batch, _HEAVY[family]) if family in _HEAVY else ()
+    heavy = getattr(batch, _BINARY_FIELDS[family]) if family in _BINARY_FIELDS else ()
     sizes = [len(item.data) for item in heavy]
     if sum(sizes) <= STATEMENT_BYTES:
         yield from makers[family](batch)
@@ -107,7 +107,7 @@ def _writes(batch: Commit, family: str, makers: Makers) -> Iterator[Write]:
         yield from makers[family](msgspec.structs.replace(batch, **{family: rows[first : first + step]}))
 
 
-def matched(ledger: str, write: Write, changed: int) -> None:
+def check_row_count(ledger: str, write: Write, changed: int) -> None:
     """Check that a statement changed the expected number of rows.
 
     Raises:

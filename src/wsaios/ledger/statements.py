@@ -7,14 +7,14 @@ from typing import Final
 _MARK: Final = "-- name: "
 
 
-def statements(side: str, *names: str) -> Mapping[str, str]:
-    """Load the statements in ``<side>/queries/<name>.sql`` for each name, keyed by statement name, without comments.
+def statements(database: str, *names: str) -> Mapping[str, str]:
+    """Load the statements of ``<database>/queries/<name>.sql`` for each name, without their comments.
 
     Raises:
         ValueError: two statements have the same name.
     """
     found: dict[str, str] = {}
-    folder = files("wsaios.ledger") / side / "queries"
+    folder = files("wsaios.ledger") / database / "queries"
     for name in names:
         text = (folder / f"{name}.sql").read_text("utf-8")
         for part in text.split(_MARK)[1:]:
@@ -25,15 +25,15 @@ def statements(side: str, *names: str) -> Mapping[str, str]:
     return found
 
 
-def migrations(side: str) -> list[str]:
+def migrations(database: str) -> list[str]:
     """Return the SQL of all migrations of a database, in order. The first one creates schema version 1.
 
     Raises:
         ValueError: the files are not numbered 1, 2, 3, ….
     """
-    folder = files("wsaios.ledger") / side / "migrations"
+    folder = files("wsaios.ledger") / database / "migrations"
     found = sorted((entry for entry in folder.iterdir() if entry.name.endswith(".sql")), key=lambda entry: entry.name)
-    for place, entry in enumerate(found, 1):
-        if not entry.name.startswith(f"{place:04}_"):
-            raise ValueError(f"expected migration number {place:04}, found {entry.name}")
+    for number, entry in enumerate(found, 1):
+        if not entry.name.startswith(f"{number:04}_"):
+            raise ValueError(f"expected migration number {number:04}, found {entry.name}")
     return [entry.read_text("utf-8") for entry in found]

@@ -130,7 +130,7 @@ class CopyEndpoint(Protocol):
             LedgerBroken, LedgerTooNew, LedgerUnavailable: it is not a ledger, or cannot be used.
         """
 
-    def own(self, word: str, heights: HighWaterMarks = LOWEST) -> None:
+    def own(self, token: str, high_water: HighWaterMarks = LOWEST) -> None:
         """Become the owner under the given session token, and raise the id and clock high-water marks."""
 
     def renew(self) -> None:
@@ -140,7 +140,7 @@ class CopyEndpoint(Protocol):
             Fenced: another owner has taken over.
         """
 
-    def heights(self) -> HighWaterMarks:
+    def high_water(self) -> HighWaterMarks:
         """Return the high-water marks and the number of submissions in the intake."""
 
     def counts(self) -> dict[str, int]:
@@ -164,7 +164,7 @@ class CopyEndpoint(Protocol):
     def check(self) -> list[str]:
         """Run the ledger's consistency checks and return the problems found."""
 
-    def finish(self, heights: HighWaterMarks) -> None:
+    def finish(self, high_water: HighWaterMarks) -> None:
         """Remove the progress marker, and continue from the source's epoch."""
 
     def close(self) -> None:

@@ -15,7 +15,7 @@ import pytest
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
 from wsaios.ledger import ownership
 from wsaios.ledger.location import locate
-from wsaios.ledger.ownership import Holder, Kind, OwnerLock, myself, process_started
+from wsaios.ledger.ownership import Holder, Kind, OwnerLock, current_holder, process_started
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ledger.sqlite.backup import backup
 from wsaios.ledger.sqlite.copy import SqliteCopyEndpoint
@@ -58,7 +58,7 @@ def _holding(path: Path, how: str = "ledger.open") -> subprocess.Popen[str]:
 
 def _lock(path: Path, kind: Kind = "owner", wait_s: float = 0.0) -> OwnerLock:
     lock = OwnerLock("work.db", path)
-    lock.acquire(myself(kind, "me", 1), wait_s)
+    lock.acquire(current_holder(kind, "me", 1), wait_s)
     return lock
 
 
@@ -125,7 +125,7 @@ def test_a_client_that_writes_for_half_a_minute_keeps_no_scheduler_from_starting
 
 def test_a_client_that_holds_on_is_named(tmp_path: Path) -> None:
     with _holding(tmp_path / "work.db", "ledger.open_as_client") as process:
-        with pytest.raises(LedgerOwned, match=r"the holder.*; it writes to it for long"):
+        with pytest.raises(LedgerOwned, match=r"the holder.*; it is doing a long write"):
             SqliteLedger(tmp_path / "work.db", lock_wait_s=0.05).open(1, "me")
         process.kill()
 
@@ -166,12 +166,12 @@ def test_a_lock_that_is_undone_leaves_no_file_and_whoever_waits_for_it_takes_the
 
     first = _lock(path, "client")
     second = Waiting("work.db", path)
-    waiting = threading.Thread(target=second.acquire, args=(myself("owner", "second", 1), 60.0))
+    waiting = threading.Thread(target=second.acquire, args=(current_holder("owner", "second", 1), 60.0))
     waiting.start()
     assert opened.wait(60)
     first.undo()
     waiting.join(60)
-    with pytest.raises(LedgerOwned, match=r"second.*; that is this very process: stop that scheduler"):
+    with pytest.raises(LedgerOwned, match=r"second.*; the owner is this process: stop that scheduler"):
         _lock(path)
     second.undo()
     assert not path.exists()
@@ -195,9 +195,9 @@ def test_the_file_says_who_holds_it_and_nothing_after_release(tmp_path: Path) ->
 
 def test_what_a_dead_owner_wrote_is_not_believed(tmp_path: Path) -> None:
     lock = _lock(tmp_path / "lock")
-    dead = msgspec.structs.replace(myself("owner", "long dead", 1), started="1")
+    dead = msgspec.structs.replace(current_holder("owner", "long dead", 1), started="1")
     (tmp_path / "lock").write_bytes(msgspec.json.encode(dead))
-    with pytest.raises(LedgerOwned, match="does not say its name"):
+    with pytest.raises(LedgerOwned, match="an unidentified process"):
         _lock(tmp_path / "lock")
     lock.release()
 
@@ -213,7 +213,7 @@ def test_what_a_dead_owner_wrote_is_not_believed(tmp_path: Path) -> None:
     ],
 )
 def test_a_holder_is_gone_when_its_process_is(fields: dict[str, object], gone: bool) -> None:
-    assert msgspec.structs.replace(myself("owner", "me", 1), **fields).gone() is gone
+    assert msgspec.structs.replace(current_holder("owner", "me", 1), **fields).gone() is gone
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux says which process is which")
@@ -224,7 +224,7 @@ def test_a_dead_process_is_gone_although_its_parent_does_not_ask_how_it_ended() 
         os.read(reader, 1)
         os._exit(0)
     try:
-        holder = msgspec.structs.replace(myself("owner", "child", 1), pid=child, started=process_started(child))
+        holder = msgspec.structs.replace(current_holder("owner", "child", 1), pid=child, started=process_started(child))
         assert holder.started
         assert not holder.gone()
         os.kill(child, signal.SIGKILL)
@@ -239,7 +239,7 @@ def test_a_dead_process_is_gone_although_its_parent_does_not_ask_how_it_ended() 
 
 def test_a_folder_that_is_missing_or_no_folder_is_named(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    with pytest.raises(LedgerUnavailable, match=r"no folder .*missing.*create it"):
+    with pytest.raises(LedgerUnavailable, match=r"folder .*missing.* does not exist; create it"):
         SqliteLedger(tmp_path / "missing" / "work.db").open(1, "me")
     with pytest.raises(LedgerUnavailable, match="cannot write in"):
         SqliteLedger(tmp_path / "file" / "work.db").open(1, "me")

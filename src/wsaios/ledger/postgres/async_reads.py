@@ -6,7 +6,7 @@ from typing import Any, Final, TypeVar
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, Outcome, Shard, Task
 from wsaios.ledger.postgres import intake, records
-from wsaios.ledger.postgres.commit import undo
+from wsaios.ledger.postgres.commit import rollback
 from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.lookups import PostgresLookups
@@ -15,17 +15,17 @@ from wsaios.ports.ledger import Answer, EndedAfter, Ends, LiveAfter, PausedKeys,
 T = TypeVar("T")
 
 _ID_MAX: Final = (1 << 63) - 1
-_NOWHERE: Final = Shard(0, "", "", "", 0, "")
+_PLACEHOLDER_SHARD: Final = Shard(0, "", "", "", 0, "")
 
 
 async def task_view(session: Session, task_id: int) -> TaskView | None:
     """Return everything stored about one task, which may still be in the intake, or None if it does not exist."""
-    return await _moment(session, _view, task_id)
+    return await _in_snapshot(session, _view, task_id)
 
 
 async def task_list(session: Session, states: Sequence[int], after: int, limit: int) -> list[TaskView]:
     """Return tasks with id > `after` in one of `states` (empty means any), by id. Tasks in the intake are pending."""
-    return await _moment(session, _list, states, after, limit)
+    return await _in_snapshot(session, _list, states, after, limit)
 
 
 async def ahead(session: Session, shards: Sequence[int], key: int, task_id: int, limit: int) -> int:
@@ -35,7 +35,7 @@ async def ahead(session: Session, shards: Sequence[int], key: int, task_id: int,
 
 async def batch(session: Session, batch_id: int) -> Batch | None:
     """Return the batch with this id, which may still be in the intake, or None."""
-    return await _moment(session, _batch, batch_id)
+    return await _in_snapshot(session, _batch, batch_id)
 
 
 async def batch_by_key(session: Session, key: str) -> Batch | None:
@@ -45,7 +45,7 @@ async def batch_by_key(session: Session, key: str) -> Batch | None:
 
 async def batch_list(session: Session, limit: int) -> list[Batch]:
     """Return up to `limit` batches, newest first, including those in the intake."""
-    return await _moment(session, _batches, limit)
+    return await _in_snapshot(session, _batches, limit)
 
 
 async def outcomes(session: Session, first: int, last: int, limit: int) -> list[tuple[Outcome, bytes]]:
@@ -79,49 +79,49 @@ async def unknown(session: Session, ids: Sequence[int]) -> list[int]:
     return [number for (number,) in await session.rows("unknown_ids", ids=list(ids))]
 
 
-async def asked(session: Session, question: Query) -> Answer:
+async def asked(session: Session, query: Query) -> Answer:
     """Answer a ledger query as of the last commit."""
-    return await _moment(session, _asked, question)
+    return await _in_snapshot(session, _answer, query)
 
 
 async def totals(session: Session) -> Totals:
     """Return the task and run counts by state, the size on disk, and the paused scopes."""
-    return await _moment(session, _totals)
+    return await _in_snapshot(session, _totals)
 
 
 class AsyncReads:
     """An awaitable version of `Reads`: each method runs this module's function of that name on a shared connection."""
 
-    def __init__(self, link: SharedConnection) -> None:
-        self._link = link
+    def __init__(self, connection: SharedConnection) -> None:
+        self._connection = connection
 
     def __getattr__(self, name: str) -> Any:
         read = globals()[name]
-        return lambda *given: self._link.ask(lambda session: read(session, *given))
+        return lambda *given: self._connection.ask(lambda session: read(session, *given))
 
 
-async def _moment(session: Session, asking: Callable[..., Awaitable[T]], *given: Any) -> T:
+async def _in_snapshot(session: Session, read: Callable[..., Awaitable[T]], *given: Any) -> T:
     """Run a function in a read-only transaction, so that all its statements see the same snapshot."""
     try:
         await session.change("reads_begin", {})
-        return await asking(session, *given)
+        return await read(session, *given)
     finally:
-        await undo(session)
+        await rollback(session)
 
 
-async def _asked(session: Session, question: Query) -> Answer:
-    return await PostgresLookups(session).answer(question)
+async def _answer(session: Session, query: Query) -> Answer:
+    return await PostgresLookups(session).answer(query)
 
 
 async def _batch(session: Session, batch_id: int) -> Batch | None:
-    told = records.batches_of(await session.rows("batch_by_id", id=batch_id))
-    return told[0] if told else await intake.batch_in(session, batch_id)
+    batches = records.batches_of(await session.rows("batch_by_id", id=batch_id))
+    return batches[0] if batches else await intake.batch_in(session, batch_id)
 
 
 async def _batches(session: Session, limit: int) -> list[Batch]:
-    told = records.batches_of(await session.rows("batch_list", limit=limit))
-    told += await intake.batches_in(session, limit)
-    return sorted(told, key=lambda each: -each.id)[:limit]
+    batches = records.batches_of(await session.rows("batch_list", limit=limit))
+    batches += await intake.batches_in(session, limit)
+    return sorted(batches, key=lambda each: -each.id)[:limit]
 
 
 async def _view(session: Session, task_id: int) -> TaskView | None:
@@ -131,24 +131,26 @@ async def _view(session: Session, task_id: int) -> TaskView | None:
         return await intake.view_of(session, task_id)
     ((codec, data, result_codec, result),) = await session.rows("arguments_and_result", id=task_id)
     view = TaskView(
-        shard=_NOWHERE,
+        shard=_PLACEHOLDER_SHARD,
         live=live[0] if live else None,
         outcome=outcomes[0] if outcomes else None,
         payload=None if data is None else Payload(task_id, codec, data),
         result=None if result is None else Payload(task_id, result_codec, result),
         spilled=[entries for (entries,) in await session.rows("history_of", id=task_id)],
     )
-    return (await _placed(session, [view]))[0]
+    return (await _with_shards(session, [view]))[0]
 
 
 async def _list(session: Session, states: Sequence[int], after: int, limit: int) -> list[TaskView]:
-    answers = PostgresLookups(session)
-    views = [TaskView(shard=_NOWHERE, live=task) for task in await _live(session, answers, states, after, limit)]
+    lookups = PostgresLookups(session)
+    views = [
+        TaskView(shard=_PLACEHOLDER_SHARD, live=task) for task in await _live(session, lookups, states, after, limit)
+    ]
     ended = tuple(state for state in states or ENDED if state in ENDED)
     if ended:
-        answer = await answers.answer(EndedAfter(after, _ID_MAX, ended, limit))
-        views += [TaskView(shard=_NOWHERE, outcome=outcome) for outcome in answer.outcomes]
-    views = await _placed(session, views)
+        answer = await lookups.answer(EndedAfter(after, _ID_MAX, ended, limit))
+        views += [TaskView(shard=_PLACEHOLDER_SHARD, outcome=outcome) for outcome in answer.outcomes]
+    views = await _with_shards(session, views)
     if not states or State.PENDING in states:
         views += await intake.views_after(session, after, limit)
     return sorted(views, key=lambda view: view.row.id)[:limit]
@@ -165,10 +167,10 @@ async def _totals(session: Session) -> Totals:
 
 
 async def _live(
-    session: Session, answers: PostgresLookups, states: Sequence[int], after: int, limit: int
+    session: Session, lookups: PostgresLookups, states: Sequence[int], after: int, limit: int
 ) -> list[Task]:
     if not states:
-        return (await answers.answer(LiveAfter(after, _ID_MAX, limit))).tasks
+        return (await lookups.answer(LiveAfter(after, _ID_MAX, limit))).tasks
     found: list[Task] = []
     for state in set(states) - ENDED:
         if state == State.READY:
@@ -179,7 +181,7 @@ async def _live(
     return found
 
 
-async def _placed(session: Session, views: list[TaskView]) -> list[TaskView]:
+async def _with_shards(session: Session, views: list[TaskView]) -> list[TaskView]:
     """Fill in the shard of each view, and return the views."""
     rows = await session.rows("shards_by_id", ids=sorted({view.row.shard for view in views}))
     shards = {shard.id: shard for shard in records.shards_of(rows)}

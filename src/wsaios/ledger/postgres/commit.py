@@ -8,11 +8,11 @@ from wsaios.kernel.errors import Fenced
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.rows import growth
-from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, OF_LIVE_TASKS, PreparedCommit, Write, matched
+from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, OF_LIVE_TASKS, PreparedCommit, Write, check_row_count
 from wsaios.ports.failpoints import Failpoint
 
 
-async def hold(session: Session, ledger: str, owner: Mapping[str, int], lease_us: int) -> None:
+async def check_epoch(session: Session, ledger: str, owner: Mapping[str, int], lease_us: int) -> None:
     """Check that the commit's epoch is current, renew the lease, and raise the high-water marks.
 
     Raises:
@@ -22,7 +22,7 @@ async def hold(session: Session, ledger: str, owner: Mapping[str, int], lease_us
         raise Fenced(ledger, owner["epoch"])
 
 
-async def undo(session: Session) -> None:
+async def rollback(session: Session) -> None:
     """Roll back the open transaction, if any. The server has already done so for a closed connection.
 
     Safe to call outside a transaction, because a caller that cancelled a statement cannot know whether one is open.
@@ -42,7 +42,7 @@ class CommitWriter:
     """Writes commits through one session. The caller translates database errors."""
 
     def __init__(self, ledger: str, session: Session, failpoint: Failpoint, lease_us: int) -> None:
-        """Set up the writer. `ledger` is the name in messages; each commit extends the lease to `lease_us` from then."""
+        """Set up the writer. `ledger` is the name in messages; each commit renews the lease for `lease_us`."""
         self._ledger = ledger
         self._session = session
         self._failpoint = failpoint
@@ -60,7 +60,7 @@ class CommitWriter:
         await self._session.change("commit_begin", {})
         try:
             self._failpoint("ledger.begin")
-            await hold(self._session, self._ledger, batch.owner, self._lease_us)
+            await check_epoch(self._session, self._ledger, batch.owner, self._lease_us)
             self._failpoint("ledger.owner")
             for family, rows in batch.families:
                 for write in rows:
@@ -73,7 +73,7 @@ class CommitWriter:
             self._failpoint("ledger.before_commit")
             await self._session.change("commit_end", {})
         except BaseException:
-            await undo(self._session)
+            await rollback(self._session)
             raise
         self._failpoint("ledger.after_commit")
         return purged
@@ -81,7 +81,7 @@ class CommitWriter:
     async def _write(self, write: Write) -> None:
         if write.name == CHECKPOINTS_REMOVE and not self.checkpoints:
             return
-        matched(self._ledger, write, await self._session.change(write.name, write.parameters))
+        check_row_count(self._ledger, write, await self._session.change(write.name, write.parameters))
 
     async def _purge(self, ranges: Sequence[tuple[int, int]], limit: int) -> int:
         firsts, lasts = [first for first, _ in ranges], [last for _, last in ranges]

@@ -11,12 +11,12 @@ from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.ledger.postgres.driver.address import Channel, address_of, channel_of
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS, LOST, translated
 from wsaios.ledger.postgres.driver.session import Session, Statement, named
-from wsaios.ledger.postgres.schema import refuse_half, require
+from wsaios.ledger.postgres.schema import reject_unfinished_copy, require
 
 T = TypeVar("T")
-_GONE_S: Final = 10.0
-_LOOK_S: Final = 0.02
-_PATIENCE_S: Final = 10.0
+_TERMINATE_TIMEOUT_S: Final = 10.0
+_POLL_S: Final = 0.02
+_UNREACHABLE_TIMEOUT_S: Final = 10.0
 
 
 @cache
@@ -39,10 +39,10 @@ class SharedConnection:
         self.name = self._address.name
         self._heard = heard
         self._channel: Channel = channel
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._session: Session | None = None
         self._since: datetime | None = None
-        self._quiet = True
+        self._idle = True
         self.doubtful = False
         """Whether a session was lost since the last `settle`, which means that the server was up and may come back."""
         self._lost: list[tuple[int, datetime | None]] = []
@@ -77,7 +77,7 @@ class SharedConnection:
         Raises:
             LedgerUnavailable: a lost session does not terminate in time.
         """
-        until_s = asyncio.get_running_loop().time() + _GONE_S
+        until_s = asyncio.get_running_loop().time() + _TERMINATE_TIMEOUT_S
         while self._lost:
             pid, since = self._lost[-1]
             await self.rows("backend_end", pid=pid, since=since)
@@ -85,7 +85,7 @@ class SharedConnection:
                 if asyncio.get_running_loop().time() > until_s:
                     reason = f"a lost session (server process {pid}) does not terminate; check what it is waiting for"
                     raise LedgerUnavailable(self.name, reason)
-                await asyncio.sleep(_LOOK_S)
+                await asyncio.sleep(_POLL_S)
             # Another coroutine may have waited for the same session.
             if (pid, since) in self._lost:
                 self._lost.remove((pid, since))
@@ -101,16 +101,16 @@ class SharedConnection:
     async def close(self) -> None:
         """Close the connection. Safe to call twice."""
         self._closed = True
-        async with self._turn:
+        async with self._lock:
             session, self._session = self._session, None
             if session is not None:
                 await session.close()
 
     async def _run(self, work: Callable[[Session], Awaitable[T]]) -> T:
-        async with self._turn:
+        async with self._lock:
             with translated(self.name):
                 session = await self._connected()
-                self._quiet = False
+                self._idle = False
                 try:
                     found = await work(session)
                 except (*LOST, TimeoutError):
@@ -118,7 +118,7 @@ class SharedConnection:
                     session.abandon()
                     self._lose(session)
                     raise
-                self._quiet = True
+                self._idle = True
                 return found
 
     async def _connected(self) -> Session:
@@ -130,10 +130,10 @@ class SharedConnection:
         if session is not None:
             self._lose(session)
         session = await Session.open(self._address, _sql(), "intake")
-        session.attention.patience_s = _PATIENCE_S
+        session.watchdog.unreachable_timeout_s = _UNREACHABLE_TIMEOUT_S
         try:
             await require(session, self.name, self._address.schema)
-            await refuse_half(session, self.name)
+            await reject_unfinished_copy(session, self.name)
             self._since = await session.value("backend_since")
             if self._heard is not None:
                 await session.listen(channel_of(self._address.schema, self._channel), self._heard)
@@ -148,5 +148,5 @@ class SharedConnection:
         if self._session is session:
             self._session, self.doubtful = None, True
             # If every statement got its response, the session can have no further effect.
-            if not self._quiet:
+            if not self._idle:
                 self._lost.append((session.pid, self._since))

@@ -9,8 +9,8 @@ import msgspec
 from msgspec.structs import asdict
 
 from wsaios.kernel.errors import Fenced, LedgerUnavailable
-from wsaios.ledger.ownership import myself
-from wsaios.ledger.postgres.commit import hold, undo
+from wsaios.ledger.ownership import current_holder
+from wsaios.ledger.postgres.commit import check_epoch, rollback
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.driver.bridge import Bridge
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS, translated
@@ -18,14 +18,14 @@ from wsaios.ledger.postgres.driver.session import Session, named
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.postgres.ownership import LockAcquirer
 from wsaios.ledger.postgres.partitions import BY_DAY, make_for
-from wsaios.ledger.postgres.schema import found, require, upgrade
+from wsaios.ledger.postgres.schema import require, upgrade, version_of
 from wsaios.ledger.transfer import LOWEST, PAGE_BYTES, PAGE_ROWS, CopyProgress, HighWaterMarks, Row, Table, size_of
 from wsaios.ports.failpoints import Failpoint, nothing
 
 T = TypeVar("T")
 _WAIT_S: Final = 5.0
 _LEASE_US: Final = 10_000_000
-_PLACES: Final = ("first", "second", "third")
+_KEY_PARAMETERS: Final = ("first", "second", "third")
 
 
 class PostgresCopyEndpoint:
@@ -53,15 +53,15 @@ class PostgresCopyEndpoint:
         """Take the lock and return the last owner's session token. With `make`, create the ledger if it is missing."""
         return self._run(self._enter(make))
 
-    def own(self, word: str, heights: HighWaterMarks = LOWEST) -> None:
+    def own(self, token: str, high_water: HighWaterMarks = LOWEST) -> None:
         """Become the owner under the given session token, and raise the id and clock high-water marks."""
-        self._run(self._own(word, heights))
+        self._run(self._own(token, high_water))
 
     def renew(self) -> None:
         """Check that this process still owns the ledger, and extend its lease. Safe to call from any thread."""
         self._run(self._hold(LOWEST))
 
-    def heights(self) -> HighWaterMarks:
+    def high_water(self) -> HighWaterMarks:
         """Return the high-water marks and the number of submissions in the intake."""
         return HighWaterMarks(*self._run(self._owner())[1:])
 
@@ -94,9 +94,9 @@ class PostgresCopyEndpoint:
         """Run the ledger's consistency checks and return the problems found."""
         return PostgresLedger(self._url).check(half=True)
 
-    def finish(self, heights: HighWaterMarks) -> None:
+    def finish(self, high_water: HighWaterMarks) -> None:
         """Remove the progress marker, and continue from the source's epoch."""
-        self._run(self._finish(heights))
+        self._run(self._finish(high_water))
 
     def close(self) -> None:
         """Give up ownership and close the connection. Safe to call twice."""
@@ -119,35 +119,35 @@ class PostgresCopyEndpoint:
         session = await Session.open(self._address, self._sql, "owner")
         try:
             await LockAcquirer(self.name, self._address.schema, session).enter(_WAIT_S)
-            made = await found(session, self.name, self._address.schema)
+            made = await version_of(session, self.name, self._address.schema)
             if make and not (made and await session.value("copy_epoch")):
                 await upgrade(session, self.name, self._address.schema, self._failpoint)
             await require(session, self.name, self._address.schema)
-            ((word, *_),) = await session.rows("copy_owner")
+            ((token, *_),) = await session.rows("copy_owner")
         except BaseException:
             await session.close()
             raise
         self._opened = session
-        return str(word)
+        return str(token)
 
-    async def _own(self, word: str, heights: HighWaterMarks) -> None:
-        holder = myself("client", self._who, time.time_ns() // 1000)
-        given = {**asdict(holder), "slot": 0, "session": word, "now_us": holder.since_us, "lease_us": _LEASE_US}
+    async def _own(self, token: str, high_water: HighWaterMarks) -> None:
+        holder = current_holder("client", self._who, time.time_ns() // 1000)
+        given = {**asdict(holder), "slot": 0, "session": token, "now_us": holder.since_us, "lease_us": _LEASE_US}
         ((self._epoch, *_),) = await self._session.rows("owner_take", **given)
-        await self._hold(heights)
-        if heights.id_high:
-            await self._session.value("copy_ids_raise", id_high=heights.id_high)
+        await self._hold(high_water)
+        if high_water.id_high:
+            await self._session.value("copy_ids_raise", id_high=high_water.id_high)
 
-    async def _hold(self, heights: HighWaterMarks) -> None:
-        owner = {"epoch": self._epoch, "id_high": heights.id_high, "now_us": heights.clock_us}
-        await hold(self._session, self.name, owner, _LEASE_US)
+    async def _hold(self, high_water: HighWaterMarks) -> None:
+        owner = {"epoch": self._epoch, "id_high": high_water.id_high, "now_us": high_water.clock_us}
+        await check_epoch(self._session, self.name, owner, _LEASE_US)
 
     async def _owner(self) -> Row:
         (owner,) = await self._session.rows("copy_owner")
         return tuple(owner)
 
     async def _counts(self) -> dict[str, int]:
-        session = await Session.open(self._address, self._sql, "upkeep")
+        session = await Session.open(self._address, self._sql, "maintenance")
         try:
             return {str(name): int(rows) for name, rows in await session.rows("copy_counts")}
         finally:
@@ -161,19 +161,19 @@ class PostgresCopyEndpoint:
             size += size_of(tuple(row))
             return size >= PAGE_BYTES
 
-        given = {**dict(zip(_PLACES, after, strict=False)), "limit": PAGE_ROWS}
+        given = {**dict(zip(_KEY_PARAMETERS, after, strict=False)), "limit": PAGE_ROWS}
         return [tuple(row) for row in await self._session.page(f"copy_read_{table.name}", enough, **given)]
 
     async def _mark(self) -> CopyProgress | None:
         if not await self._session.value("copying_there"):
             return None
-        ((source, word, place, last, rows),) = await self._session.rows("copy_mark_read")
-        return CopyProgress(source, word, place, tuple(msgspec.msgpack.decode(last)), rows)
+        ((source, token, place, last, rows),) = await self._session.rows("copy_mark_read")
+        return CopyProgress(source, token, place, tuple(msgspec.msgpack.decode(last)), rows)
 
     async def _begin(self, mark: CopyProgress) -> None:
         async def make() -> None:
             await self._session.change("copy_mark_make", {})
-            await self._session.change("copy_mark_begin", _marked(mark))
+            await self._session.change("copy_mark_begin", _mark_parameters(mark))
 
         await self._write(make)
 
@@ -184,19 +184,19 @@ class PostgresCopyEndpoint:
                 await make_for(self._session, (row[0] for row in rows), time.time_ns() // 1000, self._days)
             await self._session.load(table.name, table.columns, rows)
             self._failpoint("copy.written")
-            await self._session.change("copy_mark_advance", _marked(mark))
+            await self._session.change("copy_mark_advance", _mark_parameters(mark))
 
         await self._write(put)
 
-    async def _finish(self, heights: HighWaterMarks) -> None:
+    async def _finish(self, high_water: HighWaterMarks) -> None:
         async def unmark() -> None:
             await self._hold(LOWEST)
-            given = {"epoch": self._epoch, "next": heights.epoch, "clean": heights.clean}
+            given = {"epoch": self._epoch, "next": high_water.epoch, "clean": high_water.clean}
             await self._session.change("copy_owner_finish", given)
             await self._session.change("copy_mark_drop", {})
 
         await self._write(unmark)
-        self._epoch = max(self._epoch, heights.epoch)
+        self._epoch = max(self._epoch, high_water.epoch)
 
     async def _write(self, work: Callable[[], Awaitable[None]]) -> None:
         """Run `work` in one transaction, and roll back if it raises."""
@@ -205,7 +205,7 @@ class PostgresCopyEndpoint:
             await work()
             await self._session.change("commit_end", {})
         except BaseException:
-            await undo(self._session)
+            await rollback(self._session)
             raise
 
     async def _leave(self, session: Session) -> None:
@@ -216,6 +216,6 @@ class PostgresCopyEndpoint:
         await session.close()
 
 
-def _marked(mark: CopyProgress) -> dict[str, Any]:
+def _mark_parameters(mark: CopyProgress) -> dict[str, Any]:
     given = mark._asdict()
     return {**given, "place": given.pop("table"), "last": msgspec.msgpack.encode(mark.last)}

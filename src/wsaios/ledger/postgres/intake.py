@@ -24,41 +24,41 @@ def leavings_of(rows: list[Any]) -> list[IntakeRecord]:
     return [IntakeRecord(*row) for row in rows]
 
 
-def calls_of(leaving: IntakeRecord) -> list[tuple[int, IntakeTask]]:
+def calls_of(record: IntakeRecord) -> list[tuple[int, IntakeTask]]:
     """Decode the tasks in a record, each with its id. The record must not be a batch header."""
-    ids = IdRange(leaving.first, leaving.length).span(0, leaving.length)
-    if leaving.kind == IntakeKind.TASKS:
-        return list(zip(ids, _CALLS.decode(leaving.body), strict=True))
-    part = _ROWS.decode(leaving.body)
+    ids = IdRange(record.first, record.length).span(0, record.length)
+    if record.kind == IntakeKind.TASKS:
+        return list(zip(ids, _CALLS.decode(record.body), strict=True))
+    part = _ROWS.decode(record.body)
     task, given = part.like.task, part.like.given
     calls = [IntakeTask(msgspec.structs.replace(task, payload=payload), given) for payload in part.rows]
     return list(zip(ids, calls, strict=True))
 
 
-def tasks_like(leaving: IntakeRecord) -> list[NewTask]:
+def tasks_like(record: IntakeRecord) -> list[NewTask]:
     """Return the tasks in a record, or the template task of a batch header.
 
     The list is empty for a record of batch rows, and for one that cannot be decoded.
     """
     with suppress(msgspec.MsgspecError):
-        if leaving.kind == IntakeKind.TASKS:
-            return [left.task for _, left in calls_of(leaving)]
-        if leaving.kind == IntakeKind.BATCH:
-            return [_HEAD.decode(leaving.body).like.task]
+        if record.kind == IntakeKind.TASKS:
+            return [left.task for _, left in calls_of(record)]
+        if record.kind == IntakeKind.BATCH:
+            return [_HEAD.decode(record.body).like.task]
     return []
 
 
-def batch_of(leaving: IntakeRecord) -> Batch:
+def batch_of(record: IntakeRecord) -> Batch:
     """Decode a batch header into a `Batch`."""
-    head = _HEAD.decode(leaving.body)
+    head = _HEAD.decode(record.body)
     put_stages(head.meta, head.like.task.then)
     return Batch(
-        leaving.first,
+        record.first,
         BatchState.SEALED,
         head.like.task.handler,
         head.like.task.tenant,
-        leaving.at_us,
-        leaving.at_us,
+        record.at_us,
+        record.at_us,
         head.rows,
         head.keep,
         None,
@@ -74,11 +74,11 @@ async def view_of(session: Session, number: int) -> TaskView | None:
     Raises:
         LedgerUnavailable: this version cannot decode the task.
     """
-    for leaving in leavings_of(await session.rows("intake_of", id=number)):
-        if leaving.kind == IntakeKind.BATCH:
+    for record in leavings_of(await session.rows("intake_of", id=number)):
+        if record.kind == IntakeKind.BATCH:
             continue
         try:
-            return next((_view(leaving, *call) for call in calls_of(leaving) if call[0] == number), None)
+            return next((_view(record, *call) for call in calls_of(record) if call[0] == number), None)
         except msgspec.MsgspecError as error:
             reason = f"{encode(number)} was enqueued by another version of wsaios and needs a scheduler of that version"
             raise LedgerUnavailable(session.ledger, reason) from error
@@ -90,10 +90,10 @@ async def views_after(session: Session, after: int, limit: int) -> list[TaskView
     views: list[TaskView] = []
     while len(views) < limit:
         rows = leavings_of(await session.rows("intake_after", after=after, limit=limit))
-        for leaving in rows:
+        for record in rows:
             # Skip records from a newer version; only a scheduler of that version can decode them.
             with suppress(msgspec.MsgspecError):
-                views += [_view(leaving, *call) for call in calls_of(leaving) if call[0] > after]
+                views += [_view(record, *call) for call in calls_of(record) if call[0] > after]
         if len(rows) < limit:
             break
         after = IdRange(rows[-1].first, rows[-1].length).last
@@ -102,25 +102,25 @@ async def views_after(session: Session, after: int, limit: int) -> list[TaskView
 
 async def batch_in(session: Session, number: int) -> Batch | None:
     """Return the batch with this id if its header is in the intake and can be decoded, else None."""
-    for leaving in leavings_of(await session.rows("intake_of", id=number)):
-        if leaving.kind == IntakeKind.BATCH and leaving.first == number:
+    for record in leavings_of(await session.rows("intake_of", id=number)):
+        if record.kind == IntakeKind.BATCH and record.first == number:
             with suppress(msgspec.MsgspecError):
-                return batch_of(leaving)
+                return batch_of(record)
     return None
 
 
 async def batches_in(session: Session, limit: int) -> list[Batch]:
     """Return the batches whose headers are in the intake, newest first."""
     batches: list[Batch] = []
-    for leaving in leavings_of(await session.rows("intake_heads", limit=limit)):
+    for record in leavings_of(await session.rows("intake_heads", limit=limit)):
         with suppress(msgspec.MsgspecError):
-            batches.append(batch_of(leaving))
+            batches.append(batch_of(record))
     return batches
 
 
-def _view(leaving: IntakeRecord, number: int, left: IntakeTask) -> TaskView:
-    new, at_us, state = left.task, leaving.at_us, State.PENDING
-    shard = Shard(0, new.lane, new.tenant, new.handler, leaving.batch, new.concurrency_key, grade_of(new.priority))
+def _view(record: IntakeRecord, number: int, left: IntakeTask) -> TaskView:
+    new, at_us, state = left.task, record.at_us, State.PENDING
+    shard = Shard(0, new.lane, new.tenant, new.handler, record.batch, new.concurrency_key, grade_of(new.priority))
     body = Body(at_us, new.priority, deadline_us=new.deadline_us, options=new.options, traceparent=new.traceparent)
     body.reason, body.history = LEFT, [(state, at_us, 1, LEFT)]
     task = Task(number, 0, state, 1, 0, left.due_us(at_us), new.expires_us, body)

@@ -12,10 +12,10 @@ from typing import Final, TypeVar
 
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS
 from wsaios.ledger.postgres.driver.session import Session
-from wsaios.ledger.postgres.driver.watchdog import dismiss
+from wsaios.ledger.postgres.driver.watchdog import cancel_and_wait
 
 T = TypeVar("T")
-_LOOKS: Final = 10
+_POLLS_PER_LEASE: Final = 10
 """How many times per lease period the connection is checked for traffic."""
 
 
@@ -26,34 +26,34 @@ class LeaseKeeper:
         self._connect = connect
         self._lease_s = lease_s
 
-    async def beside(self, session: Session, work: Awaitable[T], renew: Callable[[Session], Awaitable[None]]) -> T:
+    async def guard(self, session: Session, work: Awaitable[T], renew: Callable[[Session], Awaitable[None]]) -> T:
         """Await `work` and return its result, extending the lease of `session` meanwhile.
 
         If the work took long, `renew` stores the lease in the owner row before the second session stops advertising it.
         """
-        loop, speaking = asyncio.get_running_loop(), []
+        loop, tasks = asyncio.get_running_loop(), []
 
         def begin() -> None:
-            speaking.append(loop.create_task(self._speak(session), name="wsaios-lease-keeper"))
+            tasks.append(loop.create_task(self._advertise(session), name="wsaios-lease-keeper"))
 
-        timer = loop.call_later(self._lease_s / _LOOKS, begin)
+        timer = loop.call_later(self._lease_s / _POLLS_PER_LEASE, begin)
         try:
             done = await work
-            if speaking:
+            if tasks:
                 await renew(session)
             return done
         finally:
             timer.cancel()
-            for task in speaking:
-                await dismiss(task)
+            for task in tasks:
+                await cancel_and_wait(task)
 
-    async def _speak(self, session: Session) -> None:
-        other, counted = None, session.attention.counted()
+    async def _advertise(self, session: Session) -> None:
+        other, traffic = None, session.watchdog.traffic()
         try:
             while True:
-                await asyncio.sleep(self._lease_s / _LOOKS)
-                before, counted = counted, session.attention.counted()
-                if counted != before:
+                await asyncio.sleep(self._lease_s / _POLLS_PER_LEASE)
+                before, traffic = traffic, session.watchdog.traffic()
+                if traffic != before:
                     with suppress(*DRIVER_ERRORS):
                         if other is None or other.closed():
                             other = await self._connect()

@@ -12,9 +12,9 @@ import msgspec
 from msgspec.structs import asdict
 
 from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable
-from wsaios.ledger.ownership import LEASE_S, Holder, myself
+from wsaios.ledger.ownership import LEASE_S, Holder, current_holder
 from wsaios.ledger.postgres import records
-from wsaios.ledger.postgres.commit import CommitWriter, hold, undo
+from wsaios.ledger.postgres.commit import CommitWriter, check_epoch, rollback
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.driver.bridge import Bridge
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS, translated
@@ -23,33 +23,33 @@ from wsaios.ledger.postgres.lease_keeper import LeaseKeeper
 from wsaios.ledger.postgres.lookups import PostgresLookups
 from wsaios.ledger.postgres.ownership import LockAcquirer
 from wsaios.ledger.postgres.partitions import make_ahead
-from wsaios.ledger.postgres.pruning import Pruner, contradictions
+from wsaios.ledger.postgres.pruning import Pruner, find_inconsistencies
 from wsaios.ledger.postgres.reads import PostgresReads
 from wsaios.ledger.postgres.rows import MAKERS
-from wsaios.ledger.postgres.schema import refuse_half, require, upgrade
+from wsaios.ledger.postgres.schema import reject_unfinished_copy, require, upgrade
 from wsaios.ledger.prepared import PreparedCommit, prepare
 from wsaios.ports.failpoints import Failpoint, nothing
 from wsaios.ports.ledger import Commit, Committed, Reads, RecoveryState
 
 T = TypeVar("T")
 
-_FETCHED: Final = 256
+_FETCH_CHUNK: Final = 256
 """How many tasks' arguments are read at once. They may total gigabytes, so the lease is renewed between reads."""
-_SAFE: Final = 0.8
+_TRUSTED_FRACTION: Final = 0.8
 """The fraction of the lease period for which the owner trusts its lease."""
-_SOON: Final = 0.3
+_RENEW_FRACTION: Final = 0.3
 """The fraction of the lease period after which the owner renews its lease."""
 
 
-class _Owned:
+class _OwnerSession:
     """The owner's session and the objects that share its lifetime."""
 
     def __init__(self, ledger: str, session: Session, failpoint: Failpoint, lease_us: int) -> None:
         self.session = session
         self.writer = CommitWriter(ledger, session, failpoint, lease_us)
-        self.answers = PostgresLookups(session)
+        self.lookups = PostgresLookups(session)
         self.pruner = Pruner(ledger, session, failpoint, lease_us)
-        self.sound = True
+        self.healthy = True
 
 
 class PostgresLedger:
@@ -77,13 +77,13 @@ class PostgresLedger:
         self._lock_wait_s = lock_wait_s
         self._lease_us = int(lease_s * 1e6)
         self._sql = named("commit", "lookups", "recovery", "reads", "pruning", "intake")
-        self._witness = LeaseKeeper(partial(Session.open, self._address, self._sql, "reader"), lease_s)
-        self._gate = threading.RLock()
+        self._lease_keeper = LeaseKeeper(partial(Session.open, self._address, self._sql, "reader"), lease_s)
+        self._mutex = threading.RLock()
         self._bridge = Bridge()
         self._holder: Holder | None = None
-        self._owned: _Owned | None = None
+        self._owned: _OwnerSession | None = None
         self._old_pid = 0
-        self._mine: list[str] = []
+        self._tokens: list[str] = []
         self._epoch = 0
         self._renewed_s = float("-inf")
         self._reader: PostgresReads | None = None
@@ -93,11 +93,11 @@ class PostgresLedger:
 
         `who` identifies this owner to others that find the ledger locked.
         """
-        return self._open(myself("owner", who, now_us))
+        return self._open(current_holder("owner", who, now_us))
 
     def open_as_client(self, now_us: int, who: str) -> RecoveryState:
         """Open the ledger like `open`, but only for one commit while no scheduler is running. New ids use slot 0."""
-        return self._open(myself("client", who, now_us))
+        return self._open(current_holder("client", who, now_us))
 
     def prepare(self, batch: Commit) -> Callable[[], Committed]:
         """Serialize a commit without I/O, and return a function that writes it and answers its queries."""
@@ -113,28 +113,28 @@ class PostgresLedger:
         Raises:
             Fenced: another owner has taken over the ledger.
         """
-        with self._gate:
+        with self._mutex:
             if self._holder is None:
                 raise LedgerUnavailable(self.name, "it is not open; call open() first")
-            holder = myself(self._holder.kind, self._holder.who, now_us)
+            holder = current_holder(self._holder.kind, self._holder.who, now_us)
             with translated(self.name):
                 return self._bridge.run(self._begin_again(holder))
 
     def holds(self) -> bool:
         """Return whether the lease is still safely valid. Does no I/O."""
-        return time.monotonic() - self._renewed_s < self.lease_s * _SAFE
+        return time.monotonic() - self._renewed_s < self.lease_s * _TRUSTED_FRACTION
 
     def renew(self) -> None:
         """Check that this process still owns the ledger and extend its lease, unless that was done recently."""
-        with self._gate:
-            owned = self._sound()
-            if time.monotonic() - self._renewed_s >= self.lease_s * _SOON:
+        with self._mutex:
+            owned = self._require_session()
+            if time.monotonic() - self._renewed_s >= self.lease_s * _RENEW_FRACTION:
                 self._run(owned, self._renew(owned.session))
 
     def prune(self, before_us: int, rows: int, held: Collection[int] | None = None) -> int:
         """Run one pruning step and return the number of rows deleted. `Ledger.prune` describes the arguments."""
-        with self._gate:
-            owned = self._sound()
+        with self._mutex:
+            owned = self._require_session()
             return self._run(owned, owned.pruner.prune(self._epoch, before_us, rows, held))
 
     def reads(self) -> Reads:
@@ -143,7 +143,7 @@ class PostgresLedger:
         Raises:
             LedgerUnavailable: the ledger does not exist, has an older schema, or is an unfinished copy.
         """
-        with self._gate:
+        with self._mutex:
             if self._reader is None:
                 self._reader = PostgresReads(self._address, self._sql)
             return self._reader
@@ -168,13 +168,13 @@ class PostgresLedger:
         bridge = Bridge()
         try:
             with translated(self.name):
-                return bridge.run(self._seen())
+                return bridge.run(self._current_owner())
         finally:
             bridge.close()
 
     def close(self) -> None:
         """Close the ledger and the reader returned by `reads`, and release the lock. Safe to call twice."""
-        with self._gate:
+        with self._mutex:
             reader, self._reader = self._reader, None
             if reader is not None:
                 reader.close()
@@ -186,53 +186,53 @@ class PostgresLedger:
             self._renewed_s = float("-inf")
 
     def _commit(self, batch: PreparedCommit) -> Committed:
-        with self._gate:
-            owned = self._sound()
-            return self._run(owned, self._witness.beside(owned.session, self._write(owned, batch), self._renew))
+        with self._mutex:
+            owned = self._require_session()
+            return self._run(owned, self._lease_keeper.guard(owned.session, self._write(owned, batch), self._renew))
 
-    def _run(self, owned: _Owned, work: Coroutine[Any, Any, T]) -> T:
-        """Run `work` on the owner's session and return its result. If its outcome is unknown, stop using the session."""
+    def _run(self, owned: _OwnerSession, work: Coroutine[Any, Any, T]) -> T:
+        """Run `work` on the owner's session. If it is unknown whether it succeeded, stop using the session."""
         try:
             with translated(self.name):
                 return self._bridge.run(work)
         except LedgerUnavailable:
-            owned.sound = False
+            owned.healthy = False
             raise
 
-    async def _write(self, owned: _Owned, batch: PreparedCommit) -> Committed:
+    async def _write(self, owned: _OwnerSession, batch: PreparedCommit) -> Committed:
         purged, began_s = 0, time.monotonic()
         if batch.families:
             purged = await owned.writer.write(batch)
             self._renewed_s = began_s
-        answers = [await owned.answers.answer(question) for question in batch.questions]
-        shards = await owned.answers.shards(batch.questions, answers) if answers else []
+        answers = [await owned.lookups.answer(question) for question in batch.questions]
+        shards = await owned.lookups.shards(batch.questions, answers) if answers else []
         done = Committed(answers=answers, shards=shards, purged_rows=purged)
-        for first in range(0, len(batch.fetch), _FETCHED):
-            some = batch.fetch[first : first + _FETCHED]
-            if first and time.monotonic() - self._renewed_s >= self.lease_s * _SOON:
+        for first in range(0, len(batch.fetch), _FETCH_CHUNK):
+            some = batch.fetch[first : first + _FETCH_CHUNK]
+            if first and time.monotonic() - self._renewed_s >= self.lease_s * _RENEW_FRACTION:
                 await self._renew(owned.session)
-            done.payloads |= await owned.answers.payloads("payloads_of", some)
+            done.payloads |= await owned.lookups.payloads("payloads_of", some)
             if owned.writer.checkpoints:
-                done.saved |= await owned.answers.payloads("checkpoints_of", some)
+                done.saved |= await owned.lookups.payloads("checkpoints_of", some)
         return done
 
     async def _renew(self, session: Session) -> None:
         began_s = time.monotonic()
-        await hold(session, self.name, {"epoch": self._epoch, "id_high": 0, "now_us": 0}, self._lease_us)
+        await check_epoch(session, self.name, {"epoch": self._epoch, "id_high": 0, "now_us": 0}, self._lease_us)
         self._renewed_s = began_s
 
     def _open(self, holder: Holder) -> RecoveryState:
-        with self._gate:
+        with self._mutex:
             if self._holder is not None:
                 raise LedgerOwned(self.name, f"this same object, already opened as {self._holder.who!r}")
             try:
                 with translated(self.name):
-                    opening = self._bridge.run(self._begin(holder))
+                    state = self._bridge.run(self._begin(holder))
             except BaseException:
                 self.close()
                 raise
             self._holder = holder
-            return opening
+            return state
 
     async def _begin(self, holder: Holder) -> RecoveryState:
         """Connect, take the lock, migrate the schema, raise the epoch and load the recovery state."""
@@ -241,16 +241,16 @@ class PostgresLedger:
             await LockAcquirer(self.name, self._address.schema, session).enter(self._lock_wait_s, self.lease_s)
             self._failpoint("open.locked")
             await upgrade(session, self.name, self._address.schema, self._failpoint)
-            await refuse_half(session, self.name)
+            await reject_unfinished_copy(session, self.name)
             self._failpoint("open.migrated")
-            return await self._witness.beside(session, self._take(session, holder), self._renew)
+            return await self._lease_keeper.guard(session, self._take(session, holder), self._renew)
         except BaseException:
             await session.close()
             raise
 
     async def _begin_again(self, holder: Holder) -> RecoveryState:
         owned, self._owned = self._owned, None
-        if owned is not None and owned.sound:
+        if owned is not None and owned.healthy:
             session = owned.session
         else:
             if owned is not None:
@@ -259,9 +259,11 @@ class PostgresLedger:
             session = await Session.open(self._address, self._sql, "owner")
         try:
             if owned is None or session is not owned.session:
-                gate = LockAcquirer(self.name, self._address.schema, session)
-                await gate.enter_again(self._mine, self._old_pid, self._lock_wait_s, Fenced(self.name, self._epoch))
-            return await self._witness.beside(session, self._take(session, holder), self._renew)
+                acquirer = LockAcquirer(self.name, self._address.schema, session)
+                await acquirer.enter_again(
+                    self._tokens, self._old_pid, self._lock_wait_s, Fenced(self.name, self._epoch)
+                )
+            return await self._lease_keeper.guard(session, self._take(session, holder), self._renew)
         except BaseException:
             await session.close()
             raise
@@ -270,8 +272,8 @@ class PostgresLedger:
         began_s = time.monotonic()
         wanted = 0 if holder.kind == "client" else None
         # Remember the token before writing it: if the connection breaks now, it is unknown whether the write succeeded.
-        self._mine.append(token_hex(8))
-        given = {"slot": wanted, "session": self._mine[-1], "now_us": holder.since_us, "lease_us": self._lease_us}
+        self._tokens.append(token_hex(8))
+        given = {"slot": wanted, "session": self._tokens[-1], "now_us": holder.since_us, "lease_us": self._lease_us}
         await session.change("commit_begin", {})
         try:
             ((epoch, slot, id_high, clock_us),) = await session.rows("owner_take", **asdict(holder), **given)
@@ -279,13 +281,13 @@ class PostgresLedger:
             self._failpoint("open.taking")
             await session.change("commit_end", {})
         except BaseException:
-            await undo(session)
+            await rollback(session)
             raise
         self._failpoint("open.taken")
         if holder.kind == "owner":
             await make_ahead(session, holder.since_us)
         ready = [shard for (shard,) in await session.rows("shards_ready")]
-        opening = RecoveryState(
+        state = RecoveryState(
             epoch=epoch,
             slot=slot,
             id_high=id_high,
@@ -302,44 +304,44 @@ class PostgresLedger:
                 for component, key, text in await session.rows("facts_all")
             ],
         )
-        owned = _Owned(self.name, session, self._failpoint, self._lease_us)
+        owned = _OwnerSession(self.name, session, self._failpoint, self._lease_us)
         owned.writer.checkpoints = await session.value("checkpoints_any")
-        self._mine = self._mine[-1:]
+        self._tokens = self._tokens[-1:]
         self._owned, self._epoch, self._renewed_s = owned, epoch, began_s
-        return opening
+        return state
 
     async def _check(self, *, half: bool) -> list[str]:
-        session = await Session.open(self._address, self._sql, "upkeep")
+        session = await Session.open(self._address, self._sql, "maintenance")
         try:
             await require(session, self.name, self._address.schema)
             if not half:
-                await refuse_half(session, self.name)
-            return await contradictions(session)
+                await reject_unfinished_copy(session, self.name)
+            return await find_inconsistencies(session)
         finally:
             await session.close()
 
-    async def _seen(self) -> Holder | None:
-        session = await Session.open(self._address, self._sql, "upkeep")
+    async def _current_owner(self) -> Holder | None:
+        session = await Session.open(self._address, self._sql, "maintenance")
         try:
             claim = await LockAcquirer(self.name, self._address.schema, session).claim()
             return None if claim is None or claim.free else claim.holder
         finally:
             await session.close()
 
-    async def _leave(self, owned: _Owned) -> None:
+    async def _leave(self, owned: _OwnerSession) -> None:
         # Best effort: the next owner completes whatever fails here.
         with suppress(*DRIVER_ERRORS):
-            if owned.sound:
+            if owned.healthy:
                 self._failpoint("close.begin")
                 await owned.session.change("owner_leave", {"epoch": self._epoch})
                 self._failpoint("close.left")
         await owned.session.close()
         self._failpoint("close.closed")
 
-    def _sound(self) -> _Owned:
+    def _require_session(self) -> _OwnerSession:
         if self._owned is None:
             raise LedgerUnavailable(self.name, "it is not open; call open() first")
-        if not self._owned.sound:
+        if not self._owned.healthy:
             raise LedgerUnavailable(
                 self.name, "an earlier commit failed; nothing is written until the ledger is reopened"
             )

@@ -43,98 +43,98 @@ class PostgresLookups:
         self._session = session
 
     @singledispatchmethod
-    async def answer(self, question: Query) -> Answer:
+    async def answer(self, query: Query) -> Answer:
         """Answer a query from the current state of the ledger."""
-        raise TypeError(f"{type(question).__name__} is not a ledger query")
+        raise TypeError(f"{type(query).__name__} is not a ledger query")
 
     async def payloads(self, name: str, ids: Sequence[int]) -> dict[int, Payload]:
         """Return arguments, results or checkpoints by task id; `name` is the statement that selects them."""
         return records.payloads_of(await self._session.rows(name, ids=ids))
 
-    async def shards(self, questions: Sequence[Query], answers: Sequence[Answer]) -> list[Shard]:
+    async def shards(self, queries: Sequence[Query], answers: Sequence[Answer]) -> list[Shard]:
         """Return the shards of the tasks and outcomes in `answers`, skipping answers to `ReadyAfter`."""
         found: set[int] = set()
-        for question, answer in zip(questions, answers, strict=True):
-            if type(question) is not ReadyAfter:
+        for query, answer in zip(queries, answers, strict=True):
+            if type(query) is not ReadyAfter:
                 found.update([task.shard for task in answer.tasks])
                 found.update([outcome.shard for outcome in answer.outcomes])
         return records.shards_of(await self._session.rows("shards_by_id", ids=sorted(found))) if found else []
 
     @answer.register
-    async def _(self, question: ReadyAfter) -> Answer:
-        return Answer(tasks=await self._tasks("ready_after", **asdict(question)))
+    async def _(self, query: ReadyAfter) -> Answer:
+        return Answer(tasks=await self._tasks("ready_after", **asdict(query)))
 
     @answer.register
-    async def _(self, question: DueAfter) -> Answer:
-        return Answer(tasks=await self._tasks("due_after", **asdict(question)))
+    async def _(self, query: DueAfter) -> Answer:
+        return Answer(tasks=await self._tasks("due_after", **asdict(query)))
 
     @answer.register
-    async def _(self, question: ExpiringAfter) -> Answer:
-        return Answer(tasks=await self._tasks("expiring_after", **asdict(question)))
+    async def _(self, query: ExpiringAfter) -> Answer:
+        return Answer(tasks=await self._tasks("expiring_after", **asdict(query)))
 
     @answer.register
-    async def _(self, question: LiveAfter) -> Answer:
-        return Answer(tasks=await self._tasks("live_after", **asdict(question)))
+    async def _(self, query: LiveAfter) -> Answer:
+        return Answer(tasks=await self._tasks("live_after", **asdict(query)))
 
     @answer.register
-    async def _(self, question: ById) -> Answer:
-        tasks = await self._tasks("tasks_by_id", ids=question.ids)
+    async def _(self, query: ById) -> Answer:
+        tasks = await self._tasks("tasks_by_id", ids=query.ids)
         return Answer(
-            tasks=tasks, outcomes=records.outcomes_of(await self._session.rows("outcomes_by_id", ids=question.ids))
+            tasks=tasks, outcomes=records.outcomes_of(await self._session.rows("outcomes_by_id", ids=query.ids))
         )
 
     @answer.register
-    async def _(self, question: EndedAfter) -> Answer:
-        name = "ended_after" if State.SUCCEEDED in question.states else "unsuccessful_after"
-        return Answer(outcomes=records.outcomes_of(await self._session.rows(name, **asdict(question))))
+    async def _(self, query: EndedAfter) -> Answer:
+        name = "ended_after" if State.SUCCEEDED in query.states else "unsuccessful_after"
+        return Answer(outcomes=records.outcomes_of(await self._session.rows(name, **asdict(query))))
 
     @answer.register
-    async def _(self, question: DependentsOf) -> Answer:
-        return await self._linked("links_of", **asdict(question))
+    async def _(self, query: DependentsOf) -> Answer:
+        return await self._linked("links_of", **asdict(query))
 
     @answer.register
-    async def _(self, question: DependentsOfMany) -> Answer:
-        return await self._linked("links_of_many", **asdict(question))
+    async def _(self, query: DependentsOfMany) -> Answer:
+        return await self._linked("links_of_many", **asdict(query))
 
     @answer.register
-    async def _(self, question: IdempotencyOf) -> Answer:
-        tenants, keys = [pair[0].encode() for pair in question.pairs], [pair[1].encode() for pair in question.pairs]
-        rows = await self._session.rows("keys_of", tenants=tenants, keys=keys, now_us=question.now_us)
+    async def _(self, query: IdempotencyOf) -> Answer:
+        tenants, keys = [pair[0].encode() for pair in query.pairs], [pair[1].encode() for pair in query.pairs]
+        rows = await self._session.rows("keys_of", tenants=tenants, keys=keys, now_us=query.now_us)
         return Answer(keys=records.keys_of(rows))
 
     @answer.register
-    async def _(self, question: BatchById) -> Answer:
-        return Answer(batches=records.batches_of(await self._session.rows("batch_by_id", id=question.id)))
+    async def _(self, query: BatchById) -> Answer:
+        return Answer(batches=records.batches_of(await self._session.rows("batch_by_id", id=query.id)))
 
     @answer.register
-    async def _(self, question: RunsById) -> Answer:
-        return Answer(runs=records.runs_of(await self._session.rows("runs_by_id", ids=question.ids)))
+    async def _(self, query: RunsById) -> Answer:
+        return Answer(runs=records.runs_of(await self._session.rows("runs_by_id", ids=query.ids)))
 
     @answer.register
-    async def _(self, question: RunsBefore) -> Answer:
-        return Answer(runs=records.runs_of(await self._session.rows("runs_before", **asdict(question))))
+    async def _(self, query: RunsBefore) -> Answer:
+        return Answer(runs=records.runs_of(await self._session.rows("runs_before", **asdict(query))))
 
     @answer.register
-    async def _(self, question: StepsOf) -> Answer:
+    async def _(self, query: StepsOf) -> Answer:
         # Two statements instead of a join, so that the server scans only the outcome partitions that can hold these
         # tasks.
-        rows = await self._session.rows("steps_of", **asdict(question))
+        rows = await self._session.rows("steps_of", **asdict(query))
         tasks = [row[3] for row in rows if row[3]]
         return Answer(steps=records.steps_of(rows, await self._session.rows("ends_of_steps", ids=tasks)))
 
     @answer.register
-    async def _(self, question: ResultsOf) -> Answer:
-        found = records.payloads_of(await self._session.rows("results_of", ids=question.ids))
+    async def _(self, query: ResultsOf) -> Answer:
+        found = records.payloads_of(await self._session.rows("results_of", ids=query.ids))
         return Answer(results=[found[number] for number in sorted(found)])
 
     @answer.register
-    async def _(self, question: DefinitionOf) -> Answer:
-        rows = await self._session.rows("definition_of", **asdict(question))
+    async def _(self, query: DefinitionOf) -> Answer:
+        rows = await self._session.rows("definition_of", **asdict(query))
         return Answer(definitions=[StoredDefinition(*row) for row in rows])
 
     @answer.register
-    async def _(self, question: FactOf) -> Answer:
-        given = {"component": question.component.encode(), "key": question.key.encode()}
+    async def _(self, query: FactOf) -> Answer:
+        given = {"component": query.component.encode(), "key": query.key.encode()}
         return Answer(facts=[msgspec.json.decode(text) for (text,) in await self._session.rows("fact_of", **given)])
 
     @answer.register

@@ -117,13 +117,13 @@ class LockAcquirer:
                 if claim is not None and waited_s > until_s:
                     raise LedgerOwned(self._ledger, claim.holder.described())
             else:
-                await self._judge(claim, waited_s, wait_s)
+                await self._handle_contention(claim, waited_s, wait_s)
             await asyncio.sleep(_POLL_S)
 
-    async def enter_again(self, mine: Collection[str], old_pid: int, wait_s: float, fenced: Fenced) -> None:
+    async def enter_again(self, tokens: Collection[str], old_pid: int, wait_s: float, fenced: Fenced) -> None:
         """Retake the lock after this owner lost its session, `old_pid`, which may still exist on the server.
 
-        `mine` holds the session tokens that this owner may have written to the owner row.
+        `tokens` holds the session tokens that this owner may have written to the owner row.
 
         Raises:
             Fenced: another owner has taken over; the error passed as `fenced` is raised.
@@ -133,12 +133,12 @@ class LockAcquirer:
         while True:
             locked = await self._session.value("lock_take", schema=self._schema)
             claim = await self.claim()
-            if claim is None or claim.session not in mine:
+            if claim is None or claim.session not in tokens:
                 raise fenced
             if locked:
                 return
-            if await self._holding() == old_pid:
-                await self._break(old_pid)
+            if await self._holder_pid() == old_pid:
+                await self._terminate(old_pid)
             if time.monotonic() > until_s:
                 raise LedgerUnavailable(self._ledger, "another session holds the owner lock; terminate that session")
             await asyncio.sleep(_POLL_S)
@@ -154,28 +154,28 @@ class LockAcquirer:
             return None
         return await claim_of(self._session)
 
-    async def _judge(self, claim: OwnerClaim | None, waited_s: float, wait_s: float) -> None:
+    async def _handle_contention(self, claim: OwnerClaim | None, waited_s: float, wait_s: float) -> None:
         """Handle a lock that another session holds: keep waiting, terminate that session, or raise `LedgerOwned`."""
         if claim is None or claim.left_us is None:
             # The process that took the lock is about to record itself as the owner, unless it is hung.
             if waited_s >= max(_WRITING_S, wait_s):
-                pid = await self._holding()
+                pid = await self._holder_pid()
                 if pid is None or await _as_login(self._session, "session_busy", pid):
                     raise LedgerOwned(self._ledger, "an unidentified process")
-                await self._break(pid)
+                await self._terminate(pid)
         elif claim.left_us < 0:
-            pid = await self._holding()
+            pid = await self._holder_pid()
             # A busy session may belong to a successor that is about to record itself as the owner.
             if pid is not None and (waited_s >= wait_s or not await _as_login(self._session, "session_busy", pid)):
-                await self._break(pid)
+                await self._terminate(pid)
         elif (claim.holder.kind == "owner" and not claim.holder.gone()) or waited_s >= wait_s:
             raise LedgerOwned(self._ledger, claim.holder.described())
 
-    async def _holding(self) -> int | None:
+    async def _holder_pid(self) -> int | None:
         pid: int | None = await self._session.value("lock_holder")
         return pid
 
-    async def _break(self, pid: int) -> None:
+    async def _terminate(self, pid: int) -> None:
         try:
             await _as_login(self._session, "lock_break", pid)
         except asyncpg.InsufficientPrivilegeError as error:

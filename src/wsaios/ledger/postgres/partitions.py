@@ -5,29 +5,29 @@ from collections.abc import Iterable
 from typing import Final
 
 from wsaios.kernel.ids import EPOCH_MS
-from wsaios.ledger.postgres.commit import hold, undo
+from wsaios.ledger.postgres.commit import check_epoch, rollback
 from wsaios.ledger.postgres.driver.session import Session
 
 DAY_US: Final = 86_400_000_000
 BY_DAY: Final = ("outcome", "payload", "history_part")
 """The tables that are partitioned by the day encoded in the task id, which is their first column."""
-PATIENCE_US: Final = DAY_US
+GRACE_US: Final = DAY_US
 """How long an expired day waits for its last tasks to expire before its rows are pruned individually."""
-SHORT_US: Final = 3 * DAY_US
+SHORT_RETENTION_US: Final = 3 * DAY_US
 """A shorter retention is enforced row by row, because waiting for a whole day would exceed it by too much."""
-MOST_DAYS: Final = 60
+MAX_DAYS: Final = 60
 """The most days that get their own partitions; later days go to the default partition.
 
 Each partition slows every lookup by id a little. Source: docs/adr/0029; the statements of a small commit took as long
 with 30 days as with none, and twice as long with 365.
 """
 _DAY_IDS: Final = (DAY_US // 1000) << 22
-_AGAIN_US: Final = DAY_US // 24
-_FEW: Final = 1000
+_RETRY_US: Final = DAY_US // 24
+_MAX_FOLDED_ROWS: Final = 1000
 _STEP: Final = 100_000
 _BACK_DAYS: Final = 30
-_LAST: Final = ((1 << 41) - 1) // (DAY_US // 1000)
-_EVERY_ID: Final = (1 << 63) - 1
+_LAST_DAY: Final = ((1 << 41) - 1) // (DAY_US // 1000)
+_ID_MAX: Final = (1 << 63) - 1
 
 
 def day_of(at_us: int) -> int:
@@ -52,9 +52,9 @@ async def make_ahead(session: Session, now_us: int) -> list[int]:
     """
     known = [day for (day,) in await session.rows("days_known")]
     today = day_of(now_us)
-    if len(known) < MOST_DAYS:
+    if len(known) < MAX_DAYS:
         for day in (today, today + 1):
-            if 0 <= day < _LAST:
+            if 0 <= day < _LAST_DAY:
                 await session.value("day_make", day=day)
     return known
 
@@ -92,16 +92,16 @@ class Partitions:
         self._ledger = ledger
         self._session = session
         self._lease_us = lease_us
-        self._again_us: dict[int, int] = {}
+        self._retry_us: dict[int, int] = {}
         self._count: _Count | None = None
         self.unfinished = False
         """Whether the last sweep stopped early, either while counting a day or at a day that it could not drop."""
 
-    async def sweep(self, epoch: int, before_us: int, *, patient: bool) -> tuple[int, int]:
+    async def sweep(self, epoch: int, before_us: int, *, incremental: bool) -> tuple[int, int]:
         """Drop the days whose tasks all finished before `before_us`.
 
-        With `patient`, do only as much work as will not delay other commits. Also exempt days that may still be dropped
-        from row-by-row pruning, unless the retention is short.
+        With `incremental`, do only as much work as will not delay other commits. Also exempt days that may still be
+        dropped from row-by-row pruning, unless the retention is short.
 
         Returns:
             The number of tasks dropped, and the id below which tasks may be pruned row by row.
@@ -110,53 +110,55 @@ class Partitions:
         removed, self.unfinished = 0, False
         for day in await make_ahead(self._session, clock_us):
             if start_us(day + 1) <= before_us:
-                removed += await self._day(epoch, day, before_us, patient=patient)
+                removed += await self._drop_day(epoch, day, before_us, incremental=incremental)
             if self.unfinished:
                 return removed, first_id(day)
-        if not patient or clock_us - before_us < SHORT_US:
-            return removed, _EVERY_ID
-        return removed, first_id(max(0, day_of(before_us - PATIENCE_US)))
+        if not incremental or clock_us - before_us < SHORT_RETENTION_US:
+            return removed, _ID_MAX
+        return removed, first_id(max(0, day_of(before_us - GRACE_US)))
 
-    async def _day(self, epoch: int, day: int, before_us: int, *, patient: bool) -> int:
-        if self._again_us.get(day, before_us) > before_us:
+    async def _drop_day(self, epoch: int, day: int, before_us: int, *, incremental: bool) -> int:
+        if self._retry_us.get(day, before_us) > before_us:
             return 0
         if await self._session.value("day_over", day=day, before_us=before_us):
             count, self._count = self._count, None
             if count is None or count.day != day:
                 count = _Count(day, before_us)
-            while await self._counted(epoch, count):
-                if patient:
+            while await self._count_chunk(epoch, count):
+                if incremental:
                     self._count, self.unfinished = count, True
                     return 0
             shards, counts = list(count.shards), list(count.shards.values())
-            if await self._alone(epoch, "day_drop", day=day, before_us=count.before_us, shards=shards, counts=counts):
-                self._again_us.pop(day, None)
+            if await self._run_in_transaction(
+                epoch, "day_drop", day=day, before_us=count.before_us, shards=shards, counts=counts
+            ):
+                self._retry_us.pop(day, None)
                 return count.shards.total()
             # The drop timed out on a lock, and so would the drop of the next day.
-            self.unfinished = patient
+            self.unfinished = incremental
         self._count = None
-        self._again_us[day] = before_us + _AGAIN_US
-        if start_us(day + 1) <= before_us - PATIENCE_US:
-            await self._alone(epoch, "day_fold", day=day, most=_FEW)
+        self._retry_us[day] = before_us + _RETRY_US
+        if start_us(day + 1) <= before_us - GRACE_US:
+            await self._run_in_transaction(epoch, "day_fold", day=day, most=_MAX_FOLDED_ROWS)
         return 0
 
-    async def _counted(self, epoch: int, count: _Count) -> bool:
+    async def _count_chunk(self, epoch: int, count: _Count) -> bool:
         """Count the next chunk of the day's tasks, and return whether more may remain."""
         beyond = first_id(count.day + 1)
         rows = await self._session.rows("day_count", after=count.after, beyond=beyond, limit=_STEP)
-        await hold(self._session, self._ledger, {"epoch": epoch, "id_high": 0, "now_us": 0}, self._lease_us)
+        await check_epoch(self._session, self._ledger, {"epoch": epoch, "id_high": 0, "now_us": 0}, self._lease_us)
         for shard, tasks, last in rows:
             count.shards[shard] += tasks
             count.after = max(count.after, last)
         return bool(sum(tasks for _, tasks, _ in rows) == _STEP)
 
-    async def _alone(self, epoch: int, name: str, **given: object) -> bool:
+    async def _run_in_transaction(self, epoch: int, name: str, **given: object) -> bool:
         await self._session.change("commit_begin", {})
         try:
-            await hold(self._session, self._ledger, {"epoch": epoch, "id_high": 0, "now_us": 0}, self._lease_us)
+            await check_epoch(self._session, self._ledger, {"epoch": epoch, "id_high": 0, "now_us": 0}, self._lease_us)
             done = bool(await self._session.value(name, **given))
             await self._session.change("commit_end", {})
         except BaseException:
-            await undo(self._session)
+            await rollback(self._session)
             raise
         return done

@@ -5,7 +5,7 @@ from typing import Any
 
 import asyncpg
 
-from wsaios.ledger.postgres.commit import hold, undo
+from wsaios.ledger.postgres.commit import check_epoch, rollback
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.partitions import Partitions
 from wsaios.ledger.postgres.rows import growth
@@ -21,7 +21,7 @@ class Pruner:
         self._ledger = ledger
         self._session = session
         self._lease_us = lease_us
-        self._days = Partitions(ledger, session, lease_us)
+        self._partitions = Partitions(ledger, session, lease_us)
         self._from_us = 0
         self._beyond = 0
 
@@ -46,16 +46,16 @@ class Pruner:
         finally:
             if not self._session.closed():
                 await self._run("prune_hurry_no_more")
-        return max(removed, limit) if self._days.unfinished else removed
+        return max(removed, limit) if self._partitions.unfinished else removed
 
     async def _step(self, epoch: int, before_us: int, limit: int, in_memory: Collection[int] | None) -> int:
         dropped = 0
         if not self._from_us:
-            dropped, self._beyond = await self._days.sweep(epoch, before_us, patient=in_memory is not None)
+            dropped, self._beyond = await self._partitions.sweep(epoch, before_us, incremental=in_memory is not None)
         await self._run("commit_begin")
         try:
             self._failpoint("prune.begin")
-            await hold(self._session, self._ledger, {"epoch": epoch, "id_high": 0, "now_us": 0}, self._lease_us)
+            await check_epoch(self._session, self._ledger, {"epoch": epoch, "id_high": 0, "now_us": 0}, self._lease_us)
             removed = dropped + await self._runs(before_us, limit)
             self._failpoint("prune.runs")
             removed += await self._outcomes(before_us, limit)
@@ -74,7 +74,7 @@ class Pruner:
             self._failpoint("prune.before_commit")
             await self._run("commit_end")
         except BaseException:
-            await undo(self._session)
+            await rollback(self._session)
             raise
         self._failpoint("prune.after_commit")
         return removed
@@ -107,7 +107,7 @@ class Pruner:
         return await self._session.change(name, parameters)
 
 
-async def contradictions(session: Session) -> list[str]:
+async def find_inconsistencies(session: Session) -> list[str]:
     """Check one snapshot of the ledger and return a message, with a count, for each kind of inconsistency."""
     await session.change("reads_begin", {})
     found = []

@@ -11,7 +11,7 @@ from wsaios.ledger.postgres.driver.address import PostgresAddress
 from wsaios.ledger.postgres.driver.bridge import Bridge
 from wsaios.ledger.postgres.driver.errors import LOST, translated
 from wsaios.ledger.postgres.driver.session import Session, Statement
-from wsaios.ledger.postgres.schema import refuse_half, require
+from wsaios.ledger.postgres.schema import reject_unfinished_copy, require
 from wsaios.ports.ledger import Answer, Ends, Query, TaskView, Totals
 
 T = TypeVar("T")
@@ -29,7 +29,7 @@ class PostgresReads:
         self._address = address
         self._ledger = address.name
         self._sql = sql
-        self._gate = threading.RLock()
+        self._mutex = threading.RLock()
         self._bridge = Bridge()
         self._session: Session | None = None
         self._closed = False
@@ -76,9 +76,9 @@ class PostgresReads:
         """Return (id, state) for the outcomes with `first` ≤ id ≤ `last`, by id."""
         return self._run(lambda session: async_reads.ended_ids(session, first, last, limit))
 
-    def asked(self, question: Query) -> Answer:
+    def asked(self, query: Query) -> Answer:
         """Answer a ledger query as of the last commit."""
-        return self._run(lambda session: async_reads.asked(session, question))
+        return self._run(lambda session: async_reads.asked(session, query))
 
     def totals(self) -> Totals:
         """Return the task and run counts by state, the size on disk, and the paused scopes."""
@@ -86,7 +86,7 @@ class PostgresReads:
 
     def close(self) -> None:
         """Close the connection. Safe to call twice."""
-        with self._gate:
+        with self._mutex:
             self._closed = True
             session, self._session = self._session, None
             if session is not None:
@@ -94,12 +94,12 @@ class PostgresReads:
             self._bridge.close()
 
     def _run(self, ask: Callable[[Session], Awaitable[T]]) -> T:
-        with self._gate, translated(self._ledger):
+        with self._mutex, translated(self._ledger):
             if self._closed:
                 raise NotRunning
-            return self._bridge.run(self._asked(ask))
+            return self._bridge.run(self._read_with_retry(ask))
 
-    async def _asked(self, ask: Callable[[Session], Awaitable[T]]) -> T:
+    async def _read_with_retry(self, ask: Callable[[Session], Awaitable[T]]) -> T:
         fresh = self._session is None or self._session.closed()
         try:
             return await ask(await self._connected())
@@ -116,7 +116,7 @@ class PostgresReads:
             session = await Session.open(self._address, self._sql, "reader")
             try:
                 await require(session, self._ledger, self._address.schema)
-                await refuse_half(session, self._ledger)
+                await reject_unfinished_copy(session, self._ledger)
             except BaseException:
                 await session.close()
                 raise

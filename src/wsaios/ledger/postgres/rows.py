@@ -12,7 +12,7 @@ from wsaios.ports.ledger import Commit, Payload, StageAdvance
 
 
 def growth(shards: Iterable[int], step: int) -> dict[str, list[int]]:
-    """Build the parameters of `shards_grow`: each entry in `shards` adds `step` (1 or −1) to that shard's task count."""
+    """Build the parameters of `shards_grow`: each entry in `shards` adds `step` (1 or −1) to that shard's count."""
     counted = Counter(shards)
     return {"ids": list(counted), "tasks": [step * count for count in counted.values()]}
 

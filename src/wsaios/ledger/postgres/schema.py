@@ -7,13 +7,13 @@ from typing import Final
 import asyncpg
 
 from wsaios.kernel.errors import LedgerBroken, LedgerTooNew, LedgerUnavailable
-from wsaios.ledger.postgres.commit import undo
+from wsaios.ledger.postgres.commit import rollback
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.statements import migrations
 from wsaios.ledger.transfer import unfinished
 from wsaios.ports.failpoints import Failpoint, nothing
 
-_PATIENCE_S: Final = 20.0
+_MIGRATION_TIMEOUT_S: Final = 20.0
 _PAUSE_S: Final = 0.5
 
 
@@ -30,7 +30,7 @@ async def tables_in(session: Session, ledger: str, schema: str) -> tuple[bool, b
     return ours, any_table
 
 
-async def found(session: Session, ledger: str, schema: str) -> int:
+async def version_of(session: Session, ledger: str, schema: str) -> int:
     """Return the number of the last applied migration, or 0 for an empty or missing schema.
 
     Raises:
@@ -55,11 +55,11 @@ async def upgrade(session: Session, ledger: str, schema: str, failpoint: Failpoi
     If the schema was renamed, also point its functions at the new name.
 
     Raises:
-        LedgerBroken, LedgerTooNew: see `found`.
+        LedgerBroken, LedgerTooNew: see `version_of`.
         LedgerUnavailable: a long transaction keeps the tables locked.
     """
-    until_s = time.monotonic() + _PATIENCE_S
-    missing = range(await found(session, ledger, schema) + 1, len(migrations("postgres")) + 1)
+    until_s = time.monotonic() + _MIGRATION_TIMEOUT_S
+    missing = range(await version_of(session, ledger, schema) + 1, len(migrations("postgres")) + 1)
     while missing:
         try:
             await _advance(session, schema, missing, failpoint)
@@ -86,7 +86,7 @@ async def _advance(session: Session, schema: str, versions: range, failpoint: Fa
         failpoint("open.migrating")
         await session.change("commit_end", {})
     except BaseException:
-        await undo(session)
+        await rollback(session)
         raise
 
 
@@ -94,10 +94,10 @@ async def require(session: Session, ledger: str, schema: str) -> None:
     """Check that the schema has the version that this release uses.
 
     Raises:
-        LedgerBroken, LedgerTooNew: see `found`.
+        LedgerBroken, LedgerTooNew: see `version_of`.
         LedgerUnavailable: the schema is missing, older or renamed; only an owner may fix that.
     """
-    known, version = len(migrations("postgres")), await found(session, ledger, schema)
+    known, version = len(migrations("postgres")), await version_of(session, ledger, schema)
     if version == 0:
         raise LedgerUnavailable.missing(ledger)
     if version < known:
@@ -106,7 +106,7 @@ async def require(session: Session, ledger: str, schema: str) -> None:
         raise LedgerUnavailable.renamed(ledger, schema)
 
 
-async def refuse_half(session: Session, ledger: str) -> None:
+async def reject_unfinished_copy(session: Session, ledger: str) -> None:
     """Raise `LedgerUnavailable` if the ledger is an unfinished copy."""
     if await session.value("copying_there"):
         raise unfinished(ledger, await session.value("copying_source"))

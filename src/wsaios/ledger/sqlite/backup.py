@@ -11,9 +11,9 @@ from typing import Final
 import apsw
 
 from wsaios.kernel.errors import InvalidInput, LedgerBroken
-from wsaios.ledger.location import Location, files_of, followed
+from wsaios.ledger.location import Location, files_of, resolve_path
 from wsaios.ledger.sqlite.connection import connect_reader, translated
-from wsaios.ledger.sqlite.schema import APPLICATION_ID, refuse_half
+from wsaios.ledger.sqlite.schema import APPLICATION_ID, reject_unfinished_copy
 
 Advance = Callable[[int, int], None]
 STEP_PAGES: Final = 256
@@ -37,36 +37,36 @@ def backup(location: Location, file: str, advance: Advance) -> int:
     ledger = location.path
     if ledger is None:
         raise ValueError("only a ledger in a file can be copied")
-    target = _place(ledger, file)
+    target = _destination(ledger, file)
     with translated(location.name, ledger):
         source = connect_reader(ledger)
     try:
         with translated(location.name, ledger):
             if source.pragma("application_id") != APPLICATION_ID:
                 raise LedgerBroken(location.name, "it is a SQLite database of another program; choose another file")
-            refuse_half(source, location.name)
-        partial = _beside(target, _PARTIAL)
-        with _aside(partial, ledger.stat().st_mode & 0o777) as number:
+            reject_unfinished_copy(source, location.name)
+        partial = _with_suffix(target, _PARTIAL)
+        with _temporary_file(partial, ledger.stat().st_mode & 0o777) as fd:
             with translated(str(target)):
-                _copy(source, partial, number, advance)
+                _copy(source, partial, fd, advance)
             _publish(partial, target)
     finally:
         source.close(force=True)
     return target.stat().st_size
 
 
-def _place(ledger: Path, file: str) -> Path:
+def _destination(ledger: Path, file: str) -> Path:
     """Validate the backup's destination and return its path, with symbolic links resolved."""
     if not file or "\0" in file or "://" in file or file.endswith(os.sep):
         raise InvalidInput("FILE", f"{file!r} is not a file name; choose a new file, such as work-copy.db")
-    target = followed(file, "FILE")
+    target = resolve_path(file, "FILE")
     if target in files_of(ledger):
         raise InvalidInput("FILE", f"{file!r} is the ledger itself or one of its files; choose another file")
-    if ledger in {_beside(target, _PARTIAL), *files_of(target)}:
+    if ledger in {_with_suffix(target, _PARTIAL), *files_of(target)}:
         raise InvalidInput("FILE", f"a backup to {file!r} would also use the name {ledger.name!r}; choose another file")
     if os.path.lexists(target):
-        raise _taken(target)
-    for log in (_beside(target, end) for end in _LOGS):
+        raise _exists_error(target)
+    for log in (_with_suffix(target, end) for end in _LOGS):
         # SQLite would replay a leftover log into the backup. An empty log is harmless: merely reading a ledger leaves
         # one.
         if log.exists() and log.stat().st_size:
@@ -76,54 +76,54 @@ def _place(ledger: Path, file: str) -> Path:
     return target
 
 
-def _beside(path: Path, end: str) -> Path:
+def _with_suffix(path: Path, end: str) -> Path:
     return path.with_name(path.name + end)
 
 
-def _taken(target: Path) -> InvalidInput:
+def _exists_error(target: Path) -> InvalidInput:
     return InvalidInput("FILE", f"{target} already exists; remove it, or choose another file")
 
 
 @contextmanager
-def _aside(partial: Path, mode: int) -> Iterator[int]:
+def _temporary_file(partial: Path, mode: int) -> Iterator[int]:
     """Yield the descriptor of a new, locked temporary file that replaces any leftover one, and delete it afterwards."""
-    number = _empty(partial)
+    fd = _open_empty(partial)
     try:
-        os.fchmod(number, mode)
-        yield number
+        os.fchmod(fd, mode)
+        yield fd
     finally:
         partial.unlink(missing_ok=True)
-        os.close(number)
+        os.close(fd)
 
 
-def _empty(partial: Path) -> int:
+def _open_empty(partial: Path) -> int:
     while True:
         try:
-            number = os.open(partial, _FLAGS, 0o600)
+            fd = os.open(partial, _FLAGS, 0o600)
         except OSError as error:
             raise InvalidInput("FILE", f"cannot write {partial}: {error.strerror}") from error
         try:
-            fcntl.flock(number, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            os.close(number)
+            os.close(fd)
             raise InvalidInput("FILE", f"another backup is writing {partial}; choose another file") from None
-        if _is_there(number, partial):
-            if not os.fstat(number).st_size:
-                return number
+        if _is_same_file(fd, partial):
+            if not os.fstat(fd).st_size:
+                return fd
             # Unlink it instead of truncating it: if a backup was killed at the very end, this is a hard link to its
             # finished copy.
             partial.unlink()
-        os.close(number)
+        os.close(fd)
 
 
-def _is_there(number: int, path: Path) -> bool:
+def _is_same_file(fd: int, path: Path) -> bool:
     try:
-        return os.path.samestat(os.fstat(number), path.lstat())
+        return os.path.samestat(os.fstat(fd), path.lstat())
     except FileNotFoundError:
         return False
 
 
-def _copy(source: apsw.Connection, partial: Path, number: int, advance: Advance) -> None:
+def _copy(source: apsw.Connection, partial: Path, fd: int, advance: Advance) -> None:
     """Copy one snapshot of the ledger in small steps, then sync it to disk."""
     made = apsw.Connection(str(partial))
     try:
@@ -142,13 +142,13 @@ def _copy(source: apsw.Connection, partial: Path, number: int, advance: Advance)
                     advance(size * (work.page_count - work.remaining), size * work.page_count)
                     if not steps % _SYNC_STEPS:
                         # Sync as we go, so that one large final sync does not delay the owner's commits.
-                        os.fdatasync(number)
+                        os.fdatasync(fd)
                     time.sleep(PAUSE_S)
                 advance(size * work.page_count, size * work.page_count)
     finally:
         made.close(force=True)
     try:
-        os.fsync(number)
+        os.fsync(fd)
     except OSError as error:
         raise InvalidInput("FILE", f"cannot write {partial}: {error.strerror}") from error
 
@@ -159,11 +159,11 @@ def _publish(partial: Path, target: Path) -> None:
         # Unlike a rename, a link never replaces a file.
         os.link(partial, target)
     except FileExistsError:
-        raise _taken(target) from None
+        raise _exists_error(target) from None
     except OSError:
         # The file system does not support hard links.
         if os.path.lexists(target):
-            raise _taken(target) from None
+            raise _exists_error(target) from None
         partial.rename(target)
     folder = os.open(target.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:

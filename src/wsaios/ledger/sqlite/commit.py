@@ -8,13 +8,13 @@ import apsw
 import msgspec
 
 from wsaios.kernel.errors import Fenced
-from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, OF_LIVE_TASKS, PreparedCommit, Write, as_json, matched
+from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, OF_LIVE_TASKS, PreparedCommit, Write, as_json, check_row_count
 from wsaios.ports.failpoints import Failpoint
 
 _PAIRS: Final = msgspec.json.Decoder(list[tuple[int, int]])
 
 
-def hold(connection: apsw.Connection, advance: str, ledger: str, owner: Mapping[str, int]) -> None:
+def check_epoch(connection: apsw.Connection, advance: str, ledger: str, owner: Mapping[str, int]) -> None:
     """Check that the commit's epoch is current and raise the high-water marks. Call this inside a transaction.
 
     Raises:
@@ -48,7 +48,7 @@ class CommitWriter:
         self._run("commit_begin")
         try:
             self._failpoint("ledger.begin")
-            hold(self._connection, self._sql["owner_advance"], self._ledger, batch.owner)
+            check_epoch(self._connection, self._sql["owner_advance"], self._ledger, batch.owner)
             self._failpoint("ledger.owner")
             for family, rows in batch.families:
                 for write in rows:
@@ -75,7 +75,7 @@ class CommitWriter:
         if write.name == CHECKPOINTS_REMOVE and not self.checkpoints:
             return
         self._run(write.name, write.parameters)
-        matched(self._ledger, write, self._connection.changes())
+        check_row_count(self._ledger, write, self._connection.changes())
 
     def _purge(self, ranges: Sequence[tuple[int, int]], limit: int) -> int:
         found = self._cursor.execute(self._sql["purge_choose"], {"rows": as_json(ranges), "limit": limit}).get

@@ -11,13 +11,13 @@ import apsw
 import msgspec
 
 from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable, OperatorError
-from wsaios.ledger.sqlite.forks import inherited, note
+from wsaios.ledger.sqlite.forks import inherited, register
 
 Synchronous = Literal["FULL", "NORMAL", "OFF"]
 BUSY_MS: Final = 5_000
 CHECKPOINT_PAGES: Final = 4_000
 _CACHE_KIB: Final = 16_384
-_MEANINGS: Final[tuple[tuple[type[apsw.Error], type[LedgerBroken | LedgerUnavailable], str], ...]] = (
+_TRANSLATIONS: Final[tuple[tuple[type[apsw.Error], type[LedgerBroken | LedgerUnavailable], str], ...]] = (
     (apsw.NotADBError, LedgerBroken, "it is not a SQLite database; choose another file"),
     (apsw.CorruptError, LedgerBroken, "the file is damaged; restore it from a backup"),
     (apsw.ConstraintError, LedgerBroken, "a database constraint was violated; nothing was written"),
@@ -36,7 +36,7 @@ def connect(path: Path | None, synchronous: Synchronous = "FULL") -> apsw.Connec
     Raises:
         LedgerUnavailable: this process was forked while the file was open.
     """
-    connection = apsw.Connection(":memory:") if path is None else _opened(path)
+    connection = apsw.Connection(":memory:") if path is None else _open(path)
     connection.set_busy_timeout(BUSY_MS)
     connection.pragma("synchronous", synchronous)
     connection.pragma("cache_size", -_CACHE_KIB)
@@ -55,7 +55,7 @@ def write_ahead(connection: apsw.Connection) -> None:
 
 def connect_reader(path: Path) -> apsw.Connection:
     """Open a read-only connection. Like `connect`, it refuses a file that was open when this process was forked."""
-    connection = _opened(path, apsw.SQLITE_OPEN_READONLY)
+    connection = _open(path, apsw.SQLITE_OPEN_READONLY)
     connection.set_busy_timeout(BUSY_MS)
     connection.pragma("query_only", value=True)
     connection.pragma("mmap_size", 0)
@@ -85,17 +85,17 @@ def translated(ledger: str, path: Path | None = None) -> Iterator[None]:
     except apsw.Error as error:
         if path is not None and isinstance(error, (apsw.CantOpenError, apsw.ReadOnlyError)):
             _check_folder(ledger, path.parent, error)
-        raise meaning(ledger, error) from error
+        raise to_ledger_error(ledger, error) from error
     except msgspec.DecodeError as error:
         raise LedgerBroken(ledger, f"a row cannot be read ({error}); restore the file from a backup") from error
 
 
-def _opened(path: Path, flags: int = apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE) -> apsw.Connection:
+def _open(path: Path, flags: int = apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE) -> apsw.Connection:
     if inherited(path):
         reason = "this process was forked while the file was open and cannot use it; use it in a new process"
         raise LedgerUnavailable(str(path), reason)
     connection = apsw.Connection(str(path), flags=flags)
-    note(connection, path)
+    register(connection, path)
     return connection
 
 
@@ -107,9 +107,9 @@ def _check_folder(ledger: str, folder: Path, error: apsw.Error) -> None:
         raise LedgerUnavailable.unwritable(ledger, folder, why) from error
 
 
-def meaning(ledger: str, error: apsw.Error) -> OperatorError:
+def to_ledger_error(ledger: str, error: apsw.Error) -> OperatorError:
     """Convert a SQLite error into a ledger error that names the cause and, if known, the remedy."""
-    for kind, wrap, reason in _MEANINGS:
+    for kind, wrap, reason in _TRANSLATIONS:
         if isinstance(error, kind):
             return wrap(ledger, f"{reason} ({error})")
     return LedgerUnavailable(ledger, f"SQLite error: {error}")

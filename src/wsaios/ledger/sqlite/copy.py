@@ -12,7 +12,7 @@ from msgspec.structs import asdict
 
 from wsaios.kernel.errors import Fenced, LedgerUnavailable
 from wsaios.ledger.location import Location
-from wsaios.ledger.ownership import OwnerLock, myself
+from wsaios.ledger.ownership import OwnerLock, current_holder
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ledger.sqlite.connection import connect, translated, write_ahead
 from wsaios.ledger.sqlite.schema import require, upgrade, version_of
@@ -21,7 +21,7 @@ from wsaios.ledger.transfer import LOWEST, PAGE_BYTES, PAGE_ROWS, CopyProgress, 
 from wsaios.ports.failpoints import Failpoint, nothing
 
 _WAIT_S: Final = 5.0
-_PLACES: Final = ("first", "second", "third")
+_KEY_PARAMETERS: Final = ("first", "second", "third")
 
 
 class SqliteCopyEndpoint:
@@ -45,7 +45,7 @@ class SqliteCopyEndpoint:
         """Take the lock and return the last owner's session token. With `make`, create the ledger if it is missing."""
         if not make and not self._path.exists():
             raise LedgerUnavailable.missing(self.name)
-        self._lock.acquire(myself("client", self._who, time.time_ns() // 1000), _WAIT_S)
+        self._lock.acquire(current_holder("client", self._who, time.time_ns() // 1000), _WAIT_S)
         try:
             with translated(self.name):
                 connection = self._opened = connect(self._path)
@@ -60,21 +60,21 @@ class SqliteCopyEndpoint:
             self._lock.undo()
             raise
 
-    def own(self, word: str, heights: HighWaterMarks = LOWEST) -> None:
+    def own(self, token: str, high_water: HighWaterMarks = LOWEST) -> None:
         """Become the owner under the given session token, and raise the id and clock high-water marks."""
-        holder = myself("client", self._who, time.time_ns() // 1000)
-        given = {**asdict(holder), "slot": 0, "session": word, "now_us": holder.since_us}
+        holder = current_holder("client", self._who, time.time_ns() // 1000)
+        given = {**asdict(holder), "slot": 0, "session": token, "now_us": holder.since_us}
 
         def take(connection: apsw.Connection) -> None:
             self._epoch = connection.execute(self._sql["owner_take"], given).get[0]
-            self._advance(heights)
+            self._advance(high_water)
 
         self._write(take)
 
     def renew(self) -> None:
         """Do nothing: a file lock does not expire."""
 
-    def heights(self) -> HighWaterMarks:
+    def high_water(self) -> HighWaterMarks:
         """Return the high-water marks of the owner row."""
         with translated(self.name):
             _, epoch, id_high, clock_us, clean, waiting = self._owner()
@@ -89,10 +89,10 @@ class SqliteCopyEndpoint:
         """Return the next page of rows after the key `after`, or an empty list at the end of the table."""
         found: list[Row] = []
         size = 0
-        given = {**dict(zip(_PLACES, after, strict=False)), "limit": PAGE_ROWS}
+        given = {**dict(zip(_KEY_PARAMETERS, after, strict=False)), "limit": PAGE_ROWS}
         with translated(self.name):
             for read in self._connection.execute(self._sql[f"copy_read_{table.name}"], given):
-                row = _truths(read, table.booleans) if table.booleans else read
+                row = _with_booleans(read, table.booleans) if table.booleans else read
                 found.append(row)
                 size += size_of(row)
                 if size >= PAGE_BYTES:
@@ -104,15 +104,15 @@ class SqliteCopyEndpoint:
         with translated(self.name):
             if not self._connection.execute(self._sql["copying_there"]).get:
                 return None
-            source, word, place, last, rows = self._connection.execute(self._sql["copy_mark_read"]).get
-            return CopyProgress(source, word, place, tuple(msgspec.msgpack.decode(last)), rows)
+            source, token, place, last, rows = self._connection.execute(self._sql["copy_mark_read"]).get
+            return CopyProgress(source, token, place, tuple(msgspec.msgpack.decode(last)), rows)
 
     def begin(self, mark: CopyProgress) -> None:
         """Mark the ledger as an unfinished copy, which prevents schedulers from starting on it."""
 
         def make(connection: apsw.Connection) -> None:
             connection.execute(self._sql["copy_mark_make"])
-            connection.execute(self._sql["copy_mark_begin"], _marked(mark))
+            connection.execute(self._sql["copy_mark_begin"], _mark_parameters(mark))
 
         self._write(make)
 
@@ -125,7 +125,7 @@ class SqliteCopyEndpoint:
             if table.name == "fact":
                 connection.execute(self._sql["copy_forget_log"])
             self._failpoint("copy.written")
-            connection.execute(self._sql["copy_mark_advance"], _marked(mark))
+            connection.execute(self._sql["copy_mark_advance"], _mark_parameters(mark))
 
         self._write(put)
 
@@ -133,16 +133,16 @@ class SqliteCopyEndpoint:
         """Run the ledger's consistency checks and return the problems found."""
         return SqliteLedger(self._path).check(half=True)
 
-    def finish(self, heights: HighWaterMarks) -> None:
+    def finish(self, high_water: HighWaterMarks) -> None:
         """Remove the progress marker, and continue from the source's epoch."""
 
         def unmark(connection: apsw.Connection) -> None:
-            given = {"epoch": self._epoch, "next": heights.epoch, "clean": heights.clean}
+            given = {"epoch": self._epoch, "next": high_water.epoch, "clean": high_water.clean}
             connection.execute(self._sql["copy_owner_finish"], given)
             connection.execute(self._sql["copy_mark_drop"])
 
         self._write(unmark)
-        self._epoch = max(self._epoch, heights.epoch)
+        self._epoch = max(self._epoch, high_water.epoch)
 
     def close(self) -> None:
         """Close the connection and release the lock. Safe to call twice."""
@@ -159,8 +159,8 @@ class SqliteCopyEndpoint:
         owner: Row = self._connection.execute(self._sql["copy_owner"]).get
         return owner
 
-    def _advance(self, heights: HighWaterMarks) -> None:
-        given = {"epoch": self._epoch, "id_high": heights.id_high, "clock_us": heights.clock_us}
+    def _advance(self, high_water: HighWaterMarks) -> None:
+        given = {"epoch": self._epoch, "id_high": high_water.id_high, "clock_us": high_water.clock_us}
         self._connection.execute(self._sql["copy_owner_raise"], given)
         if self._connection.changes() != 1:
             raise Fenced(self.name, self._epoch)
@@ -188,13 +188,13 @@ class SqliteCopyEndpoint:
                 connection.close(force=True)
 
 
-def _truths(row: Row, booleans: Sequence[int]) -> Row:
+def _with_booleans(row: Row, booleans: Sequence[int]) -> Row:
     changed: list[Any] = list(row)
     for place in booleans:
         changed[place] = bool(changed[place])
     return tuple(changed)
 
 
-def _marked(mark: CopyProgress) -> dict[str, Any]:
+def _mark_parameters(mark: CopyProgress) -> dict[str, Any]:
     given = mark._asdict()
     return {**given, "place": given.pop("table"), "last": msgspec.msgpack.encode(mark.last)}

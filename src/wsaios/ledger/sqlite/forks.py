@@ -21,14 +21,14 @@ def inherited(path: Path) -> bool:
     return path in _INHERITED
 
 
-def note(connection: apsw.Connection, path: Path) -> None:
+def register(connection: apsw.Connection, path: Path) -> None:
     """Register a connection, so that processes forked before it is closed refuse to use its file."""
-    _watch()
+    _install_hook()
     _CONNECTIONS[connection] = path
 
 
 @cache
-def _watch() -> None:
+def _install_hook() -> None:
     # Fork hooks cannot be unregistered, so register a single one, on first use.
     os.register_at_fork(after_in_child=_forked)
 

@@ -18,7 +18,7 @@ from wsaios.kernel.errors import LedgerBroken, LedgerOwned, LedgerUnavailable
 from wsaios.kernel.run import Run
 from wsaios.kernel.task import Batch, Shard, Task
 from wsaios.ledger.location import locate
-from wsaios.ledger.ownership import Holder, OwnerLock, myself
+from wsaios.ledger.ownership import Holder, OwnerLock, current_holder
 from wsaios.ledger.prepared import PreparedCommit, prepare
 from wsaios.ledger.sqlite.commit import CommitWriter
 from wsaios.ledger.sqlite.connection import (
@@ -30,10 +30,10 @@ from wsaios.ledger.sqlite.connection import (
     write_ahead,
 )
 from wsaios.ledger.sqlite.lookups import SqliteLookups
-from wsaios.ledger.sqlite.pruning import Pruner, contradictions
+from wsaios.ledger.sqlite.pruning import Pruner, find_inconsistencies
 from wsaios.ledger.sqlite.reads import SqliteReads
 from wsaios.ledger.sqlite.rows import MAKERS
-from wsaios.ledger.sqlite.schema import refuse_half, require, upgrade
+from wsaios.ledger.sqlite.schema import reject_unfinished_copy, require, upgrade
 from wsaios.ledger.statements import statements
 from wsaios.ports.failpoints import Failpoint, nothing
 from wsaios.ports.ledger import Commit, Committed, Reads, RecoveryState
@@ -53,9 +53,9 @@ class _Session:
     def __init__(self, ledger: str, connection: apsw.Connection, sql: Mapping[str, str], failpoint: Failpoint) -> None:
         self.connection = connection
         self.writer = CommitWriter(ledger, connection, sql, failpoint)
-        self.answers = SqliteLookups(connection, sql)
+        self.lookups = SqliteLookups(connection, sql)
         self.pruner = Pruner(ledger, connection, sql, failpoint)
-        self.sound = True
+        self.healthy = True
 
 
 class SqliteLedger:
@@ -88,7 +88,7 @@ class SqliteLedger:
         self._lock_wait_s = lock_wait_s
         self._synchronous = synchronous
         self._sql = statements("sqlite", "commit", "lookups", "recovery", "reads", "pruning")
-        self._gate = threading.RLock()
+        self._mutex = threading.RLock()
         self._lock = None if self._location.path is None else OwnerLock(self.name, self._location.lock)
         self._holder: Holder | None = None
         self._session: _Session | None = None
@@ -101,11 +101,11 @@ class SqliteLedger:
 
         `who` identifies this owner to others that find the ledger locked.
         """
-        return self._open(myself("owner", who, now_us))
+        return self._open(current_holder("owner", who, now_us))
 
     def open_as_client(self, now_us: int, who: str) -> RecoveryState:
         """Open the ledger like `open`, but only for one commit while no scheduler is running. New ids use slot 0."""
-        return self._open(myself("client", who, now_us))
+        return self._open(current_holder("client", who, now_us))
 
     def prepare(self, batch: Commit) -> Callable[[], Committed]:
         """Serialize a commit without I/O, and return a function that writes it and answers its queries."""
@@ -117,12 +117,12 @@ class SqliteLedger:
 
     def reopen(self, now_us: int) -> RecoveryState:
         """Reload the state after a failed commit, under the same lock and a new epoch."""
-        with self._gate:
+        with self._mutex:
             if self._holder is None:
                 raise LedgerUnavailable(self.name, "it is not open; call open() first")
             # Check first: reconnecting to a missing file would create a new, empty one.
-            self._stay()
-            holder = myself(self._holder.kind, self._holder.who, now_us)
+            self._check_file()
+            holder = current_holder(self._holder.kind, self._holder.who, now_us)
             session = self._session
             if session is not None and self._location.path is not None:
                 self._session = None
@@ -139,8 +139,8 @@ class SqliteLedger:
 
     def prune(self, before_us: int, rows: int, held: Collection[int] | None = None) -> int:
         """Run one pruning step and return the number of rows deleted. `Ledger.prune` describes the arguments."""
-        with self._gate:
-            session = self._sound()
+        with self._mutex:
+            session = self._require_session()
             with translated(self.name):
                 return session.pruner.prune(self._epoch, before_us, rows, held)
 
@@ -151,9 +151,9 @@ class SqliteLedger:
             LedgerUnavailable: the ledger does not exist, has an older schema, or is an unfinished copy.
         """
         path = self._location.path
-        with self._gate:
+        with self._mutex:
             if path is None:
-                reader = SqliteReads(self.name, self._sound().connection, self._sql, self._gate)
+                reader = SqliteReads(self.name, self._require_session().connection, self._sql, self._mutex)
             else:
                 reader = SqliteReads(self.name, self._reader(path), self._sql, threading.RLock(), path)
             self._readers.add(reader)
@@ -167,12 +167,12 @@ class SqliteLedger:
         Raises:
             LedgerBroken, LedgerTooNew, LedgerUnavailable: the ledger cannot be read at all.
         """
-        with self._gate, translated(self.name):
+        with self._mutex, translated(self.name):
             if self._location.path is None:
-                return contradictions(self._sound().connection, self._sql)
+                return find_inconsistencies(self._require_session().connection, self._sql)
             connection = self._reader(self._location.path, half=half)
             try:
-                return contradictions(connection, self._sql)
+                return find_inconsistencies(connection, self._sql)
             finally:
                 connection.close()
 
@@ -180,8 +180,8 @@ class SqliteLedger:
         """Close the ledger and the readers returned by `reads`, and release the lock. Safe to call twice."""
         self._close(OwnerLock.release)
 
-    def _close(self, let_go: Callable[[OwnerLock], None]) -> None:
-        with self._gate:
+    def _close(self, release: Callable[[OwnerLock], None]) -> None:
+        with self._mutex:
             for reader in list(self._readers):
                 reader.close()
             self._readers.clear()
@@ -189,7 +189,7 @@ class SqliteLedger:
             if session is not None:
                 # Best effort: the next owner completes whatever fails here.
                 with suppress(apsw.Error):
-                    if session.sound:
+                    if session.healthy:
                         self._failpoint("close.begin")
                         session.connection.execute(self._sql["owner_leave"], {"epoch": self._epoch})
                         self._failpoint("close.left")
@@ -202,31 +202,31 @@ class SqliteLedger:
                     session.connection.close(force=True)
                 self._failpoint("close.closed")
             if self._lock is not None and self._holder is not None:
-                let_go(self._lock)
+                release(self._lock)
             self._holder = self._file = None
 
     def _commit(self, batch: PreparedCommit) -> Committed:
-        with self._gate:
-            session = self._sound()
+        with self._mutex:
+            session = self._require_session()
             try:
                 with translated(self.name):
                     purged = 0
                     if batch.families:
                         purged = session.writer.write(batch)
-                        self._stay()
-                    answers = [session.answers.answer(question) for question in batch.questions]
-                    shards = session.answers.shards(batch.questions, answers) if answers else []
+                        self._check_file()
+                    answers = [session.lookups.answer(question) for question in batch.questions]
+                    shards = session.lookups.shards(batch.questions, answers) if answers else []
                     done = Committed(answers=answers, shards=shards, purged_rows=purged)
                     if batch.fetch:
-                        done.payloads = session.answers.payloads("payloads_of", batch.fetch)
+                        done.payloads = session.lookups.payloads("payloads_of", batch.fetch)
                         if session.writer.checkpoints:
-                            done.saved = session.answers.payloads("checkpoints_of", batch.fetch)
+                            done.saved = session.lookups.payloads("checkpoints_of", batch.fetch)
                     return done
             except LedgerUnavailable:
-                session.sound = False
+                session.healthy = False
                 raise
 
-    def _stay(self) -> None:
+    def _check_file(self) -> None:
         """Check that the opened file is still at its path. Writes to a removed or replaced file would be lost.
 
         Raises:
@@ -237,7 +237,7 @@ class SqliteLedger:
             raise LedgerBroken(self.name, _GONE)
 
     def _open(self, holder: Holder) -> RecoveryState:
-        with self._gate:
+        with self._mutex:
             if self._holder is not None:
                 raise LedgerOwned(self.name, f"this same object, already opened as {self._holder.who!r}")
             if self._lock is not None:
@@ -259,10 +259,10 @@ class SqliteLedger:
             connection = self._session.connection
             if connection.in_transaction:
                 connection.execute(self._sql["commit_undo"])
-            opening = self._take(connection, holder)
-            self._session.sound = True
-        self._epoch = opening.epoch
-        return opening
+            state = self._take(connection, holder)
+            self._session.healthy = True
+        self._epoch = state.epoch
+        return state
 
     def _reader(self, path: Path, *, half: bool = False) -> apsw.Connection:
         if not path.exists():
@@ -272,7 +272,7 @@ class SqliteLedger:
             try:
                 require(connection, self.name)
                 if not half:
-                    refuse_half(connection, self.name)
+                    reject_unfinished_copy(connection, self.name)
             except BaseException:
                 connection.close(force=True)
                 raise
@@ -285,7 +285,7 @@ class SqliteLedger:
             if path is not None and self._file is None:
                 self._file = file_at(self.name, path)
             upgrade(connection, self.name, self._failpoint)
-            refuse_half(connection, self.name)
+            reject_unfinished_copy(connection, self.name)
             write_ahead(connection)
             self._failpoint("open.migrated")
         except BaseException:
@@ -323,10 +323,10 @@ class SqliteLedger:
             facts=[(owner, key, msgspec.json.decode(text)) for owner, key, text in _FACTS.decode(one("facts_all"))],
         )
 
-    def _sound(self) -> _Session:
+    def _require_session(self) -> _Session:
         if self._session is None:
             raise LedgerUnavailable(self.name, "it is not open; call open() first")
-        if not self._session.sound:
+        if not self._session.healthy:
             raise LedgerUnavailable(
                 self.name, "an earlier commit failed; nothing is written until the ledger is reopened"
             )

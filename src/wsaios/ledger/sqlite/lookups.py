@@ -44,7 +44,7 @@ _LINKS: Final = msgspec.json.Decoder(list[tuple[int, int]])
 _KEYS: Final = msgspec.json.Decoder(list[IdempotencyRow])
 _RUNS: Final = msgspec.json.Decoder(list[Run])
 _STEPS: Final = msgspec.json.Decoder(list[StepRow])
-_PLACES: Final = msgspec.json.Decoder(list[tuple[int, int, int]])
+_SIZES: Final = msgspec.json.Decoder(list[tuple[int, int, int]])
 T = TypeVar("T")
 
 
@@ -67,105 +67,105 @@ class SqliteLookups:
         self._sql = sql
 
     @singledispatchmethod
-    def answer(self, question: Query) -> Answer:
+    def answer(self, query: Query) -> Answer:
         """Answer a query from the current state of the ledger."""
-        raise TypeError(f"{type(question).__name__} is not a ledger query")
+        raise TypeError(f"{type(query).__name__} is not a ledger query")
 
     def payloads(self, name: str, ids: Sequence[int]) -> dict[int, Payload]:
         """Return arguments, results or checkpoints by task id; `name` is the statement that selects them."""
         found, sql = {}, self._sql[name]
-        for places, data in in_parts(lambda some: self._cursor.execute(sql, {"ids": as_json(some)}).get, ids):
-            place = 0
-            for task, codec, size in _PLACES.decode(places):
-                found[task] = Payload(task, codec, data[place : place + size])
-                place += size
+        for sizes, data in in_parts(lambda some: self._cursor.execute(sql, {"ids": as_json(some)}).get, ids):
+            offset = 0
+            for task, codec, size in _SIZES.decode(sizes):
+                found[task] = Payload(task, codec, data[offset : offset + size])
+                offset += size
         return found
 
-    def shards(self, questions: Sequence[Query], answers: Sequence[Answer]) -> list[Shard]:
+    def shards(self, queries: Sequence[Query], answers: Sequence[Answer]) -> list[Shard]:
         """Return the shards of the tasks and outcomes in `answers`, skipping answers to `ReadyAfter`."""
         found: set[int] = set()
-        for question, answer in zip(questions, answers, strict=True):
-            if type(question) is not ReadyAfter:
+        for query, answer in zip(queries, answers, strict=True):
+            if type(query) is not ReadyAfter:
                 found.update([task.shard for task in answer.tasks])
                 found.update([outcome.shard for outcome in answer.outcomes])
         return _SHARDS.decode(self._one("shards_by_id", {"ids": as_json(sorted(found))})) if found else []
 
     @answer.register
-    def _(self, question: ReadyAfter) -> Answer:
-        return Answer(tasks=self._tasks("ready_after", asdict(question)))
+    def _(self, query: ReadyAfter) -> Answer:
+        return Answer(tasks=self._tasks("ready_after", asdict(query)))
 
     @answer.register
-    def _(self, question: DueAfter) -> Answer:
-        return Answer(tasks=self._tasks("due_after", asdict(question)))
+    def _(self, query: DueAfter) -> Answer:
+        return Answer(tasks=self._tasks("due_after", asdict(query)))
 
     @answer.register
-    def _(self, question: ExpiringAfter) -> Answer:
-        return Answer(tasks=self._tasks("expiring_after", asdict(question)))
+    def _(self, query: ExpiringAfter) -> Answer:
+        return Answer(tasks=self._tasks("expiring_after", asdict(query)))
 
     @answer.register
-    def _(self, question: LiveAfter) -> Answer:
-        return Answer(tasks=self._tasks("live_after", asdict(question)))
+    def _(self, query: LiveAfter) -> Answer:
+        return Answer(tasks=self._tasks("live_after", asdict(query)))
 
     @answer.register
-    def _(self, question: ById) -> Answer:
-        ids = {"ids": as_json(question.ids)}
+    def _(self, query: ById) -> Answer:
+        ids = {"ids": as_json(query.ids)}
         return Answer(
             tasks=self._tasks("tasks_by_id", ids), outcomes=_OUTCOMES.decode(self._one("outcomes_by_id", ids))
         )
 
     @answer.register
-    def _(self, question: EndedAfter) -> Answer:
-        name = "ended_after" if State.SUCCEEDED in question.states else "unsuccessful_after"
-        parameters = asdict(question) | {"states": as_json(question.states)}
+    def _(self, query: EndedAfter) -> Answer:
+        name = "ended_after" if State.SUCCEEDED in query.states else "unsuccessful_after"
+        parameters = asdict(query) | {"states": as_json(query.states)}
         return Answer(outcomes=_OUTCOMES.decode(self._one(name, parameters)))
 
     @answer.register
-    def _(self, question: DependentsOf) -> Answer:
-        links = _LINKS.decode(self._one("links_of", asdict(question)))
+    def _(self, query: DependentsOf) -> Answer:
+        links = _LINKS.decode(self._one("links_of", asdict(query)))
         children = {"ids": as_json([child for _, child in links])}
         return Answer(links=links, tasks=self._tasks("tasks_by_id", children))
 
     @answer.register
-    def _(self, question: DependentsOfMany) -> Answer:
-        parameters = {"parents": as_json(question.parents), "limit": question.limit}
+    def _(self, query: DependentsOfMany) -> Answer:
+        parameters = {"parents": as_json(query.parents), "limit": query.limit}
         links = _LINKS.decode(self._one("links_of_many", parameters))
         children = {"ids": as_json(sorted({child for _, child in links}))}
         return Answer(links=links, tasks=self._tasks("tasks_by_id", children))
 
     @answer.register
-    def _(self, question: IdempotencyOf) -> Answer:
-        parameters = {"pairs": as_json(question.pairs), "now_us": question.now_us}
+    def _(self, query: IdempotencyOf) -> Answer:
+        parameters = {"pairs": as_json(query.pairs), "now_us": query.now_us}
         return Answer(keys=_KEYS.decode(self._one("keys_of", parameters)))
 
     @answer.register
-    def _(self, question: BatchById) -> Answer:
-        return Answer(batches=_BATCHES.decode(self._one("batch_by_id", asdict(question))))
+    def _(self, query: BatchById) -> Answer:
+        return Answer(batches=_BATCHES.decode(self._one("batch_by_id", asdict(query))))
 
     @answer.register
-    def _(self, question: RunsById) -> Answer:
-        return Answer(runs=_RUNS.decode(self._one("runs_by_id", {"ids": as_json(question.ids)})))
+    def _(self, query: RunsById) -> Answer:
+        return Answer(runs=_RUNS.decode(self._one("runs_by_id", {"ids": as_json(query.ids)})))
 
     @answer.register
-    def _(self, question: RunsBefore) -> Answer:
-        parameters = asdict(question) | {"states": as_json(question.states)}
+    def _(self, query: RunsBefore) -> Answer:
+        parameters = asdict(query) | {"states": as_json(query.states)}
         return Answer(runs=_RUNS.decode(self._one("runs_before", parameters)))
 
     @answer.register
-    def _(self, question: StepsOf) -> Answer:
-        return Answer(steps=_STEPS.decode(self._one("steps_of", asdict(question))))
+    def _(self, query: StepsOf) -> Answer:
+        return Answer(steps=_STEPS.decode(self._one("steps_of", asdict(query))))
 
     @answer.register
-    def _(self, question: ResultsOf) -> Answer:
-        return Answer(results=list(self.payloads("results_of", question.ids).values()))
+    def _(self, query: ResultsOf) -> Answer:
+        return Answer(results=list(self.payloads("results_of", query.ids).values()))
 
     @answer.register
-    def _(self, question: DefinitionOf) -> Answer:
-        rows = list(self._cursor.execute(self._sql["definition_of"], asdict(question)))
+    def _(self, query: DefinitionOf) -> Answer:
+        rows = list(self._cursor.execute(self._sql["definition_of"], asdict(query)))
         return Answer(definitions=[StoredDefinition(*row) for row in rows])
 
     @answer.register
-    def _(self, question: FactOf) -> Answer:
-        rows = self._cursor.execute(self._sql["fact_of"], asdict(question))
+    def _(self, query: FactOf) -> Answer:
+        rows = self._cursor.execute(self._sql["fact_of"], asdict(query))
         return Answer(facts=[msgspec.json.decode(text) for (text,) in rows])
 
     @answer.register

@@ -8,7 +8,7 @@ import apsw
 import msgspec
 
 from wsaios.ledger.prepared import CHECKS, OF_ENDED_TASKS, as_json
-from wsaios.ledger.sqlite.commit import hold
+from wsaios.ledger.sqlite.commit import check_epoch
 from wsaios.ports.failpoints import Failpoint, nothing
 
 _CHOSEN: Final = msgspec.json.Decoder(list[tuple[int, int, int]])
@@ -38,7 +38,7 @@ class Pruner:
         self._run("commit_begin")
         try:
             self._failpoint("prune.begin")
-            hold(
+            check_epoch(
                 self._connection, self._sql["owner_advance"], self._ledger, {"epoch": epoch, "id_high": 0, "now_us": 0}
             )
             removed = self._runs(before_us, limit)
@@ -92,7 +92,7 @@ class Pruner:
         return self._connection.changes()
 
 
-def contradictions(connection: apsw.Connection, sql: Mapping[str, str]) -> list[str]:
+def find_inconsistencies(connection: apsw.Connection, sql: Mapping[str, str]) -> list[str]:
     """Check one snapshot of the ledger and return a message, with a count, for each kind of inconsistency."""
     with connection:
         lines = [str(line) for (line,) in connection.execute(sql["check_pages"])]

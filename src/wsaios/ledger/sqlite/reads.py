@@ -27,7 +27,7 @@ _TASK: Final = msgspec.json.Decoder(Task)
 _TASKS: Final = msgspec.json.Decoder(list[Task])
 _TEXTS: Final = msgspec.json.Decoder(list[str])
 _ID_MAX: Final = (1 << 63) - 1
-_NOWHERE: Final = Shard(0, "", "", "", 0, "")
+_PLACEHOLDER_SHARD: Final = Shard(0, "", "", "", 0, "")
 
 
 class SqliteReads:
@@ -38,43 +38,43 @@ class SqliteReads:
         ledger: str,
         connection: apsw.Connection,
         sql: Mapping[str, str],
-        gate: threading.RLock,
+        mutex: threading.RLock,
         path: Path | None = None,
     ) -> None:
-        """Wrap a connection that `gate` guards. If `path`, the database file, is given, `close` closes the connection."""
+        """Wrap a connection that `mutex` guards. `close` closes it only if `path`, the database file, is given."""
         self._ledger = ledger
         self._connection: apsw.Connection | None = connection
-        self._answers = SqliteLookups(connection, sql)
+        self._lookups = SqliteLookups(connection, sql)
         self._sql = sql
-        self._gate = gate
+        self._mutex = mutex
         self._path = path
 
     def task_view(self, task_id: int) -> TaskView | None:
         """Return everything stored about one task, or None if it does not exist."""
-        with self._moment() as connection:
+        with self._snapshot() as connection:
             row = connection.execute(self._sql["task_view"], {"id": task_id}).get
             live, outcome, codec, data, result_codec, result, spilled = row
             view = TaskView(
-                shard=_NOWHERE,
+                shard=_PLACEHOLDER_SHARD,
                 live=None if live is None else _TASK.decode(live),
                 outcome=None if outcome is None else _OUTCOME.decode(outcome),
                 payload=None if data is None else Payload(task_id, codec, data),
                 result=None if result is None else Payload(task_id, result_codec, result),
                 spilled=_TEXTS.decode(spilled),
             )
-            return self._placed(connection, [view])[0] if view.live or view.outcome else None
+            return self._with_shards(connection, [view])[0] if view.live or view.outcome else None
 
     def task_list(self, states: Sequence[int], after: int, limit: int) -> list[TaskView]:
         """Return tasks with id > `after` in one of `states` (empty means any), by id, without arguments or results."""
-        with self._moment() as connection:
+        with self._snapshot() as connection:
             place = {"after": after, "limit": limit}
             ended = tuple(state for state in states or ENDED if state in ENDED)
-            views = [TaskView(shard=_NOWHERE, live=task) for task in self._live(connection, states, place)]
+            views = [TaskView(shard=_PLACEHOLDER_SHARD, live=task) for task in self._live(connection, states, place)]
             if ended:
-                question = EndedAfter(after, _ID_MAX, ended, limit)
-                outcomes = self._answers.answer(question).outcomes
-                views += [TaskView(shard=_NOWHERE, outcome=outcome) for outcome in outcomes]
-            return self._placed(connection, sorted(views, key=lambda view: view.row.id)[:limit])
+                query = EndedAfter(after, _ID_MAX, ended, limit)
+                outcomes = self._lookups.answer(query).outcomes
+                views += [TaskView(shard=_PLACEHOLDER_SHARD, outcome=outcome) for outcome in outcomes]
+            return self._with_shards(connection, sorted(views, key=lambda view: view.row.id)[:limit])
 
     def ahead(self, shards: Sequence[int], key: int, task_id: int, limit: int) -> int:
         """Count the ready tasks of `shards` that sort before (`key`, `task_id`), up to `limit`."""
@@ -96,7 +96,7 @@ class SqliteReads:
     def outcomes(self, first: int, last: int, limit: int) -> list[tuple[Outcome, bytes]]:
         """Return the outcomes with `first` ≤ id ≤ `last`, by id, each with its result bytes (empty if it has none)."""
         parameters = {"first": first, "last": last, "limit": limit}
-        with self._moment() as connection, suppress(apsw.TooBigError):
+        with self._snapshot() as connection, suppress(apsw.TooBigError):
             texts, data = connection.execute(self._sql["outcomes_between"], parameters).get
             return _with_results(_OUTCOMES.decode(texts), data)
         ended, _ = self.ends([number for number, _ in self.ended_ids(first, last, limit)])
@@ -104,7 +104,7 @@ class SqliteReads:
 
     def ends(self, ids: Sequence[int]) -> Ends:
         """Return (outcome, result, handler) for the finished tasks among `ids`, and the ids that belong to no task."""
-        with self._moment() as connection:
+        with self._snapshot() as connection:
 
             def read(some: Sequence[int]) -> list[tuple[Outcome, bytes, str]]:
                 texts, data, handlers = connection.execute(self._sql["ends_of"], {"ids": as_json(list(some))}).get
@@ -120,18 +120,18 @@ class SqliteReads:
         """Return (id, state) for the outcomes with `first` ≤ id ≤ `last`, by id."""
         return _PAIRS.decode(self._one("ended_ids", {"first": first, "last": last, "limit": limit}))
 
-    def asked(self, question: Query) -> Answer:
+    def asked(self, query: Query) -> Answer:
         """Answer a ledger query as of the last commit."""
-        with self._moment():
-            return self._answers.answer(question)
+        with self._snapshot():
+            return self._lookups.answer(query)
 
     def totals(self) -> Totals:
         """Return the task and run counts by state, the size on disk, and the paused scopes."""
-        with self._moment() as connection:
+        with self._snapshot() as connection:
             live = dict(_PAIRS.decode(connection.execute(self._sql["totals_live"]).get))
             ended = dict(_PAIRS.decode(connection.execute(self._sql["totals_ended"]).get))
             runs = dict(_PAIRS.decode(connection.execute(self._sql["totals_runs"]).get))
-            paused = self._answers.answer(PausedKeys()).facts
+            paused = self._lookups.answer(PausedKeys()).facts
             size = int(connection.execute(self._sql["size"]).get)
         log = None if self._path is None else self._path.with_name(f"{self._path.name}-wal")
         size += log.stat().st_size if log is not None and log.exists() else 0
@@ -139,27 +139,27 @@ class SqliteReads:
 
     def close(self) -> None:
         """Release the connection. Safe to call twice."""
-        with self._gate:
+        with self._mutex:
             connection, self._connection = self._connection, None
             if connection is not None and self._path is not None:
                 connection.close(force=True)
 
     @contextmanager
-    def _moment(self) -> Iterator[apsw.Connection]:
+    def _snapshot(self) -> Iterator[apsw.Connection]:
         """Yield the connection inside a read transaction, so that every statement sees the same snapshot."""
-        with self._gate, translated(self._ledger):
+        with self._mutex, translated(self._ledger):
             if self._connection is None:
                 raise NotRunning
             with self._connection:
                 yield self._connection
 
     def _one(self, name: str, parameters: Mapping[str, Any]) -> Any:
-        with self._moment() as connection:
+        with self._snapshot() as connection:
             return connection.execute(self._sql[name], parameters).get
 
     def _live(self, connection: apsw.Connection, states: Sequence[int], place: dict[str, int]) -> list[Task]:
         if not states:
-            return self._answers.answer(LiveAfter(place["after"], _ID_MAX, place["limit"])).tasks
+            return self._lookups.answer(LiveAfter(place["after"], _ID_MAX, place["limit"])).tasks
         found: list[Task] = []
         for state in set(states) - ENDED:
             name = "live_ready_by_id" if state == State.READY else "live_in_state"
@@ -167,7 +167,7 @@ class SqliteReads:
             found += _TASKS.decode(connection.execute(self._sql[name], parameters).get)
         return found
 
-    def _placed(self, connection: apsw.Connection, views: list[TaskView]) -> list[TaskView]:
+    def _with_shards(self, connection: apsw.Connection, views: list[TaskView]) -> list[TaskView]:
         """Fill in the shard of each view, and return the views."""
         ids = as_json(sorted({view.row.shard for view in views}))
         found = _SHARDS.decode(connection.execute(self._sql["shards_by_id"], {"ids": ids}).get)

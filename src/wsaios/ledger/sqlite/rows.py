@@ -18,11 +18,11 @@ def _ids(name: str, ids: Iterable[int]) -> list[Write]:
 
 
 def _bytes(name: str, payloads: Sequence[Payload | StageAdvance]) -> list[Write]:
-    rows, place = [], 0
+    rows, offset = [], 0
     for item in payloads:
         size = len(item.data)
-        rows.append((item.id, item.codec, place, size))
-        place += size
+        rows.append((item.id, item.codec, offset, size))
+        offset += size
     return [Write(name, {"rows": as_json(rows), "data": _joined([item.data for item in payloads])})]
 
 
@@ -68,9 +68,9 @@ def _outcomes(outcomes: Sequence[Outcome], results: Sequence[Payload]) -> dict[s
     chunks: list[bytes] = []
     end = 0
     for o in outcomes:
-        place, size, data = None, 0, found.get(o.id)
+        offset, size, data = None, 0, found.get(o.id)
         if data is not None:
-            place, size = end, len(data)
+            offset, size = end, len(data)
             end += size
             chunks.append(data)
         rows.append(
@@ -84,7 +84,7 @@ def _outcomes(outcomes: Sequence[Outcome], results: Sequence[Payload]) -> dict[s
                 o.key,
                 o.expires_us,
                 o.codec,
-                place,
+                offset,
                 size,
                 o.failure,
                 o.body,
@@ -94,10 +94,10 @@ def _outcomes(outcomes: Sequence[Outcome], results: Sequence[Payload]) -> dict[s
 
 
 def _definitions(batch: Commit) -> list[Write]:
-    rows, place = [], 0
+    rows, offset = [], 0
     for each in batch.definitions:
-        rows.append((each.version, each.name, each.created_us, place, len(each.content)))
-        place += len(each.content)
+        rows.append((each.version, each.name, each.created_us, offset, len(each.content)))
+        offset += len(each.content)
     return [
         Write("definitions_add", {"rows": as_json(rows), "data": _joined([one.content for one in batch.definitions])})
     ]

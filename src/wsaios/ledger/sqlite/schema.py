@@ -59,7 +59,7 @@ def require(connection: apsw.Connection, ledger: str) -> None:
         raise LedgerUnavailable.older(ledger, found, known)
 
 
-def refuse_half(connection: apsw.Connection, ledger: str) -> None:
+def reject_unfinished_copy(connection: apsw.Connection, ledger: str) -> None:
     """Raise `LedgerUnavailable` if the ledger is an unfinished copy."""
     sql = statements("sqlite", "recovery")
     if connection.execute(sql["copying_there"]).get:

@@ -102,7 +102,7 @@ def test_a_finished_copy_that_was_moved_is_not_touched_by_the_next_one(desk: Des
 def test_two_copies_to_one_file_are_not_made_at_once(desk: Desk, tmp_path: Path) -> None:
     with (tmp_path / "copy.db.partial").open("wb") as other:
         fcntl.flock(other, fcntl.LOCK_EX)
-        with pytest.raises(InvalidInput, match="another backup writes"):
+        with pytest.raises(InvalidInput, match="another backup is writing"):
             backup(locate(tmp_path / "work.db"), str(tmp_path / "copy.db"), nothing)
         assert (tmp_path / "copy.db.partial").exists()
 
@@ -113,7 +113,7 @@ def test_a_file_that_appears_meanwhile_stays_as_it_is(desk: Desk, tmp_path: Path
     def advance(done: int, total: int) -> None:
         copy.write_text("mine")
 
-    with pytest.raises(InvalidInput, match="there already"):
+    with pytest.raises(InvalidInput, match="already exists"):
         backup(locate(tmp_path / "work.db"), str(copy), advance)
     assert (copy.read_text(), (tmp_path / "copy.db.partial").exists()) == ("mine", False)
 
@@ -134,16 +134,16 @@ def test_a_copy_that_breaks_off_leaves_nothing(desk: Desk, tmp_path: Path) -> No
     [
         ("work.db", "is the ledger itself"),
         ("link.db", "is the ledger itself"),
-        ("work.db-wal", "a file of it"),
-        ("work.db.sock", "a file of it"),
-        ("there.db", "there already"),
-        ("folder", "there already"),
-        ("folder/", "names no file"),
+        ("work.db-wal", "one of its files"),
+        ("work.db.sock", "one of its files"),
+        ("there.db", "already exists"),
+        ("folder", "already exists"),
+        ("folder/", "is not a file name"),
         ("caf\udce9.db", "is not UTF-8"),
-        ("sqlite:///copy.db", "names no file"),
-        ("", "names no file"),
-        ("none/copy.db", "there is no folder"),
-        ("logged.db", "left of another database"),
+        ("sqlite:///copy.db", "is not a file name"),
+        ("", "is not a file name"),
+        ("none/copy.db", "folder .* does not exist"),
+        ("logged.db", "left over from another database"),
     ],
 )
 def test_what_may_not_be_written_is_refused_and_left_alone(
@@ -163,7 +163,7 @@ def test_what_may_not_be_written_is_refused_and_left_alone(
 @pytest.mark.parametrize("name", ["copy.db.partial", "copy.db-wal", "copy.db.lock"])
 def test_a_ledger_under_a_name_that_its_copy_needs_is_left_alone(tmp_path: Path, name: str) -> None:
     Desk(SqliteLedger(tmp_path / name)).ledger.close()
-    with pytest.raises(InvalidInput, match=f"needs the name '{name}' for itself"):
+    with pytest.raises(InvalidInput, match=f"would also use the name '{name}'"):
         backup(locate(tmp_path / name), str(tmp_path / "copy.db"), nothing)
     assert SqliteLedger(tmp_path / name).check() == []
 

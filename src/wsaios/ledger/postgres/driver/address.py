@@ -55,9 +55,9 @@ def address_of(url: str) -> PostgresAddress:
         raise InvalidInput("ledger", f"not a PostgreSQL URL; {_FORM}")
     if "@" in parts.path:
         raise InvalidInput("ledger", f"the URL cannot be parsed; write / in a password as %2F; {_FORM}")
-    asked = dict(parse_qsl(parts.query, keep_blank_values=True))
-    schema = checked_schema(asked.pop("schema", SCHEMA))
-    options = options_of(asked)
+    requested = dict(parse_qsl(parts.query, keep_blank_values=True))
+    schema = checked_schema(requested.pop("schema", SCHEMA))
+    options = options_of(requested)
     dsn = urlunsplit(parts._replace(scheme=parts.scheme.partition("+")[0], query=urlencode(options.passed)))
     return PostgresAddress(_name(parts, hosts, schema), dsn, schema, options.connect_s)
 
@@ -88,8 +88,8 @@ def dump_command(url: str, file: str) -> str:
     parts = urlsplit(url)
     account, at, hosts = parts.netloc.rpartition("@")
     # pg_dump accepts all libpq options, but reads "+" literally, so spaces must be encoded as %20.
-    asked = [(key, value) for key, value in parse_qsl(parts.query) if key not in _NOT_DUMPED]
-    query = urlencode(asked, quote_via=quote)
+    requested = [(key, value) for key, value in parse_qsl(parts.query) if key not in _NOT_DUMPED]
+    query = urlencode(requested, quote_via=quote)
     where = f"{account.partition(':')[0]}{at}{hosts}{parts.path}{query and '?'}{query}"
     words = ["pg_dump", f"--schema={address.schema}", "--format=custom", f"--file={file}", f"postgresql://{where}"]
     return shlex.join(words)

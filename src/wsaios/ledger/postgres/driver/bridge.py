@@ -17,12 +17,12 @@ class Bridge:
     """
 
     def __init__(self) -> None:
-        self._turn = threading.RLock()
+        self._lock = threading.RLock()
         self._runner: asyncio.Runner | None = None
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine to completion and return its result."""
-        with self._turn:
+        with self._lock:
             if self._runner is None:
                 self._runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
             if not _inside_a_loop():
@@ -33,7 +33,7 @@ class Bridge:
 
     def close(self) -> None:
         """Close the event loop. Safe to call twice; a later `run` creates a new loop."""
-        with self._turn:
+        with self._lock:
             runner, self._runner = self._runner, None
             if runner is not None:
                 # `Runner.close` would run the loop, which is impossible inside another running loop.

@@ -10,7 +10,7 @@ from asyncpg.exceptions._base import ClientConfigurationError, InterfaceError, I
 
 from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable, OperatorError
 
-Meaning = tuple[type[BaseException] | tuple[type[BaseException], ...], type[LedgerBroken | LedgerUnavailable], str]
+Translation = tuple[type[BaseException] | tuple[type[BaseException], ...], type[LedgerBroken | LedgerUnavailable], str]
 DRIVER_ERRORS: Final = (PostgresError, InterfaceError, InternalClientError, OSError)
 """Every exception type with which the driver reports a failure, including timeouts."""
 LOST: Final = (
@@ -21,7 +21,7 @@ LOST: Final = (
     OSError,
 )
 """The exception types that mean that the connection is lost or the server is shutting down."""
-_MEANINGS: Final[tuple[Meaning, ...]] = (
+_TRANSLATIONS: Final[tuple[Translation, ...]] = (
     (
         asyncpg.InvalidAuthorizationSpecificationError,
         LedgerUnavailable,
@@ -72,7 +72,7 @@ _MEANINGS: Final[tuple[Meaning, ...]] = (
 # The SQLSTATE classes of transient errors: connection, transaction state, authorization, transaction conflict,
 # resources, locks, operator intervention and system errors. Any other error is caused by the statement or its data, and
 # would recur on a retry.
-_PASSING: Final = frozenset({"08", "25", "28", "40", "53", "55", "57", "58"})
+_TRANSIENT: Final = frozenset({"08", "25", "28", "40", "53", "55", "57", "58"})
 
 
 @contextmanager
@@ -81,16 +81,16 @@ def translated(ledger: str) -> Iterator[None]:
     try:
         yield
     except DRIVER_ERRORS as error:
-        raise meaning(ledger, error) from error
+        raise to_ledger_error(ledger, error) from error
     except msgspec.DecodeError as error:
         raise LedgerBroken(ledger, f"a row cannot be read ({error}); restore the ledger from a backup") from error
 
 
-def meaning(ledger: str, error: BaseException) -> OperatorError:
+def to_ledger_error(ledger: str, error: BaseException) -> OperatorError:
     """Convert a driver error into a ledger error. It quotes the driver's message, which contains no password."""
-    said = str(error) or type(error).__name__
-    for kind, wrap, reason in _MEANINGS:
+    detail = str(error) or type(error).__name__
+    for kind, wrap, reason in _TRANSLATIONS:
         if isinstance(error, kind):
-            return wrap(ledger, f"{reason} ({said})")
-    passes = str(getattr(error, "sqlstate", ""))[:2] in _PASSING
-    return (LedgerUnavailable if passes else LedgerBroken)(ledger, f"PostgreSQL error: {said}")
+            return wrap(ledger, f"{reason} ({detail})")
+    transient = str(getattr(error, "sqlstate", ""))[:2] in _TRANSIENT
+    return (LedgerUnavailable if transient else LedgerBroken)(ledger, f"PostgreSQL error: {detail}")

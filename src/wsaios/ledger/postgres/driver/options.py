@@ -11,7 +11,7 @@ from wsaios.kernel.errors import InvalidInput
 
 CONNECT_S: Final = 5.0
 """The connection timeout, unless the URL sets ``connect_timeout``."""
-_LONGEST_S: Final = 3600
+_MAX_CONNECT_S: Final = 3600
 _PASSED: Final = (
     *("host", "port", "dbname", "user", "password", "passfile", "service", "options"),
     *("sslcert", "sslkey", "sslpassword", "sslrootcert", "sslcrl", "ssl_min_protocol_version"),
@@ -28,7 +28,7 @@ _IGNORED: Final = (
     *("keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count"),
 )
 # Options on which the driver's behaviour is fixed: the values that match it, and the explanation for any other value.
-_ALWAYS: Final = {
+_FIXED: Final = {
     "channel_binding": (
         ("disable", "prefer"),
         "the driver has no channel binding; use sslmode=verify-full with sslrootcert to authenticate the server",
@@ -43,7 +43,7 @@ _ALWAYS: Final = {
     "sslcertmode": (("allow",), "a certificate is sent if one exists and the server requests it; remove the option"),
     "sslsni": (("1",), "the driver always sends the host name to the server; remove the option"),
 }
-_KNOWN: Final = sorted({*_PASSED, *_CHOICES, *_IGNORED, *_ALWAYS, "connect_timeout", "schema"})
+_KNOWN: Final = sorted({*_PASSED, *_CHOICES, *_IGNORED, *_FIXED, "connect_timeout", "schema"})
 _PLAIN: Final = re.compile(r"[a-z_]{1,40}")
 _NUMBER: Final = re.compile(r"[0-9]{1,5}")
 _PORTS: Final = re.compile(r"[0-9]{1,5}(,[0-9]{1,5})*")
@@ -56,7 +56,7 @@ class DriverOptions(NamedTuple):
     connect_s: float
 
 
-def options_of(asked: Mapping[str, str]) -> DriverOptions:
+def options_of(requested: Mapping[str, str]) -> DriverOptions:
     """Validate a URL's query options and select those to pass to the driver.
 
     Raises:
@@ -64,14 +64,14 @@ def options_of(asked: Mapping[str, str]) -> DriverOptions:
     """
     passed: dict[str, str] = {}
     connect_s = CONNECT_S
-    for key, value in asked.items():
+    for key, value in requested.items():
         if key == "connect_timeout":
             connect_s = _seconds(value)
         elif key in _PASSED or key in _CHOICES:
             _check(key, value)
             passed[key] = value
-        elif key in _ALWAYS:
-            allowed, reason = _ALWAYS[key]
+        elif key in _FIXED:
+            allowed, reason = _FIXED[key]
             if value.lower() not in allowed:
                 raise InvalidInput("ledger", f"{key}={value:.40} in the URL is not supported: {reason}")
         elif key not in _IGNORED:
@@ -92,8 +92,8 @@ def _check(key: str, value: str) -> None:
 
 def _seconds(value: str) -> float:
     seconds = int(value) if _NUMBER.fullmatch(value) else 0
-    if not 1 <= seconds <= _LONGEST_S:
-        reason = f"connect_timeout in the URL must be 1 to {_LONGEST_S} whole seconds, not {value!r:.40}"
+    if not 1 <= seconds <= _MAX_CONNECT_S:
+        reason = f"connect_timeout in the URL must be 1 to {_MAX_CONNECT_S} whole seconds, not {value!r:.40}"
         raise InvalidInput("ledger", reason)
     return float(seconds)
 

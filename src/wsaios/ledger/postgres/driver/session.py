@@ -14,8 +14,8 @@ from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS
 from wsaios.ledger.postgres.driver.watchdog import Watchdog
 from wsaios.ledger.statements import statements
 
-Purpose = Literal["owner", "reader", "upkeep", "intake"]
-_ANSWER_S: Final = 60.0
+Purpose = Literal["owner", "reader", "maintenance", "intake"]
+_RESPONSE_TIMEOUT_S: Final = 60.0
 _PREFETCH: Final = 64
 _ENCODING: Final = "UTF8"
 _REMEDY: Final = "create one with: createdb --encoding=UTF8 --locale=C --template=template0 NAME"
@@ -29,11 +29,11 @@ _BY_INDEX: Final = {
     "enable_mergejoin": "off",
 }
 # Override the role's or database's defaults, which are meant for other clients. Sessions enforce their own timeouts.
-_OWN: Final = {"statement_timeout": "0", "default_transaction_read_only": "off"}
+_OVERRIDES: Final = {"statement_timeout": "0", "default_transaction_read_only": "off"}
 _SETTINGS: Final[Mapping[Purpose, Mapping[str, str]]] = {
     "owner": {**_BY_INDEX, "synchronous_commit": "on", "default_transaction_isolation": "read committed"},
     "reader": {**_BY_INDEX, "default_transaction_read_only": "on"},
-    "upkeep": {},
+    "maintenance": {},
     "intake": {**_BY_INDEX, "synchronous_commit": "on", "default_transaction_isolation": "read committed"},
 }
 
@@ -60,7 +60,7 @@ def _numbered(text: str) -> Statement:
 
 
 @cache
-def _forgotten() -> str:
+def _watchdog_sql() -> str:
     return named("watchdog")["forgotten"].text
 
 
@@ -70,8 +70,8 @@ class Session:
     def __init__(self, connection: Any, address: PostgresAddress, sql: Mapping[str, Statement], limit_s: float) -> None:
         self._connection = connection
         self._sql = sql
-        self.attention = Watchdog(connection, address.dsn, _forgotten(), limit_s)
-        self._answered = self.attention.answered
+        self.watchdog = Watchdog(connection, address.dsn, _watchdog_sql(), limit_s)
+        self._watch = self.watchdog.watch
         self.pid: int = connection.get_server_pid()
         self.ledger = address.name
 
@@ -87,7 +87,7 @@ class Session:
             "search_path": f'"{address.schema}"',
             "application_name": f"wsaios {purpose}",
             "jit": "off",
-            **{name: value for name, value in _OWN.items() if name not in address.dsn},
+            **{name: value for name, value in _OVERRIDES.items() if name not in address.dsn},
             **_SETTINGS[purpose],
         }
         connection = await asyncpg.connect(
@@ -96,7 +96,7 @@ class Session:
             server_settings=settings,
             statement_cache_size=200,
         )
-        session = cls(connection, address, sql, math.inf if purpose == "upkeep" else _ANSWER_S)
+        session = cls(connection, address, sql, math.inf if purpose == "maintenance" else _RESPONSE_TIMEOUT_S)
         # The server reports its encoding at startup, but a proxy in front of it may not pass that on.
         encoding = getattr(connection.get_settings(), "server_encoding", _ENCODING)
         if encoding != _ENCODING:
@@ -108,16 +108,16 @@ class Session:
     async def rows(self, name: str, **given: Any) -> list[Any]:
         """Run a named statement and return its rows."""
         text, parameters = self._sql[name]
-        found: list[Any] = await self._answered(self._connection.fetch(text, *[given[each] for each in parameters]))
+        found: list[Any] = await self._watch(self._connection.fetch(text, *[given[each] for each in parameters]))
         return found
 
     async def page(self, name: str, enough: Callable[[Any], bool], **given: Any) -> list[Any]:
         """Return a statement's rows up to and including the first for which `enough` is true, using a cursor."""
-        return await self._answered(self._page(name, enough, given))
+        return await self._watch(self._page(name, enough, given))
 
     async def load(self, table: str, columns: Sequence[str], rows: Sequence[Sequence[Any]]) -> None:
         """Bulk-load rows into a table with COPY."""
-        await self._answered(self._connection.copy_records_to_table(table, records=rows, columns=columns))
+        await self._watch(self._connection.copy_records_to_table(table, records=rows, columns=columns))
 
     async def value(self, name: str, **given: Any) -> Any:
         """Run a named statement and return the first column of its first row, or None if it returns no row."""
@@ -127,18 +127,18 @@ class Session:
     async def change(self, name: str, given: Mapping[str, Any]) -> int:
         """Run a named write statement and return the number of rows it changed."""
         text, parameters = self._sql[name]
-        tag: str = await self._answered(self._connection.execute(text, *[given[each] for each in parameters]))
+        tag: str = await self._watch(self._connection.execute(text, *[given[each] for each in parameters]))
         count = tag.rpartition(" ")[2]
         return int(count) if count.isdecimal() else 0
 
     async def script(self, text: str) -> None:
         """Run a SQL script, which may contain several statements."""
-        await self._answered(self._connection.execute(text))
+        await self._watch(self._connection.execute(text))
 
-    async def listen(self, channel: str, heard: Callable[[], None]) -> None:
-        """Call `heard` on the event loop for each notification on `channel`, and when the connection ends."""
-        await self._answered(self._connection.add_listener(channel, lambda *_: heard()))
-        self._connection.add_termination_listener(lambda _: heard())
+    async def listen(self, channel: str, on_notify: Callable[[], None]) -> None:
+        """Call `on_notify` on the event loop for each notification on `channel`, and when the connection ends."""
+        await self._watch(self._connection.add_listener(channel, lambda *_: on_notify()))
+        self._connection.add_termination_listener(lambda _: on_notify())
 
     def closed(self) -> bool:
         """Return whether the connection is known to be closed."""

@@ -18,103 +18,105 @@ from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS
 T = TypeVar("T")
 SILENT_S: Final = 3.0
 """How long a response may take before the watchdog starts checking."""
-_ASK_S: Final = 2.0
+_PROBE_TIMEOUT_S: Final = 2.0
 _TCP_INFO: Final = getattr(socket, "TCP_INFO", None)
 # The fields of Linux's struct tcp_info that count the bytes acknowledged by the peer and the bytes received.
-_COUNTED: Final = slice(120, 136)
+_BYTE_COUNTERS: Final = slice(120, 136)
 
 
 class Watchdog:
     """Monitors one connection, and terminates it when a response can no longer be expected.
 
-    `patience_s` is the response timeout while the second connection cannot reach the server; if it is None, only
-    `limit_s` applies. Both timeouts restart whenever data is transferred.
+    `unreachable_timeout_s` is the response timeout while the second connection cannot reach the server; if it is None,
+    only `limit_s` applies. Both timeouts restart whenever data is transferred.
     """
 
-    def __init__(self, connection: Any, dsn: str, question: str, limit_s: float) -> None:
+    def __init__(self, connection: Any, dsn: str, probe_sql: str, limit_s: float) -> None:
         """Set up the watchdog.
 
         Args:
             connection: the driver connection to monitor.
             dsn: the connection string for the second connection.
-            question: SQL that checks whether server process $1 is gone or has been idle for $2 seconds.
+            probe_sql: SQL that checks whether server process $1 is gone or has been idle for $2 seconds.
             limit_s: the overall response timeout.
         """
         self._limit_s = limit_s
         self._connection = connection
         self._dsn = dsn
-        self._question = question
+        self._probe_sql = probe_sql
         self._pid: int = connection.get_server_pid()
-        self.patience_s: float | None = None
+        self.unreachable_timeout_s: float | None = None
 
-    async def answered(self, work: Awaitable[T]) -> T:
+    async def watch(self, work: Awaitable[T]) -> T:
         """Await `work` and return its result. If the connection is found to be dead, terminate it, which fails `work`.
 
         Raises:
             TimeoutError: no response arrived within `limit_s`.
         """
-        loop, asking = asyncio.get_running_loop(), []
+        loop, tasks = asyncio.get_running_loop(), []
 
-        def ask() -> None:
-            asking.append(loop.create_task(self._ask(), name="wsaios-watchdog"))
+        def start_monitor() -> None:
+            tasks.append(loop.create_task(self._monitor(), name="wsaios-watchdog"))
 
-        timer = loop.call_later(SILENT_S, ask)
+        timer = loop.call_later(SILENT_S, start_monitor)
         try:
             return await work
         except DRIVER_ERRORS as error:
-            if any(task.done() and task.result() for task in asking):
+            if any(task.done() and task.result() for task in tasks):
                 raise TimeoutError from error
             raise
         finally:
             timer.cancel()
-            for task in asking:
-                await dismiss(task)
+            for task in tasks:
+                await cancel_and_wait(task)
 
-    async def _ask(self) -> bool:
+    async def _monitor(self) -> bool:
         """Monitor the connection until it is closed, and return whether it was terminated for exceeding `limit_s`."""
         began_s = time.monotonic() - SILENT_S
-        counted: bytes | None = None
+        traffic: bytes | None = None
         while not self._connection.is_closed():
-            before, counted = counted, self.counted()
-            if counted is None or counted == before:
-                forgotten = await self._forgotten()
-                if forgotten is None and self.patience_s is not None:
-                    forgotten = time.monotonic() - began_s > self.patience_s
-                if forgotten or time.monotonic() - began_s > self._limit_s:
+            before, traffic = traffic, self.traffic()
+            if traffic is None or traffic == before:
+                dead = await self._probe()
+                if dead is None and self.unreachable_timeout_s is not None:
+                    dead = time.monotonic() - began_s > self.unreachable_timeout_s
+                if dead or time.monotonic() - began_s > self._limit_s:
                     self._connection.terminate()
-                    return not forgotten
+                    return not dead
             elif before is not None:
                 # Data is flowing: a large statement or response is crossing a slow network.
                 began_s = time.monotonic()
             await asyncio.sleep(SILENT_S / 2)
         return False
 
-    async def _forgotten(self) -> bool | None:
+    async def _probe(self) -> bool | None:
         """Return whether the server is doing no work for this connection, or None if it cannot be reached."""
         named = {"application_name": "wsaios watchdog"}
         try:
-            other = await asyncpg.connect(self._dsn, timeout=_ASK_S, command_timeout=_ASK_S, server_settings=named)
+            other = await asyncpg.connect(
+                self._dsn, timeout=_PROBE_TIMEOUT_S, command_timeout=_PROBE_TIMEOUT_S, server_settings=named
+            )
             try:
-                return bool(await other.fetchval(self._question, self._pid, SILENT_S))
+                return bool(await other.fetchval(self._probe_sql, self._pid, SILENT_S))
             finally:
                 other.terminate()
         except (*DRIVER_ERRORS, ValueError):
             return None
 
-    def counted(self) -> bytes | None:
+    def traffic(self) -> bytes | None:
         """Return the socket's raw TCP byte counters, which change with any traffic, or None if they are unavailable."""
         transport = self._connection._transport  # noqa: SLF001  # the driver does not expose its socket
         connection = None if transport is None else transport.get_extra_info("socket")
         if _TCP_INFO is None or connection is None:
             return None
         try:
-            counted: bytes = connection.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _COUNTED.stop)[_COUNTED]
+            traffic: bytes = connection.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _BYTE_COUNTERS.stop)[_BYTE_COUNTERS]
         except OSError:
             return None
-        return counted or None
+        return traffic or None
 
 
-async def dismiss(task: "asyncio.Task[Any]") -> None:
+async def cancel_and_wait(task: "asyncio.Task[Any]") -> None:
     """Cancel a task that has its own connection, and wait until that connection is closed."""
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)

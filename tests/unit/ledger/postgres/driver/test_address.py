@@ -53,11 +53,11 @@ def test_options_of_libpq_that_matter_are_kept_and_those_without_meaning_left_ou
     [
         ("channel_binding=require", "channel_binding=require .* has no channel binding.*sslmode=verify-full"),
         ("gssencmode=require", "gssencmode=require .* use sslmode"),
-        ("client_encoding=LATIN1", "client_encoding=LATIN1 .* sent as UTF8"),
-        ("gssdelegation=1", "no credentials"),
-        ("sslsni=0", "always names the host"),
-        ("sslcertmode=require", "leave it out"),
-        ("load_balance_hosts=random", "in their order"),
+        ("client_encoding=LATIN1", "client_encoding=LATIN1 .* sends text as UTF8"),
+        ("gssdelegation=1", "does not delegate credentials"),
+        ("sslsni=0", "always sends the host name"),
+        ("sslcertmode=require", "remove the option"),
+        ("load_balance_hosts=random", "tried in order"),
         ("sslmode=required", "one of disable, .*, verify-full, not 'required'"),
         ("sslmode=", "one of disable"),
         ("sslrootcert=system", "ca-certificates.crt"),
@@ -66,7 +66,7 @@ def test_options_of_libpq_that_matter_are_kept_and_those_without_meaning_left_ou
         ("connect_timeout=5s", "not '5s'"),
         ("connect_timeout=" + 9000 * "9", "1 to 3600"),
         ("port=x", "port in the URL must be a number"),
-        ("require_auth=scram-sha-256", "the option require_auth, .* can be given: application_name, .*, user;"),
+        ("require_auth=scram-sha-256", "the option require_auth, .* Supported options: application_name, .*, user;"),
         ("requirepeer=postgres", "the option requirepeer"),
         ("pgbouncer=true", "the option pgbouncer"),
         ("statement_timeout=5000", "options=-c%20name%3Dvalue"),
@@ -79,7 +79,7 @@ def test_what_cannot_be_had_is_refused_and_not_weakened(option: str, reason: str
 
 @pytest.mark.parametrize("secret", ["12?cret", "12?cret=", "12?cret=7"])
 def test_the_rest_of_a_password_is_not_shown(secret: str) -> None:
-    with pytest.raises(InvalidInput, match="in a password is %3F") as caught:
+    with pytest.raises(InvalidInput, match="in a password as %3F") as caught:
         address_of(f"postgresql://me:{secret}@db/work")
     assert "cret" not in str(caught.value)
 
