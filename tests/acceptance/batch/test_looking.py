@@ -274,7 +274,7 @@ def test_a_sound_ledger_and_one_that_contradicts_itself(finished: tuple[Folder, 
     ledger = folder.write("wsaios.db", finished[0].read("wsaios.db"))
     spoilt(ledger)
     done = folder.run("ledger", "check")
-    assert (done.status, "shards count their tasks wrongly" in done.out) == (1, True)
+    assert (done.status, "shards have a wrong task count" in done.out) == (1, True)
 
 
 def test_a_copy_on_a_terminal_and_for_programs(finished: tuple[Folder, str]) -> None:

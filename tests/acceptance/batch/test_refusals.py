@@ -127,7 +127,9 @@ CASES = {
     "an errors file that is not ours": Case(
         ("--out", "r.errors.jsonl exists", "--fresh"), files={"in.csv": GOOD, "r.errors.jsonl": "precious"}
     ),
-    "a ledger in no folder": Case(("no folder",), ("in.csv", *MAPPED, "--ledger", "sqlite:///no/work.db")),
+    "a ledger in no folder": Case(
+        ("folder", "does not exist; create it"), ("in.csv", *MAPPED, "--ledger", "sqlite:///no/work.db")
+    ),
     "a ledger of another kind": Case(("ledger", "mysql://"), ("in.csv", *MAPPED, "--ledger", "mysql://x")),
     "a ledger that is none": Case(
         ("other.db", "not a SQLite database"),

@@ -4,7 +4,7 @@ import re
 
 from wsaios.ledger.statements import statements
 
-NAMED = statements("sqlite", "commit", "answers", "opening", "reads", "upkeep")
+NAMED = statements("sqlite", "commit", "lookups", "recovery", "reads", "pruning")
 SQL = {name: " ".join(text.split()) for name, text in NAMED.items()}
 
 

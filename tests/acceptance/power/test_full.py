@@ -47,7 +47,7 @@ def test_a_full_disk_is_said_and_nothing_is_half_written(tmp_path: Path, disk: F
     desk.write(shards=[shard(1)])
     desk.add(task(1))
     disk.full = True
-    with pytest.raises(LedgerUnavailable, match="disk is full; make room"):
+    with pytest.raises(LedgerUnavailable, match="disk is full; free some space"):
         desk.add(*(task(number) for number in range(2, 500)))
     with pytest.raises(LedgerUnavailable, match="disk is full"):
         desk.reopen()

@@ -168,7 +168,7 @@ def test_who_is_told_to_remove_half_a_copy_hears_what_was_left_in_it(fresh: Fres
     """
     asyncio.run(_done(postgres, target, left))
     desk_at(source).ledger.close()
-    with pytest.raises(NotPossible, match=r"with 1 submissions that were left in it: submit those again elsewhere"):
+    with pytest.raises(NotPossible, match=r"its intake holds 1 submissions: resubmit them elsewhere"):
         copy(source, target)
 
 
@@ -212,7 +212,7 @@ def test_an_original_that_was_worked_on_meanwhile_is_told_apart(ends: tuple[str,
     _interrupted(source, target, "copy.added", 2)
     desk = desk_at(source)
     desk.ledger.close()
-    with pytest.raises(NotPossible, match=r"was worked on since that copy began; .*, and copy again from the start"):
+    with pytest.raises(NotPossible, match=r"has been used since the copy began; .*, and copy again from the start"):
         copy(source, target)
     with pytest.raises(LedgerUnavailable, match="unfinished copy"):
         desk_at(target)
@@ -243,7 +243,7 @@ def test_a_ledger_that_holds_something_is_not_written_to(fresh: Fresh) -> None:
     fill(source, random.Random(1))
     fill(target, random.Random(2))
     before = Path(target).read_bytes()
-    with pytest.raises(NotPossible, match=r"cannot copy to .*: it is not empty .*name a ledger that is not there yet"):
+    with pytest.raises(NotPossible, match=r"cannot copy to .*: it is not empty .*choose a new or empty ledger"):
         copy(source, target)
     assert Path(target).read_bytes() == before
 
@@ -296,7 +296,7 @@ def test_what_cannot_be_copied_is_refused_and_leaves_nothing(fresh: Fresh, tmp_p
         (str(tmp_path / "none"), str(tmp_path / "new"), "no such ledger"),
         (fresh("postgres"), str(tmp_path / "new"), "no such ledger"),
         (there, str(tmp_path / "other"), "not a SQLite database"),
-        (there, str(tmp_path / "folder" / "new"), "no folder"),
+        (there, str(tmp_path / "folder" / "new"), "folder .* does not exist"),
     ):
         with pytest.raises((InvalidInput, LedgerUnavailable, LedgerBroken), match=said):
             copy(source, target)
@@ -314,7 +314,7 @@ def test_a_difference_is_found_and_the_copy_stays_unfinished(fresh: Fresh) -> No
             connection.execute("UPDATE payload SET codec = (codec + 1) % 3 WHERE id = (SELECT max(id) FROM payload)")
             connection.close()
 
-    with pytest.raises(LedgerBroken, match=r"rows of payload are not the 60 of .*0\.db; remove .*1\.db"):
+    with pytest.raises(LedgerBroken, match=r"rows of payload do not match the 60 in .*0\.db; remove .*1\.db"):
         copied(source, target, Deaf(), failpoint)
     with pytest.raises(LedgerUnavailable, match="unfinished copy"):
         desk_at(target)
@@ -329,11 +329,9 @@ def test_what_no_scheduler_took_in_is_not_left_behind(fresh: Fresh) -> None:
             with Client(source) as client:
                 client.submit("any", {})
 
-    with pytest.raises(
-        NotPossible, match=r"1 submissions that nobody took in; let its clients rest, .* from the start"
-    ):
+    with pytest.raises(NotPossible, match=r"1 submissions still in its intake; stop its clients, .* from the start"):
         copied(source, target, Deaf(), failpoint)
-    with pytest.raises(NotPossible, match=r"1 submissions that nobody took in; start a scheduler on it"):
+    with pytest.raises(NotPossible, match=r"1 submissions still in its intake; start a scheduler on it"):
         copy(source, fresh("sqlite"))
     with pytest.raises(LedgerUnavailable, match="unfinished copy"):
         desk_at(target)

@@ -316,7 +316,7 @@ async def test_what_hangs_on_something_that_nobody_here_can_read_waits_with_it(
         other = await client.submit("echo", {"value": 4})
         assert await other.result(timeout_s=20) == 4
         assert [(await each.status()).state for each in (batch[0], child)] == ["pending", "pending"]
-        with pytest.raises(LedgerUnavailable, match="left by another version of wsaios"):
+        with pytest.raises(LedgerUnavailable, match="enqueued by another version of wsaios"):
             await parent.status()
         for task in (parent, child):
             with pytest.raises(NotPossible, match="for a newer version"):

@@ -89,8 +89,8 @@ async def test_a_ledger_without_its_owners_row_is_broken_and_says_so(
 ) -> None:
     await client.submit("echo", {})
     await ask(postgres, url, "DELETE FROM owner")
-    assert "1 rows are missing that say who owns the ledger" in await asyncio.to_thread(contradictions, url)
-    with pytest.raises(LedgerBroken, match="who owns it"):
+    assert "1 owner rows are missing" in await asyncio.to_thread(contradictions, url)
+    with pytest.raises(LedgerBroken, match="the owner row is missing"):
         await Scheduler(url).start()
 
 

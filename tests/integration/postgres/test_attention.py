@@ -39,7 +39,7 @@ def url(postgres: PostgresServer, proxy: FaultProxy) -> str:
 @pytest.fixture
 def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchdog, "SILENT_S", 0.6)
-    monkeypatch.setattr(watchdog, "_ASK_S", 0.5)
+    monkeypatch.setattr(watchdog, "_PROBE_TIMEOUT_S", 0.5)
 
 
 def in_a_hole(proxy: FaultProxy, for_s: float) -> threading.Thread:
@@ -56,7 +56,7 @@ def test_a_commit_that_fell_into_a_black_hole_fails_once_the_server_can_be_asked
     desk = Desk(ledger)
     desk.write(shards=[shard(1)])
     healing = in_a_hole(proxy, 1.0)
-    with pytest.raises(LedgerUnavailable, match="connection to the server is lost"):
+    with pytest.raises(LedgerUnavailable, match="connection to the server was lost"):
         desk.add(task(1))
     healing.join()
     desk.reopen()
@@ -80,7 +80,7 @@ def test_a_look_that_fell_into_a_black_hole_is_repeated(url: str, proxy: FaultPr
 
 @pytest.mark.usefixtures("_impatient")
 async def test_a_statement_that_takes_long_is_waited_for(postgres: PostgresServer) -> None:
-    session = await Session.open(address_of(postgres.fresh()), {}, "upkeep")
+    session = await Session.open(address_of(postgres.fresh()), {}, "maintenance")
     await session.script("SELECT pg_sleep(2)")
     assert not session.closed()
     await session.close()
@@ -92,7 +92,7 @@ async def test_a_large_statement_on_a_slow_way_is_waited_for(
 ) -> None:
     # A way on which nothing moves for half of this is taken for gone, and a busy machine stalls the proxy.
     monkeypatch.setattr(watchdog, "SILENT_S", 1.5)
-    session = await Session.open(address_of(url), {}, "upkeep")
+    session = await Session.open(address_of(url), {}, "maintenance")
     await session.script("CREATE TEMPORARY TABLE big (text text)")
     proxy.set(Fault(bytes_per_s=1_000_000))
     await session.script(f"INSERT INTO big VALUES ('{'x' * 2 * ENOUGH}')")
@@ -102,7 +102,7 @@ async def test_a_large_statement_on_a_slow_way_is_waited_for(
 
 @pytest.mark.usefixtures("_impatient")
 async def test_a_server_that_cannot_be_asked_is_waited_for(url: str, proxy: FaultProxy) -> None:
-    session = await Session.open(address_of(url), {}, "upkeep")
+    session = await Session.open(address_of(url), {}, "maintenance")
     proxy.set(Fault(black_hole=True))
     asked = asyncio.ensure_future(session.script("SELECT 1"))
     assert not (await asyncio.wait((asked,), timeout=1.5))[0]
@@ -115,7 +115,7 @@ async def test_a_server_that_cannot_be_asked_is_waited_for(url: str, proxy: Faul
 @pytest.mark.usefixtures("_impatient")
 async def test_a_client_waits_for_a_server_that_cannot_be_asked_only_so_long(url: str, proxy: FaultProxy) -> None:
     session = await Session.open(address_of(url), {}, "intake")
-    session.attention.patience_s = 1.0
+    session.watchdog.unreachable_timeout_s = 1.0
     proxy.set(Fault(black_hole=True))
     with pytest.raises(asyncpg.PostgresConnectionError):
         await session.script("SELECT 1")
@@ -126,7 +126,7 @@ async def test_a_client_waits_for_a_server_that_cannot_be_asked_only_so_long(url
 async def test_the_time_for_an_answer_runs_only_while_no_byte_moves(
     url: str, proxy: FaultProxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("wsaios.ledger.postgres.driver.session._ANSWER_S", 2.0)
+    monkeypatch.setattr("wsaios.ledger.postgres.driver.session._RESPONSE_TIMEOUT_S", 2.0)
     session = await Session.open(address_of(url), {}, "intake")
     proxy.set(Fault(bytes_per_s=ENOUGH / 3))
     await session.script(f"SELECT repeat('x', {ENOUGH})")

@@ -250,7 +250,7 @@ async def test_what_is_copied_here_stands_in_its_days(place: Place, postgres: Po
 
 
 async def test_no_more_days_are_made_than_lookups_can_bear(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(partitions, "MOST_DAYS", 2)
+    monkeypatch.setattr(partitions, "MAX_DAYS", 2)
     place.run(TODAY, 1)
     place.on(TODAY + 8)
     place.run(TODAY + 8, 1)
@@ -311,7 +311,7 @@ async def test_a_task_is_looked_for_in_its_day_alone(place: Place, looked_up: di
     for day in range(TODAY - 9, TODAY + 3):
         await place.connection.fetchval("SELECT day_make($1)", day)
         place.run(day, 1, 2)
-    sql = named("commit", "answers", "reads", "upkeep")
+    sql = named("commit", "lookups", "reads", "pruning")
     session = await Session.open(address_of(place.url), sql, "owner")
     for name, given in looked_up.items():
         text, parameters = sql[name]

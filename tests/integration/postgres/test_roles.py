@@ -43,7 +43,7 @@ async def test_a_slow_commit_of_a_login_that_is_given_a_role_is_waited_for(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url = await _as(postgres, "slow", "role = 'slow_team'")
-    forgotten, asked = Watchdog._forgotten, list[object]()  # noqa: SLF001  # what the server says of the session
+    forgotten, asked = Watchdog._probe, list[object]()  # noqa: SLF001  # what the server says of the session
     twice = asyncio.Event()
 
     async def told(self: Watchdog) -> bool | None:
@@ -53,7 +53,7 @@ async def test_a_slow_commit_of_a_login_that_is_given_a_role_is_waited_for(
         return bool(asked[-1])
 
     monkeypatch.setattr(watchdog, "SILENT_S", 0.2)
-    monkeypatch.setattr(Watchdog, "_forgotten", told)
+    monkeypatch.setattr(Watchdog, "_probe", told)
     async with _made(url) as scheduler:
         holds = await asyncpg.connect(postgres.url())
         async with holds.transaction():

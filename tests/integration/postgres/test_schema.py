@@ -28,7 +28,7 @@ KNOWN = len(migrations("postgres"))
 
 async def _sql(ledger: PostgresLedger, text: str) -> Any:
     """Speak to the database past our own code."""
-    session = await Session.open(ledger._address, named("opening"), "upkeep")  # noqa: SLF001  # the same schema
+    session = await Session.open(ledger._address, named("recovery"), "maintenance")  # noqa: SLF001  # the same schema
     try:
         return await session._connection.fetch(text)  # noqa: SLF001
     finally:
@@ -178,9 +178,9 @@ async def test_contradictions_are_said_with_their_counts(postgres: PostgresServe
     await _sql(ledger, "INSERT INTO release VALUES (1)")
     await _sql(ledger, "UPDATE shard SET tasks = tasks + 1")
     assert ledger.check() == [
-        "1 shards count their tasks wrongly",
+        "1 shards have a wrong task count",
         "1 live tasks have no arguments",
-        "1 parents are to be released but did not end",
+        "1 parents are recorded for release but have not finished",
     ]
 
 
@@ -188,7 +188,7 @@ async def test_every_statement_fits_the_schema_and_goes_by_index(postgres: Postg
     ledger = PostgresLedger(postgres.fresh())
     ledger.open(NOW_US, "me")
     session = await Session.open(ledger._address, {}, "owner")  # noqa: SLF001
-    statements = named("commit", "answers", "opening", "reads", "upkeep", "copy")
+    statements = named("commit", "lookups", "recovery", "reads", "pruning", "copy")
     await session.script(statements["copy_mark_make"].text)
     few = {
         "owner",

@@ -87,7 +87,7 @@ async def test_a_url_as_providers_give_it_is_connected_to(postgres: PostgresServ
         target_session_attrs="read-write",
         options="-c%20statement_timeout%3D12345ms",
     )
-    session = await Session.open(address_of(url), named("opening"), "owner")
+    session = await Session.open(address_of(url), named("recovery"), "owner")
     shown = [await session._connection.fetchval(f"SHOW {name}") for name in ("statement_timeout", "application_name")]  # noqa: SLF001
     await session.close()
     assert shown == ["12345ms", "wsaios owner"]
@@ -97,7 +97,9 @@ async def test_a_url_as_providers_give_it_is_connected_to(postgres: PostgresServ
 
 
 def test_options_that_the_driver_refuses_are_named_as_such(postgres: PostgresServer) -> None:
-    with pytest.raises(LedgerUnavailable, match=r"check the URL and the variables PG.*No such TLS version: 9"):
+    with pytest.raises(
+        LedgerUnavailable, match=r"check the URL and the PG\* environment variables.*No such TLS version: 9"
+    ):
         PostgresLedger(postgres.fresh(sslmode="require", ssl_min_protocol_version="9")).open(1, "me")
 
 
@@ -108,7 +110,7 @@ async def test_a_database_that_cannot_keep_every_text_is_refused(postgres: Postg
     await connection.execute(f"CREATE DATABASE {name} ENCODING '{encoding}' LOCALE 'C' TEMPLATE template0")
     await connection.close()
     url = postgres.url(name)
-    said = f"is encoded in {encoding}, and a ledger needs UTF8; make one with: createdb --encoding=UTF8"
+    said = f"is encoded in {encoding}, and a ledger needs UTF8; create one with: createdb --encoding=UTF8"
     side = PostgresCopyEndpoint(url, "me")
     with pytest.raises(LedgerUnavailable, match=said):
         await Scheduler(url).start()
@@ -169,7 +171,7 @@ async def test_a_session_that_was_ended_is_replaced_by_reopen(postgres: Postgres
     desk.write(shards=[shard(1)])
     desk.add(task(1))
     await _end_sessions(postgres, "owner")
-    with pytest.raises(LedgerUnavailable, match="see whether it runs"):
+    with pytest.raises(LedgerUnavailable, match="check that it is running"):
         desk.add(task(2))
     with pytest.raises(LedgerUnavailable, match="reopen"):
         desk.add(task(2))
