@@ -1,1 +1,1 @@
-"""Engines run attempts; each is an adapter of the Engine port."""
+"""Engines run attempts. Each engine is an adapter of the `Engine` port."""

@@ -1,4 +1,4 @@
-"""What a service says when it refuses a call, whichever library made the call."""
+"""Recognize rate-limit and overload responses in the exceptions of any HTTP or model client library."""
 
 import re
 import time
@@ -8,36 +8,36 @@ from typing import Any, Final
 
 TOO_MANY: Final = 429
 _REFUSALS: Final = (TOO_MANY, 529)
-"""529 is how Anthropic says that it has too much to do."""
-ASKS_TO_WAIT: Final = (*_REFUSALS, 503)
+"""529 is Anthropic's status for an overloaded service."""
+RETRY_AFTER_STATUSES: Final = (*_REFUSALS, 503)
 MAX_WAIT_S: Final = 86_400.0
 _BODY_BYTES: Final = 1000
-_IN_VAIN: Final = ("insufficient_quota", "exceeded_current_quota", "request too large")
-"""In answers that are a 429, too, and that no waiting changes: the account is empty, or the call alone is too much."""
+_PERMANENT_PHRASES: Final = ("insufficient_quota", "exceeded_current_quota", "request too large")
+"""Phrases in 429 responses that waiting cannot fix: the quota is exhausted, or the request alone is too large."""
 _SECONDS: Final = re.compile(r"\s*([0-9]+(?:\.[0-9]*)?)\s*")
 
 
 def refused_s(error: BaseException) -> float | None:
-    """Seconds that a service asked to wait, 0 if it named no time; None: the exception tells of no such refusal.
+    """Return the seconds that a service asked to wait, 0 if it named no time, or None if `error` is no refusal.
 
-    That is one of status 429 or 529, or of 503 with ``Retry-After``, which it carries itself or in its `response`, as
-    those of HTTP clients and of clients of models do; unless it says that no waiting helps. Never raises, whatever the
-    exception does when it is asked.
+    A refusal has status 429 or 529, or 503 with ``Retry-After``, and does not say that waiting is useless. The status
+    is read from the exception or from its `response`, where HTTP and model clients keep it. Never raises, even if the
+    exception's attributes do.
     """
     try:
-        told = getattr(error, "response", None)
-        answer = error if told is None else told
+        response = getattr(error, "response", None)
+        answer = error if response is None else response
         status = _status(answer) if isinstance(error, Exception) else 0
-        if status not in ASKS_TO_WAIT or _in_vain(error, answer):
+        if status not in RETRY_AFTER_STATUSES or _is_permanent(error, answer):
             return None
         wait_s = _wait_s(answer)
         return 0.0 if wait_s is None and status in _REFUSALS else wait_s
-    except BaseException:  # noqa: BLE001  # what it carries is code of others
+    except BaseException:  # noqa: BLE001  # the exception's attributes run third-party code
         return None
 
 
 def _status(answer: Any) -> int:
-    """By the names that libraries have for it."""
+    """Return the HTTP status, trying the attribute names that libraries use; 0 if there is none."""
     for name in ("status_code", "status", "code"):
         status = getattr(answer, name, None)
         if isinstance(status, int):
@@ -45,9 +45,9 @@ def _status(answer: Any) -> int:
     return 0
 
 
-def _in_vain(error: BaseException, answer: Any) -> bool:
+def _is_permanent(error: BaseException, answer: Any) -> bool:
     text = f"{_body(answer)} {getattr(error, 'body', '')} {error}".lower()
-    return any(each in text for each in _IN_VAIN)
+    return any(each in text for each in _PERMANENT_PHRASES)
 
 
 def _wait_s(answer: Any) -> float | None:
@@ -55,28 +55,28 @@ def _wait_s(answer: Any) -> float | None:
     if isinstance(known, float):
         return known
     asked = (getattr(answer, "headers", None) or {}).get("retry-after")
-    return asked_s(asked, time.time()) if isinstance(asked, str) else None
+    return parse_retry_after(asked, time.time()) if isinstance(asked, str) else None
 
 
-def answer_in(error: BaseException) -> str:
-    """The start of the answer that an exception carries and does not tell itself; "" if there is none.
+def response_body_of(error: BaseException) -> str:
+    """Return the start of the response body attached to `error`, or "" if there is none to add to its message.
 
-    The clients of models tell it, those of HTTP only say which status it was. Never raises.
+    Model clients already put the body in their message; HTTP clients give only the status. Never raises.
     """
     try:
         return "" if hasattr(error, "body") else _body(getattr(error, "response", None)).strip()
-    except BaseException:  # noqa: BLE001  # what it carries is code of others
+    except BaseException:  # noqa: BLE001  # the exception's attributes run third-party code
         return ""
 
 
 def _body(response: Any) -> str:
-    """What has been read of the body: to ask for the rest would wait for the network."""
-    read = getattr(response, "_content", b"")  # httpx and requests keep it there, and offer it only with the rest
+    """Return the start of the body if it has been read already; reading it now would block on the network."""
+    read = getattr(response, "_content", b"")  # httpx and requests keep it here; `.content` needs the whole body
     return read[:_BODY_BYTES].decode(errors="replace") if isinstance(read, bytes) else ""
 
 
-def asked_s(value: str, now_s: float) -> float | None:
-    """Seconds from a Retry-After header, a number or a date, at most a day. Source: RFC 9110, section 10.2.3."""
+def parse_retry_after(value: str, now_s: float) -> float | None:
+    """Parse a Retry-After header (a number or a date) into seconds, at most a day. Source: RFC 9110, 10.2.3."""
     number = _SECONDS.fullmatch(value)
     if number is not None:
         return min(float(number[1]), MAX_WAIT_S)

@@ -1,4 +1,4 @@
-"""Expressions in CEL, the Common Expression Language, at a bounded cost."""
+"""Evaluate expressions in CEL, the Common Expression Language, with a bounded cost."""
 
 from wsaios.expressions.cel import Cel
 

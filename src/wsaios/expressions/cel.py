@@ -1,4 +1,4 @@
-"""CEL through the library `common-expression-language`."""
+"""Compile and evaluate CEL with the `common-expression-language` library."""
 
 import re
 from collections.abc import Callable, Iterable, Mapping
@@ -22,7 +22,7 @@ FUNCTIONS: Final = frozenset(
         *("getHours", "getMilliseconds", "getMinutes", "getMonth", "getSeconds"),
     }
 )
-"""Those that an expression may call, beside the macros."""
+"""The functions that an expression may call, in addition to the macros."""
 
 _RESERVED: Final = frozenset(
     {
@@ -31,9 +31,9 @@ _RESERVED: Final = frozenset(
     }
 )
 _CHAIN: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*(?:\.[A-Za-z_][A-Za-z0-9_]*)*", re.ASCII)
-_KEPT: Final = 10_000
-_BRACKETS: Final = 16
-"""With more of them an expression is only evaluated as it stands: what is inside of each is compiled once more."""
+_CACHE_SIZE: Final = 10_000
+_MAX_BRACKETS: Final = 16
+"""An expression with more ``[`` than this is not rewritten by `Picking`, which compiles each index separately."""
 
 
 class _Program(Protocol):
@@ -41,47 +41,48 @@ class _Program(Protocol):
 
 
 class Cel:
-    """Compiles CEL; keeps the last ones that it compiled, so that the same text costs nothing twice.
+    """Compiles CEL expressions and caches the recent ones.
 
-    `max_steps` bounds what the macros of one evaluation may cost, in steps of about 50 ns: 20 million are a second.
-    Where that is too little for ``map`` and ``filter`` over a list, it is done in pieces, for `piece_steps` in all.
+    `max_steps` limits the cost of the macros in one evaluation. A step is about 50 ns, so 20 million are one second. A
+    ``map`` or ``filter`` over a list that exceeds this limit is evaluated in chunks, which together may cost
+    `piece_steps`. `spent` counts the steps of all evaluations so far.
     """
 
     def __init__(self, max_steps: int = MAX_STEPS, piece_steps: int = 0) -> None:
         self._piece_steps = piece_steps
         self.max_steps = max_steps
         self.spent = 0
-        self._kept: dict[str, Expression] = {}
+        self._cache: dict[str, Expression] = {}
         self._library: Callable[[str], _Program] | None = None
 
     def compile(self, source: str) -> Expression:
-        """The expression that a text says.
+        """Compile an expression.
 
         Raises:
-            InvalidExpression: it is none, calls a function that there is not, or could cost too much.
+            InvalidExpression: the syntax is invalid, a function is unknown, or the expression could cost too much.
             MissingExtra: the library is not installed.
         """
         if len(source) > MAX_LENGTH:
-            raise InvalidExpression(source, f"it has {len(source):,} characters; {MAX_LENGTH:,} are the most")
+            raise InvalidExpression(source, f"it has {len(source):,} characters; the maximum is {MAX_LENGTH:,}")
         made = self._made(source)
         if self._piece_steps and isinstance(made, CelExpression) and made.pipes:
             return Piecewise(made, made.pipes, self._made, lambda: self.spent, self._piece_steps)
         return made
 
     def _made(self, source: str) -> Expression:
-        known = self._kept.get(source)
+        known = self._cache.get(source)
         if known is not None:
             return known
         made: Expression = chain(source) or self._compiled(source)
-        if isinstance(made, CelExpression) and made.picks and not made.costly and source.count("[") <= _BRACKETS:
+        if isinstance(made, CelExpression) and made.picks and not made.costly and source.count("[") <= _MAX_BRACKETS:
             with suppress(InvalidExpression):
-                made = Picking(made, made.picks, self._made, self._looked_at)
-        if len(self._kept) >= _KEPT:
-            self._kept.clear()
-        self._kept[source] = made
+                made = Picking(made, made.picks, self._made, self._charge)
+        if len(self._cache) >= _CACHE_SIZE:
+            self._cache.clear()
+        self._cache[source] = made
         return made
 
-    def _looked_at(self, elements: int) -> None:
+    def _charge(self, elements: int) -> None:
         self.spent += elements
 
     def _compiled(self, source: str) -> "CelExpression":
@@ -100,7 +101,7 @@ class Cel:
 
 
 class CelExpression:
-    """One compiled expression."""
+    """An expression compiled by the CEL library."""
 
     def __init__(self, source: str, program: _Program, seen: Scan, language: Cel) -> None:
         self.source = source
@@ -114,18 +115,18 @@ class CelExpression:
         self._wanted = _wanted(self.references)
 
     def evaluate(self, context: Mapping[str, JsonValue]) -> JsonValue:
-        """Its value over a context; only what it names is looked at.
+        """Evaluate the expression, reading only the parts of `context` that it references.
 
         Raises:
-            ExpressionFailed: a name or key is missing, types do not fit, it could cost too much, or its value is none
-            that JSON can carry.
+            ExpressionFailed: a name or key is missing, types do not match, the cost could be too high, or the value is
+                not valid JSON.
         """
         language, read = self._language, weigh(self.references, context)
         language.spent += reading(read)
         language.spent += admit(self.source, self._scan, read, context, language.max_steps)
         try:
             value = self._program.execute(_only(self._wanted, context))
-        except Exception as error:  # noqa: BLE001  # whatever the library raises is a fault of this expression
+        except Exception as error:  # noqa: BLE001  # any error from the library is a failure of this expression
             raise ExpressionFailed(self.source, reason_of(error, self.references)) from None
         try:
             return _in_order(checked(value, "its value"))
@@ -134,7 +135,10 @@ class CelExpression:
 
 
 class Chain:
-    """Names with dots between them, as most expressions are: looked up without the library, to the same outcome."""
+    """A dotted name such as ``input.a.b``, the most common expression.
+
+    It is looked up without the library, with the same result.
+    """
 
     __slots__ = ("references", "source")
 
@@ -143,18 +147,18 @@ class Chain:
         self.references = (Reference(names, 0),)
 
     def evaluate(self, context: Mapping[str, JsonValue]) -> JsonValue:
-        """The value at the end of the names.
+        """Return the value at the dotted name.
 
         Raises:
-            ExpressionFailed: a name is missing, or what stands before it has none.
+            ExpressionFailed: a name is missing, or its parent is not an object.
         """
         here: Any = context
         path = self.references[0].path
-        for place, name in enumerate(path):
+        for index, name in enumerate(path):
             if not isinstance(here, Mapping):
-                raise ExpressionFailed(self.source, f"what stands before {name!r} has no names in it")
+                raise ExpressionFailed(self.source, f"cannot read {name!r} from a value that is not an object")
             if name not in here:
-                where = f"in {'.'.join(path[:place])}" if place else "here"
+                where = f"in {'.'.join(path[:index])}" if index else "here"
                 raise ExpressionFailed(self.source, f"there is no {name!r} {where}")
             here = here[name]
         value: JsonValue = here
@@ -162,7 +166,7 @@ class Chain:
 
 
 def _wanted(references: Iterable[Reference]) -> dict[str, set[str] | None]:
-    """Which values are read, and which of their names; None: the value as a whole."""
+    """Map each top-level name that is read to the keys read from it, or to None if the whole value is read."""
     wanted: dict[str, set[str] | None] = {}
     for reference in references:
         names = wanted.setdefault(reference.path[0], set())
@@ -174,7 +178,7 @@ def _wanted(references: Iterable[Reference]) -> dict[str, set[str] | None]:
 
 
 def _only(wanted: Mapping[str, set[str] | None], context: Mapping[str, JsonValue]) -> dict[str, Any]:
-    """The part of a context that is read: all of it would be converted for the library."""
+    """Return only the wanted part of `context`, because the library converts everything that it is given."""
     given: dict[str, Any] = {}
     for root, names in wanted.items():
         if root in context:
@@ -186,7 +190,7 @@ def _only(wanted: Mapping[str, set[str] | None], context: Mapping[str, JsonValue
 
 
 def _in_order(value: JsonValue) -> JsonValue:
-    """The value with sorted keys: the library has them in another order at every call."""
+    """Return `value` with sorted keys, because the library's key order changes from call to call."""
     if isinstance(value, dict):
         return {key: _in_order(value[key]) for key in sorted(value)}
     if isinstance(value, list):
@@ -195,7 +199,7 @@ def _in_order(value: JsonValue) -> JsonValue:
 
 
 def chain(source: str) -> Chain | None:
-    """The expression, if it is nothing but names with dots between them."""
+    """Return a `Chain` if `source` is just a dotted name, or else None."""
     if not _CHAIN.fullmatch(source):
         return None
     names = tuple(source.split("."))
@@ -204,8 +208,8 @@ def chain(source: str) -> Chain | None:
 
 def _library() -> Callable[[str], _Program]:
     try:
-        from cel import compile as compiled  # noqa: PLC0415  # it takes a while to import
+        from cel import compile as compiled  # noqa: PLC0415  # slow to import
     except ImportError as error:
-        raise MissingExtra("CEL, the language of expressions,", "workflows") from error
+        raise MissingExtra("CEL, the expression language,", "workflows") from error
     library: Callable[[str], _Program] = compiled
     return library

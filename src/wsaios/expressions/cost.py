@@ -1,8 +1,8 @@
-"""Bounds what an expression may cost, before it is evaluated: the library itself knows no limit.
+"""Bound the cost of an expression before it is evaluated, because the library has no limit of its own.
 
-CEL always ends, but ``list.map(x, list.map(y, y))`` over a thousand elements takes a minute, and a chain of
-``.map(x, [x, x])`` doubles its value at every link. So a number of steps and a size of the value are computed that an
-expression cannot exceed, from its text and from the sizes of the values that it reads; a step is some 50 ns.
+CEL always terminates, but ``list.map(x, list.map(y, y))`` over a thousand elements takes a minute, and a chain of
+``.map(x, [x, x])`` doubles its value at every link. This module computes upper bounds on the number of steps and on the
+size of the result, from the source and the sizes of the values that it reads. A step is about 50 ns.
 """
 
 from collections.abc import Iterable, Mapping
@@ -32,16 +32,19 @@ _CLASSES: Final = 4_000
 _PER_ITEM: Final = 8
 _CALL: Final = 300
 _VALUE: Final = 40
-"""Steps to begin at all, and to weigh and convert one value."""
+"""Costs in steps: `_CALL` to start an evaluation, `_VALUE` to measure and convert one value."""
 _TEXT_UNIT: Final = 16
 
 
 class Read(msgspec.Struct):
-    """What an expression reads.
+    """The sizes of the values that an expression reads.
 
-    `weights`: for each path how many values, where a text counts one for each 16 characters. `longest` is the largest
-    number of elements that a value at the end of a path has, `inside` that of what lies deeper, `text` the largest
-    number of characters.
+    Attributes:
+        weights: The number of values under each path. A string counts one more for every 16 characters.
+        values: The total of `weights`.
+        longest: The largest number of elements in a value at the end of a path.
+        inside: The largest number of elements in a value nested more deeply.
+        text: The length of the longest string.
     """
 
     weights: dict[tuple[str, ...], int] = {}
@@ -52,57 +55,58 @@ class Read(msgspec.Struct):
 
 
 def check(source: str, scan: Scan) -> None:
-    """Refuse what no context makes cheap.
+    """Reject an expression that is too expensive whatever its context.
 
     Raises:
-        InvalidExpression: too long, too many macros, or nested too deeply.
+        InvalidExpression: it has too many macros or regular expressions, its macros are nested too deeply, or a regular
+            expression inside a macro is not a short literal.
     """
     if len(scan.macros) > MAX_MACROS:
         names = ", ".join(sorted({each.kind for each in scan.macros}))
-        raise InvalidExpression(source, f"it has {len(scan.macros)} macros ({names}); {MAX_MACROS} are the most")
+        raise InvalidExpression(source, f"it has {len(scan.macros)} macros ({names}); the maximum is {MAX_MACROS}")
     deepest = max((_nesting(scan.macros, number) for number in range(len(scan.macros))), default=0)
     if deepest > MAX_NESTING:
-        raise InvalidExpression(source, f"macros are nested {deepest} deep; {MAX_NESTING} is the most")
+        raise InvalidExpression(source, f"macros are nested {deepest} deep; the maximum is {MAX_NESTING}")
     if scan.matches > MAX_MATCHES:
-        raise InvalidExpression(source, f"it has {scan.matches} regular expressions; {MAX_MATCHES} are the most")
+        raise InvalidExpression(source, f"it has {scan.matches} regular expressions; the maximum is {MAX_MATCHES}")
     if scan.hard_patterns:
-        reason = "inside of a macro, matches() takes a literal of at most 32 characters without { }"
+        reason = "inside a macro, matches() takes a literal of at most 32 characters without { }"
         raise InvalidExpression(source, reason, scan.hard_patterns[0], "matches")
 
 
 def reading(read: Read) -> int:
-    """Steps to weigh and convert what an expression reads, and to begin at all."""
+    """Return the steps needed to start an evaluation and to measure and convert the values that it reads."""
     return _CALL + read.values * _VALUE
 
 
 def admit(source: str, scan: Scan, read: Read, context: Mapping[str, JsonValue], max_steps: int) -> int:
-    """Let an expression be evaluated over what it reads, or not; returns the most steps that its macros can take.
+    """Check that an expression is cheap enough for these values; return the upper bound on its macros' steps.
 
     Raises:
-        ExpressionFailed: it could take too many steps, or become too large.
+        ExpressionFailed: it could take too many steps, or read or produce too much data.
     """
     if read.values > MAX_READ:
         raise ExpressionFailed(source, f"it reads more than {MAX_READ:,} values; {_ADVICE}")
     if max(read.text, len(source)) * grown(scan) > MAX_TEXT:
-        raise ExpressionFailed(source, f"it could make a text of more than {MAX_TEXT >> 20} MiB; {_ADVICE}")
+        raise ExpressionFailed(source, f"it could produce a string of more than {MAX_TEXT >> 20} MiB; {_ADVICE}")
     if not scan.macros:
         return 0
     over = f"over {amount(read.longest, 'element')}"
-    price = Cost(scan, read, context)
-    if price.steps > max_steps:
+    cost = Cost(scan, read, context)
+    if cost.steps > max_steps:
         raise too_long(source, max(read.longest, read.inside))
-    if price.largest > MAX_VALUE:
+    if cost.largest > MAX_VALUE:
         raise ExpressionFailed(source, f"{over} its value could be too large; {_ADVICE}")
-    return price.steps
+    return cost.steps
 
 
 def too_long(source: str, elements: int) -> ExpressionFailed:
-    """The refusal of what could take too many steps."""
+    """Return the error for an expression that could take too many steps."""
     return ExpressionFailed(source, f"over {amount(elements, 'element')} it could take too long; {_ADVICE}")
 
 
 def weigh(references: Iterable[Reference], context: Mapping[str, JsonValue]) -> Read:
-    """What there is to read behind some references; counting ends a little above `MAX_READ`."""
+    """Measure the values that `references` point to. Counting stops slightly above `MAX_READ`."""
     read = Read()
     for reference in references:
         if reference.path in read.weights or read.values > MAX_READ:
@@ -121,7 +125,7 @@ def weigh(references: Iterable[Reference], context: Mapping[str, JsonValue]) -> 
 
 
 def _counted(value: JsonValue, read: Read) -> list[JsonValue]:
-    """Count one value; its elements are yet to be counted."""
+    """Add one value to `read` and return its elements, which the caller still has to count."""
     read.values += 1
     if isinstance(value, str):
         read.text = max(read.text, len(value))
@@ -133,7 +137,7 @@ def _counted(value: JsonValue, read: Read) -> list[JsonValue]:
 
 
 def found(reference: Reference, context: Mapping[str, JsonValue]) -> JsonValue:
-    """The value behind a reference, or as far as its names lead."""
+    """Return the value that a reference points to, or the deepest value on its path that exists."""
     value: JsonValue = None
     here: object = context
     for name in reference.path:
@@ -144,19 +148,19 @@ def found(reference: Reference, context: Mapping[str, JsonValue]) -> JsonValue:
 
 
 def grown(scan: Scan) -> int:
-    """How many times longer a list or text can become by all sums together."""
+    """Return the largest factor by which all ``+`` operators together can lengthen a list or string."""
     return prod((1 + each.sums for each in scan.macros), start=1 + scan.sums)
 
 
 class Cost:
-    """The most that the macros of an expression can cost: `steps`, and `largest`, the number of values in its value."""
+    """Upper bounds for the macros of an expression: `steps` to evaluate them, and `largest` values in the result."""
 
     def __init__(self, scan: Scan, read: Read, context: Mapping[str, JsonValue]) -> None:
         commas = scan.commas + sum(each.commas for each in scan.macros)
         self._macros, self._read, self._context = scan.macros, read, context
         self._width, self._inside = (max(each, commas + 1) * grown(scan) for each in (read.longest, read.inside))
         self.steps = 0
-        # What stands in the text itself is there also when nothing is read.
+        # Literals in the source count as values even if nothing is read.
         self._values = read.values + commas + 1
         self._inner: list[list[int]] = [[] for _ in scan.macros]
         for number, macro in enumerate(scan.macros):
@@ -168,10 +172,10 @@ class Cost:
         self.largest = self._values * (1 + scan.sums + scan.commas)
 
     def _made(self, number: int, times: int, around: int, joins: int) -> int:
-        """How many values a macro makes in all, when it is evaluated so many `times`.
+        """Add the cost of evaluating macro `number` `times` times, and return how many values it produces in total.
 
-        `around` is how many values the elements of the macro around it have together; `joins` is how often what it
-        goes over may be joined together.
+        `around` is the total number of values in the elements of the enclosing macro. `joins` is how many times the
+        collection that it iterates over may have been concatenated.
         """
         macro = self._macros[number]
         width = self._inside if macro.own and macro.outer >= 0 else max(self._width, self._inside)
@@ -192,13 +196,13 @@ class Cost:
         elif macro.kind == "map":
             made = (self._parts(macro, total) + inner + rounds * foreign) * (1 + macro.sums) + rounds * body
         copied = width * made // 2 if macro.kind in {"map", "filter"} else 0
-        # The library copies the list that it makes with every element that it adds.
+        # The library copies the result list each time it appends an element.
         self.steps += copied + rounds * (_ROUND + foreign // _PER_ITEM + sum(map(_compiling, macro.patterns)))
         self._values += made
         return made
 
     def _parts(self, macro: Macro, total: int) -> int:
-        """How many values its elements have in those parts that its body reads."""
+        """Return the number of values in those parts of the elements that the macro's body reads."""
         if macro.over is None or macro.outer >= 0:
             return total * len(macro.paths)
         elements = found(macro.over, self._context)
@@ -214,7 +218,7 @@ class Cost:
 
 
 def _weight(element: JsonValue, path: tuple[str, ...], most: int) -> int:
-    """How many values stand at the end of a path in an element; counting ends above `most`."""
+    """Return the number of values under `path` in `element`. Counting stops above `most`."""
     part = Read()
     waiting = [found(Reference(path, 0), element) if path and isinstance(element, dict) else element]
     while waiting and part.values <= most:
@@ -223,7 +227,7 @@ def _weight(element: JsonValue, path: tuple[str, ...], most: int) -> int:
 
 
 def _compiling(pattern: str) -> int:
-    """Steps to compile a short regular expression; one that names a class has a part of Unicode in it."""
+    """Return the steps to compile a short regular expression. A character class escape pulls in Unicode tables."""
     return len(pattern) * _PATTERN + pattern.count("\\") * _CLASSES
 
 
@@ -234,4 +238,4 @@ def _nesting(macros: list[Macro], number: int) -> int:
     return depth
 
 
-_ADVICE: Final = "let a handler do it"
+_ADVICE: Final = "do this in a handler instead"

@@ -1,4 +1,4 @@
-"""What the library says is wrong, in words that tell what to change."""
+"""Translate the CEL library's errors into messages that say what to change."""
 
 import re
 from collections.abc import Sequence
@@ -14,34 +14,32 @@ _AT: Final = re.compile(r"no viable alternative at input '(.*)'", re.DOTALL)
 _TOKEN: Final = re.compile(r"token recognition error at: '(.*)'", re.DOTALL)
 _MISSING: Final = re.compile(r"missing '(.*?)' at '(.*)'", re.DOTALL)
 _END: Final = "<EOF>"
-_TYPES: Final = (
-    "the types of its values do not fit together; none is converted by itself, so use int(), double() or string()"
-)
+_TYPES: Final = "the types do not match; nothing is converted implicitly, so use int(), double() or string()"
 
 
-def fault_of(source: str, told: str) -> InvalidExpression:
-    """The first fault that the library told of a text that it did not compile."""
-    told = told.removeprefix(f"Failed to parse expression '{source}': ")
-    faults = [(int(line), int(column), text) for line, column, text in _FAULT.findall(told)]
+def fault_of(source: str, message: str) -> InvalidExpression:
+    """Return the first syntax error in the message with which the library rejected `source`."""
+    message = message.removeprefix(f"Failed to parse expression '{source}': ")
+    faults = [(int(line), int(column), text) for line, column, text in _FAULT.findall(message)]
     if not faults:
-        return InvalidExpression(source, "it is no expression")
-    # What the parser could not finish is told before what stopped it.
-    telling = [fault for fault in faults if not fault[2].startswith(("Incomplete", "No `"))] or faults
-    line, column, text = telling[0]
+        return InvalidExpression(source, "it is not a valid expression")
+    # The parser lists the constructs that it could not finish before the error that stopped it.
+    specific = [fault for fault in faults if not fault[2].startswith(("Incomplete", "No `"))] or faults
+    line, column, text = specific[0]
     lines = source.split("\n")
     position = sum(len(each) + 1 for each in lines[: line - 1]) + column - 1
-    reason, name = _said(text.removeprefix("Syntax error: "))
+    reason, name = _reason_and_name(text.removeprefix("Syntax error: "))
     return InvalidExpression(source, reason, min(position, len(source)), name)
 
 
 def reason_of(error: Exception, references: Sequence[Reference]) -> str:
-    """Why an expression that was compiled has no value."""
+    """Return the reason why the evaluation of a compiled expression failed."""
     text = str(error)
     if isinstance(error, KeyError):
         key = error.args[0] if error.args else ""
         paths = (each.path for each in references if key in each.path[1:])
-        place = next((".".join(path[: path.index(key, 1)]) for path in paths), "")
-        return f"there is no {key!r}" + (f" in {place}" if place else "")
+        parent = next((".".join(path[: path.index(key, 1)]) for path in paths), "")
+        return f"there is no {key!r}" + (f" in {parent}" if parent else "")
     unknown = _UNKNOWN.search(text)
     if unknown is None:
         text = " ".join(text.split()).removesuffix(".").removesuffix(" Check function arguments and their types")
@@ -51,7 +49,7 @@ def reason_of(error: Exception, references: Sequence[Reference]) -> str:
     return f"{unknown[1]!r} does not take a value of this type; convert it first, or test its type()"
 
 
-def _said(text: str) -> tuple[str, str]:
+def _reason_and_name(text: str) -> tuple[str, str]:
     unexpected = _UNEXPECTED.search(text) or _AT.search(text)
     if unexpected is not None:
         name = unexpected[1]
@@ -59,7 +57,7 @@ def _said(text: str) -> tuple[str, str]:
     token = _TOKEN.search(text)
     if token is not None:
         begun = token[1][:1] in {"'", '"'}
-        return "this text has no end" if begun else f"{token[1]!r} is no part of the language", token[1]
+        return "this string has no closing quote" if begun else f"{token[1]!r} is not valid in CEL", token[1]
     missing = _MISSING.search(text)
     if missing is not None:
         return f"{missing[1]!r} is missing", missing[1]

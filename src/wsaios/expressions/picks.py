@@ -1,4 +1,4 @@
-"""Elements and sizes of lists, and what they have in them, are found here: the library would be given whole lists."""
+"""Evaluate indexing, ``size`` and ``in`` in Python, so that whole lists need not be converted for the library."""
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
@@ -10,65 +10,66 @@ from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed
 from wsaios.kernel.expression import Expression
 
-Way = tuple[list[str | Expression], Pick]
-"""Names and keys, one behind the other, and what they are of."""
+Lookup = tuple[list[str | Expression], Pick]
+"""The names and index expressions to follow, in order, and the `Pick` that they belong to."""
 _EXACT: Final = 1 << 53
-"""Up to here whole numbers equal those with a point in every way of comparing them."""
+"""Up to this magnitude, integers and floats compare the same way whichever is converted to the other."""
 
 
 class Picking:
-    """An expression such as ``input.x[index] + 1``: evaluated with a name in place of each thing that it picks."""
+    """An expression such as ``input.x[index] + 1``, evaluated with a variable substituted for each `Pick`."""
 
     def __init__(
         self,
         whole: Expression,
         picks: list[Pick],
         compiled: Callable[[str], Expression],
-        looked_at: Callable[[int], None],
+        charge: Callable[[int], None],
     ) -> None:
-        """`looked_at` is told how many elements were compared with one that is sought."""
+        """Rewrite `whole`. `charge` is called with the number of elements that an ``in`` test searches."""
         self.source = source = whole.source
         self.references = whole.references
-        self._whole, self._looked_at = whole, looked_at
-        self._ways: dict[str, Way] = {}
+        self._whole, self._charge = whole, charge
+        self._lookups: dict[str, Lookup] = {}
         mark = next(unused(source))
         rest, at = "", 0
         for number, pick in enumerate(picks):
             name = f"{mark}{number}"
             keys = (key if isinstance(key, str) else compiled(source[slice(*key)].strip()) for key in pick.keys)
-            self._ways[name] = [*pick.path, *keys], pick
+            self._lookups[name] = [*pick.path, *keys], pick
             rest += f"{source[at : pick.start]}{name} "
             at = pick.end
         self._rest = compiled((rest + source[at:]).strip())
 
     def evaluate(self, context: Mapping[str, JsonValue]) -> JsonValue:
-        """Its value over a context.
+        """Evaluate the rewritten expression, and fall back to the original if that fails.
 
         Raises:
-            ExpressionFailed: as the whole expression says it.
+            ExpressionFailed: the original expression fails too; the error is that of the original.
         """
         with suppress(ExpressionFailed):
             return self.narrowed(context)
         return self._whole.evaluate(context)
 
     def narrowed(self, context: Mapping[str, JsonValue]) -> JsonValue:
-        """Its value, found without a look at what it does not pick.
+        """Evaluate the rewritten expression, reading only the picked values.
 
         Raises:
-            ExpressionFailed: it has none, or not in this way; names that are not in `source` may be told.
+            ExpressionFailed: the expression fails or cannot be evaluated this way. The message may mention substituted
+                variables that are not in `source`.
         """
         values = dict(context)
-        for name, way in self._ways.items():
-            # What is inside of a bracket may have had this name for something else.
+        for name, lookup in self._lookups.items():
+            # This may be the index of an enclosing expression that uses the same variable name.
             values.pop(name, None)
-            # Whether it is needed is not known yet: it may stand behind a condition.
+            # Ignore a failure for now: the value may be in a branch that is not evaluated.
             with suppress(ExpressionFailed):
-                values[name] = self._found(way, context)
+                values[name] = self._found(lookup, context)
         return self._rest.evaluate(values)
 
-    def _found(self, way: Way, context: Mapping[str, JsonValue]) -> JsonValue:
+    def _found(self, lookup: Lookup, context: Mapping[str, JsonValue]) -> JsonValue:
         here: Any = context
-        keys, pick = way
+        keys, pick = lookup
         for each in keys:
             key: object = each
             if isinstance(each, Picking):
@@ -85,22 +86,23 @@ class Picking:
                 raise ExpressionFailed(self.source, f"there is no {key!r}")
             here = here[key]
         if pick.sized:
-            # To count the bytes of a text takes as long as it has characters, which the whole expression is charged.
+            # Counting the bytes of a string takes linear time, so leave it to the original expression, which is charged
+            # for it.
             if not isinstance(here, list | dict):
-                raise ExpressionFailed(self.source, "it has no size, or none that is known at once")
+                raise ExpressionFailed(self.source, "the value has no size that is known in constant time")
             return len(here)
         value: JsonValue = here
         return value
 
     def _has(self, here: object, sought: object) -> bool:
-        """Whether a value has something in it, where Python's comparison says the same as the library's."""
+        """Return whether `here` contains `sought`, but only for values that Python and the library compare alike."""
         exact = isinstance(sought, str) or (type(sought) is int and 1 < abs(sought) <= _EXACT)
         if not exact or not isinstance(here, list | dict):
-            raise ExpressionFailed(self.source, f"whether {sought!r} is in it takes a closer look")
-        self._looked_at(len(here) if isinstance(here, list) else 1)
+            raise ExpressionFailed(self.source, f"the membership test for {sought!r} needs the CEL library")
+        self._charge(len(here) if isinstance(here, list) else 1)
         return sought in here
 
 
 def unused(source: str) -> Iterator[str]:
-    """Beginnings of names that a text does not have."""
+    """Generate variable name prefixes that do not occur in `source`."""
     return (mark for number in count() if (mark := f"_{number}_") not in source)

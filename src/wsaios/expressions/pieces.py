@@ -1,4 +1,4 @@
-"""``map`` and ``filter`` over long lists, piece by piece: the library copies all that it has made at each element."""
+"""Evaluate ``map`` and ``filter`` over long lists in chunks, because the library copies its result per element."""
 
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
@@ -14,7 +14,7 @@ _PIECE: Final = 32
 
 
 class Pipeline(NamedTuple):
-    """A value of the context, and from where to where in the text the maps and filters behind it stand."""
+    """A context value and the source range of the chain of ``map`` and ``filter`` calls applied to it."""
 
     over: Reference
     start: int
@@ -22,7 +22,7 @@ class Pipeline(NamedTuple):
 
 
 def pipes_in(source: str, seen: Scan) -> list[Pipeline]:
-    """Those that are inside of no macro."""
+    """Return the pipelines that are not inside another macro."""
     pipes: list[Pipeline] = []
     for macro in seen.macros:
         if macro.outer >= 0 or macro.kind not in {"map", "filter"}:
@@ -35,7 +35,7 @@ def pipes_in(source: str, seen: Scan) -> list[Pipeline]:
 
 
 class Piecewise:
-    """An expression that is evaluated as it stands where it can be, and else with a name in place of each pipe."""
+    """An expression that is evaluated whole if possible, and otherwise with its long pipelines run in chunks."""
 
     def __init__(
         self,
@@ -45,16 +45,16 @@ class Piecewise:
         spent: Callable[[], int],
         max_steps: int,
     ) -> None:
-        """All pieces together may add `max_steps` to what is `spent`."""
+        """Wrap `whole`. All chunks of one evaluation together may add `max_steps` to the counter `spent`."""
         self.source, self.references = whole.source, whole.references
         self._whole, self._pipes, self._compiled = whole, pipes, compiled
         self._spent, self._max_steps = spent, max_steps
 
     def evaluate(self, context: Mapping[str, JsonValue]) -> JsonValue:
-        """Its value over a context.
+        """Evaluate the expression.
 
         Raises:
-            ExpressionFailed: it has none, or costs too much even so.
+            ExpressionFailed: the evaluation fails, or costs too much even in chunks.
         """
         try:
             return self._whole.evaluate(context)
@@ -71,7 +71,7 @@ class Piecewise:
             try:
                 values[name] = self._through(pipe, name, rows, dict(values), until)
             except ExpressionFailed as error:
-                # It may stand behind a condition, and not be needed.
+                # The pipeline may be in a branch that is not evaluated.
                 failures.append(error)
             rest, at = f"{rest}{source[at : pipe.over.position]}{name}", pipe.end
         try:
@@ -88,13 +88,13 @@ class Piecewise:
                 raise too_long(self.source, len(rows))
             values[name] = rows[first : first + _PIECE]
             piece = each.evaluate(values)
-            assert isinstance(piece, list)  # noqa: S101  # what map and filter make
+            assert isinstance(piece, list)  # noqa: S101  # map and filter always return lists
             made += piece
         return made
 
 
 def _rows(over: Reference, context: Mapping[str, JsonValue]) -> list[JsonValue]:
-    """The list at the very end of a reference; empty where there is none."""
+    """Return the list that a reference points to, or an empty list if it points to anything else."""
     here: object = context
     for name in over.path:
         here = here.get(name) if isinstance(here, Mapping) else None

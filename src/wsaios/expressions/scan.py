@@ -1,7 +1,7 @@
-"""What can be told of an expression without running it: the values that it reads, its macros, its operators.
+"""Static analysis of an expression: the values that it reads, its macros and its operators.
 
-The library compiles and evaluates; it tells neither places nor nesting, and it has no limit of cost. So the tokens are
-read once more here. A text that reaches this has been compiled, so it is one whole expression.
+The library exposes neither source positions nor nesting and has no cost limit, so this module tokenizes the source
+again. The library has already compiled the source, so it is known to be one complete expression.
 """
 
 import re
@@ -13,7 +13,7 @@ from wsaios.kernel.expression import Reference
 
 MACROS: Final = frozenset({"all", "exists", "exists_one", "existsOne", "filter", "map"})
 MAX_PATTERN: Final = 34
-"""Characters of a regular expression inside of a macro, its quotes included."""
+"""The maximum length of a regular expression inside a macro, including its quotes."""
 
 _LITERALS: Final = frozenset({"true", "false", "null", "in"})
 _TOKEN: Final = re.compile(
@@ -26,7 +26,7 @@ _TOKEN: Final = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 _AROUND: Final = frozenset({"", ",", "&&", "||", "?", ":"})
-"""Between two of these, or brackets, stands one comparison at most."""
+"""Tokens that delimit a comparison, as brackets do: there is at most one comparison between two of them."""
 _COMPARED: Final = frozenset({"==", "!=", "<", "<=", ">", ">=", "in"})
 _KEY: Final = re.compile(r"""("|')([^"'\\]*)\1""")
 
@@ -34,13 +34,21 @@ _KEY: Final = re.compile(r"""("|')([^"'\\]*)\1""")
 class Macro(msgspec.Struct):
     """One macro of an expression, such as ``list.map(x, …)``.
 
-    `outer` is the place of the macro around it in the list of all, -1 for none. `own`: what it goes over is a value of
-    the context, or a part of an element of the macro around it, so that all its rounds together visit each value of
-    the context at most once; `over` is that value of the context, where it is written out. `sums` counts the ``+`` in
-    its body, `commas` what stands beside each other, and the lists and maps that are made there. `paths` are the parts
-    of its elements that its body reads, `foreign` are values of the context that it reads; `captures`: it reads a
-    variable of a macro around it. `patterns` are its regular expressions, which are compiled anew at every round. What
-    stands in the body of a macro inside of it counts there. It stands in the text from `start`, its dot, to `end`.
+    The body of a nested macro is counted for that macro only.
+
+    Attributes:
+        outer: The index of the enclosing macro in `Scan.macros`, or -1 if there is none.
+        own: It iterates over a context value or over part of the enclosing macro's element, so all its iterations
+            together visit each context value at most once.
+        over: The context value that it iterates over, if the source names it directly.
+        sums: The number of ``+`` operators in its body.
+        commas: The number of commas and of list and map literals in its body.
+        paths: The parts of each element that its body reads.
+        foreign: The context values that its body reads.
+        captures: Its body reads the variable of an enclosing macro.
+        patterns: Its regular expressions, which the library recompiles in every iteration.
+        start: The source position of the dot before its name.
+        end: The source position after its closing parenthesis.
     """
 
     kind: str
@@ -59,11 +67,17 @@ class Macro(msgspec.Struct):
 
 
 class Pick(msgspec.Struct):
-    """What needs only a look at a value of the context, and where in the text it stands.
+    """A subexpression that needs only one lookup in a context value.
 
-    That is an element, such as ``input.x[index]``, with `sized` the size of the value, or with `sought` whether the
-    value has something in it, as in ``item.id in input.x``. `path` leads to the value; `keys` are the names and, by
-    their places in the text, the expressions behind it, or what is sought.
+    It is an index such as ``input.x[index]``, a size (`sized`), or a membership test such as ``item.id in input.x``
+    (`sought`).
+
+    Attributes:
+        path: The path of the context value.
+        start: The source position where the subexpression starts.
+        end: The source position after it.
+        keys: The names and index expressions after the path, or the value searched for. An expression is given as its
+            source range.
     """
 
     path: tuple[str, ...]
@@ -75,10 +89,14 @@ class Pick(msgspec.Struct):
 
 
 class Scan(msgspec.Struct):
-    """All that was found; sums and commas are those outside of macros, `calls` names functions and their places.
+    """The result of scanning an expression.
 
-    `picks` are those outside of macros that are no part of another one.
-    `hard_patterns` are places of regular expressions inside of macros that are no short literal.
+    Attributes:
+        calls: The name and source position of each function call.
+        sums: The number of ``+`` operators outside macros.
+        commas: The number of commas and of list and map literals outside macros.
+        hard_patterns: The source positions of regular expressions inside macros that are not short literals.
+        picks: The picks that are outside macros and not part of another pick.
     """
 
     references: list[Reference] = []
@@ -92,9 +110,13 @@ class Scan(msgspec.Struct):
 
 
 class _Frame(msgspec.Struct):
-    """An open bracket; `macro` is the one whose arguments it holds, `root` what the chain before it begins with.
+    """An open bracket.
 
-    `pick` is the one that it holds a key of, `start` the place of that key.
+    Attributes:
+        macro: The index of the innermost macro around the bracket, restored when it closes.
+        root: The first name of the chain before the bracket.
+        pick: The pick whose index the bracket contains, if any.
+        start: The source position of that index.
     """
 
     macro: int
@@ -107,7 +129,7 @@ Token = tuple[str, str, int]
 
 
 def scan(source: str) -> Scan:
-    """What `source`, which is an expression, is made of."""
+    """Analyze `source`, which must be a valid expression."""
     return _Scanner(_tokens(source)).run()
 
 
@@ -120,7 +142,10 @@ def _tokens(source: str) -> list[Token]:
 
 
 class _Scanner:
-    """Goes over the tokens once; `_inside` is the innermost macro, `_root` what the chain at hand begins with."""
+    """Makes one pass over the tokens.
+
+    `_inside` is the index of the innermost macro, and `_root` is the first name of the current chain.
+    """
 
     def __init__(self, tokens: list[Token]) -> None:
         self._tokens = [*tokens, ("end", "", 0)]
@@ -129,14 +154,14 @@ class _Scanner:
         self._frames: list[_Frame] = []
         self._inside = -1
         self._root: str | None = None
-        # The value of the context that the chain at hand is so far, and the token where that is so.
+        # The token index up to which the current chain denotes a context value, and that value.
         self._over: tuple[int, Reference] | None = None
         self._end = 0
-        # The last pick, and the names behind it.
+        # The most recent pick and the names that follow it.
         self._pick: tuple[Pick, list[str]] | None = None
 
     def run(self) -> Scan:
-        """Read all."""
+        """Scan all tokens and return the result."""
         while self._at < len(self._tokens) - 1:
             kind, text, _ = self._tokens[self._at]
             if kind == "name":
@@ -155,30 +180,30 @@ class _Scanner:
         return self._tokens[at][1] if 0 <= at < len(self._tokens) else ""
 
     def _after_value(self) -> bool:
-        """Whether the bracket at hand belongs to what stands before it: an index or a call."""
+        """Return whether the current bracket applies to the preceding value, as an index or a call."""
         kind, text, _ = self._tokens[self._at - 1] if self._at else ("", "", 0)
         return kind == "text" or text in {")", "]", "}"} or (kind == "name" and text not in _LITERALS)
 
     def _name(self, text: str) -> None:
-        place = self._tokens[self._at][2]
+        position = self._tokens[self._at][2]
         calls, follows = self._peek(1) == "(", self._peek(-1) == "."
         if calls and follows and text in MACROS:
             self._begin_macro(text)
         elif calls:
-            self._scan.calls.append((text, place))
+            self._scan.calls.append((text, position))
             if text == "matches":
-                self._count_match(place)
+                self._count_match(position)
             if not follows:
                 self._root = None
         elif not follows and text not in _LITERALS:
-            self._read(text, place)
+            self._read(text, position)
         elif not follows:
             self._root = None
 
-    def _read(self, text: str, place: int) -> None:
-        """A chain of names that begins here: a variable of a macro, or a value of the context."""
+    def _read(self, text: str, position: int) -> None:
+        """Record a chain of names that starts here, with either a macro variable or a context value."""
         self._root = text
-        reference = Reference((text, *self._path()), place)
+        reference = Reference((text, *self._path()), position)
         depth = self._bound(text)
         if depth is not None:
             macro = self._scan.macros[self._inside]
@@ -197,7 +222,7 @@ class _Scanner:
             self._size(reference)
 
     def _sought(self, reference: Reference) -> None:
-        """Note where an expression asks no more than whether a value has something in it."""
+        """Record a pick if the value is only the right operand of ``in``."""
         tokens, end, at, depth = self._tokens, self._end, self._at - 2, 0
         if tokens[end][1] not in _AROUND and tokens[end][1] not in ")]}":
             return
@@ -212,7 +237,7 @@ class _Scanner:
         self._add(pick)
 
     def _size(self, reference: Reference) -> None:
-        """Note where an expression reads no more of a value than its size."""
+        """Record a pick if only the size of the value is read."""
         tokens, first, last = self._tokens, self._at, self._end
         if [self._peek(-2), self._peek(-1), tokens[last][1]] == ["size", "(", ")"] and self._peek(-3) != ".":
             first -= 2
@@ -223,7 +248,7 @@ class _Scanner:
         self._scan.picks.append(Pick(reference.path, tokens[first][2], tokens[last][2] + 1, sized=True))
 
     def _path(self) -> list[str]:
-        """The names behind a variable, as far as they are written out."""
+        """Return the field names and literal keys that follow the current variable."""
         path: list[str] = []
         at = self._at + 1
         while True:
@@ -252,7 +277,7 @@ class _Scanner:
         macro.start = self._tokens[self._at - 1][2]
         if self._over is not None and self._over[0] == self._at - 1:
             macro.over = self._over[1]
-            # It is what the macro goes over, and no value of the body that it stands in.
+            # The macro iterates over this value, so it does not count as read by the enclosing body.
             if self._inside >= 0 and macro.over in (foreign := self._scan.macros[self._inside].foreign):
                 foreign.remove(macro.over)
         self._scan.macros.append(macro)
@@ -284,7 +309,7 @@ class _Scanner:
         self._open(self._inside, None)
 
     def _picking(self) -> Pick | None:
-        """The pick that the bracket at hand belongs to, if it stands behind a value of the context or behind a pick."""
+        """Return the pick for the current bracket if it follows a context value or another pick."""
         if self._inside >= 0 or self._end != self._at or self._over is None:
             return None
         if self._over[0] == self._at:
@@ -296,7 +321,7 @@ class _Scanner:
         return pick
 
     def _picked(self, pick: Pick, start: int) -> None:
-        """A key of a pick ends here."""
+        """Add the index that ends at the current token to `pick`."""
         end = self._tokens[self._at][2]
         pick.keys.append((start, end))
         pick.end = end + 1
@@ -304,7 +329,7 @@ class _Scanner:
         self._add(pick)
 
     def _add(self, pick: Pick) -> None:
-        """Add one that may have others in it, and is added once for each of its keys."""
+        """Add a pick, replacing those nested in it and its own earlier entry (it is added once per key)."""
         picks = self._scan.picks
         while picks and picks[-1].start >= pick.start:
             picks.pop()
@@ -337,17 +362,17 @@ class _Scanner:
     def _other(self, kind: str, text: str) -> None:
         counts = self._counts()
         if kind == "sign":
-            # A sum with a number in it makes no list or text longer.
+            # Adding a number literal cannot lengthen a list or string.
             counts.sums += text == "+" and "number" not in {self._tokens[self._at + step][0] for step in (-1, 1)}
             counts.commas += text == ","
         if text not in {".", "?"} or kind != "sign":
             self._root = None
 
-    def _count_match(self, place: int) -> None:
+    def _count_match(self, position: int) -> None:
         self._scan.matches += 1
         if self._inside < 0:
             return
         kind, text, _ = self._tokens[min(self._at + 2, len(self._tokens) - 1)]
         self._scan.macros[self._inside].patterns.append(text)
         if kind != "text" or len(text) > MAX_PATTERN or "{" in text:
-            self._scan.hard_patterns.append(place)
+            self._scan.hard_patterns.append(position)

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from standardwebhooks import Webhook
 
 from wsaios import Settings
-from wsaios.engines.callback import HEEDED_S, Callback, keys_of, signed
+from wsaios.engines.callback import MAX_POSTPONE_S, Callback, keys_of, signed
 from wsaios.engines.http import StatusFailed
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import RetryAfter
@@ -66,7 +66,7 @@ async def test_a_receiver_that_is_busy_for_days_is_called_more_and_more_rarely()
     passed_s = 0.0
     pauses: list[float] = []
     callback = Callback(keys_of(SECRET), allow_private=True, now_s=lambda: 1e9 + passed_s)
-    while passed_s <= HEEDED_S and len(pauses) < 200:
+    while passed_s <= MAX_POSTPONE_S and len(pauses) < 200:
         with pytest.raises(RetryAfter) as put_off:
             await callback(url, "{}", 1e9, context)
         pauses.append(put_off.value.seconds)

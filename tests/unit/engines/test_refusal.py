@@ -11,7 +11,7 @@ import pytest
 
 from wsaios.engines.http import StatusFailed, TooManyRequests
 from wsaios.engines.invoke.failures import failure_of
-from wsaios.engines.refusal import answer_in, asked_s, refused_s
+from wsaios.engines.refusal import parse_retry_after, refused_s, response_body_of
 
 
 class Carrying(Exception):
@@ -102,10 +102,10 @@ def test_the_answer_is_told_where_the_exception_does_not_and_nothing_is_read_for
     failure = failure_of(caught.value)
 
     assert failure.message.startswith("Client error '400 Bad Request'")
-    assert failure.message.endswith('\nThe answer was: {"error": "too many tokens"}')
-    assert answer_in(Telling(refused)) == ""
+    assert failure.message.endswith('\nResponse body: {"error": "too many tokens"}')
+    assert response_body_of(Telling(refused)) == ""
     for other in (Carrying(None), Carrying(httpx.Response(400, stream=httpx.ByteStream(b"x"))), Hostile(), KeyError(3)):
-        assert answer_in(other) == ""
+        assert response_body_of(other) == ""
 
 
 @pytest.mark.parametrize(
@@ -122,4 +122,4 @@ def test_the_answer_is_told_where_the_exception_does_not_and_nothing_is_read_for
     ],
 )
 def test_a_time_to_wait_is_a_number_or_a_date_and_at_most_a_day(value: str, wait_s: float | None) -> None:
-    assert asked_s(value, 1_000_000.0) == wait_s
+    assert parse_retry_after(value, 1_000_000.0) == wait_s

@@ -58,7 +58,7 @@ def test_what_no_values_make_cheap_is_refused_when_it_is_compiled(cel: Cel, sour
 )
 def test_what_would_cost_too_much_over_these_values_is_refused_before_it_begins(cel: Cel, source: str) -> None:
     expression = cel.compile(source)
-    with pytest.raises(ExpressionFailed, match="let a handler do it"):
+    with pytest.raises(ExpressionFailed, match="do this in a handler instead"):
         expression.evaluate(CONTEXT)
 
 

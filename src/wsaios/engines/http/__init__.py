@@ -1,4 +1,4 @@
-"""Calls to other services over HTTP that cannot be turned against the network they are made from."""
+"""Outbound HTTP calls, protected against server-side request forgery (SSRF)."""
 
 from wsaios.engines.http.action import HttpAction
 from wsaios.engines.http.errors import (

@@ -1,4 +1,4 @@
-"""The action type `api`: one call of a service over HTTP."""
+"""The `api` action type: one HTTP call to a service."""
 
 import asyncio
 import math
@@ -28,11 +28,11 @@ _FAILED_FROM: Final = 400
 
 
 class HttpAction:
-    """Calls services, public ones unless a call says otherwise; belongs to one event loop.
+    """An HTTP client that calls only public addresses, unless a call allows private ones. Bound to one event loop.
 
-    Names are resolved once for each connection and all their addresses checked, redirects (at most 3) as well;
-    proxies of the environment are not used and nothing is kept from one call to the next but open connections.
-    `ports` None allows all.
+    A host name is resolved once per connection, and all its addresses are checked. The same applies to redirects, of
+    which at most 3 are followed. Proxy settings in the environment are ignored, and calls share nothing but open
+    connections. `ports` restricts the destination ports; None allows all.
     """
 
     def __init__(
@@ -62,16 +62,18 @@ class HttpAction:
         timeout_s: float = DEFAULT_TIMEOUT_S,
         allow_private: bool = False,
     ) -> dict[str, Any]:
-        """What the service answered: ``{"status", "headers", "json" or "text"}``, headers being those worth keeping.
+        """Make a request and return ``{"status", "headers", "json" or "text"}``, with only the `KEPT_HEADERS`.
 
-        `json` is sent as the body, `params` are added to the query of `url`; `timeout_s` bounds everything together.
-        `allow_private` lets this call, redirects included, reach addresses that are not public.
+        `json` is sent as the body, and `params` are added to the query of `url`. `timeout_s` covers the whole call.
+        `allow_private` lets the call and its redirects reach non-public addresses.
 
         Raises:
-            InvalidInput: an argument cannot be used.
-            CallRefused: the address, the port or the scheme is forbidden; the message says how to allow it.
-            StatusFailed: a status of 400 or more, with `retry_after_s` if 429 or 503 named it.
-            Unreachable, CallTimedOut, ReplyRefused: as they say.
+            InvalidInput: an argument is invalid.
+            CallRefused: the address, port or scheme is forbidden; the message says how to allow it.
+            StatusFailed: the status is 400 or higher; `retry_after_s` is set if a 429 or 503 named a delay.
+            Unreachable: the name does not resolve, or the connection failed.
+            CallTimedOut: the call took longer than `timeout_s`.
+            ReplyRefused: the response is too large or compressed, or there were too many redirects.
         """
         _check(method, params, timeout_s, allow_private)
         target = _target(url, params)
@@ -83,16 +85,17 @@ class HttpAction:
     async def post(
         self, url: str, body: bytes, headers: Mapping[str, str], *, timeout_s: float, allow_private: bool
     ) -> int:
-        """Hand over a JSON text as it is; returns the status, 200 to 299. A redirect is not followed.
+        """POST an already encoded JSON body and return the status, 200 to 299. Redirects are not followed.
 
         Raises:
-            As `call`; StatusFailed for every other status.
+            StatusFailed: the status is any other.
+            InvalidInput, CallRefused, Unreachable, CallTimedOut: for the same reasons as in `call`.
         """
         target = _target(url, None)
         request = httpx.Request("POST", target, content=body, headers=_headers(with_body=True) | dict(headers))
 
         async def exchange(client: httpx.AsyncClient) -> int:
-            self._check_place(target)
+            self._check_destination(target)
             response = await client.send(request, stream=True)
             try:
                 if not response.is_success:
@@ -124,15 +127,15 @@ class HttpAction:
             raise Unreachable(shown(target), str(error) or type(error).__name__) from error
 
     async def aclose(self) -> None:
-        """Close all connections; calls after that open new ones."""
+        """Close all connections. Later calls open new ones."""
         transports, self._transports = self._transports, {}
         for transport in transports.values():
             await transport.close_pool()
 
     async def _exchange(self, client: httpx.AsyncClient, request: httpx.Request) -> dict[str, Any]:
-        # Redirects are followed here and not by the client, which would read the body of each without a limit.
+        # Follow redirects here, because httpx would read the body of each redirect without a size limit.
         for _ in range(MAX_REDIRECTS + 1):
-            self._check_place(request.url)
+            self._check_destination(request.url)
             response = await client.send(request, stream=True)
             try:
                 if response.next_request is None:
@@ -147,16 +150,16 @@ class HttpAction:
             raise await failure_of(response, self._now_s())
         return await result_of(response, self._max_reply_bytes)
 
-    def _check_place(self, url: httpx.URL) -> None:
+    def _check_destination(self, url: httpx.URL) -> None:
         if url.scheme not in _DEFAULT_PORTS or not url.host:
-            raise CallRefused(shown(url), "only http:// and https:// addresses with a host are called")
+            raise CallRefused(shown(url), "only http:// and https:// URLs with a host are allowed")
         port = url.port or _DEFAULT_PORTS[url.scheme]
         if self._ports is not None and port not in self._ports:
             allowed = ", ".join(map(str, sorted(self._ports)))
-            raise CallRefused(shown(url), f"port {port} is not among the allowed ones ({allowed})")
+            raise CallRefused(shown(url), f"port {port} is not among the allowed ports ({allowed})")
 
     def _transport(self, *, allow_private: bool) -> GuardedTransport:
-        # Two pools: a connection that was allowed to a private address must not serve a call that is not.
+        # Keep two pools: a connection to a private address must not be reused by a call that does not allow one.
         if allow_private not in self._transports:
             if self._ssl_context is None:
                 self._ssl_context = httpx.create_ssl_context(trust_env=False)
@@ -167,7 +170,7 @@ class HttpAction:
 
 def _check(method: object, params: object, timeout_s: object, allow_private: object) -> None:
     if not isinstance(method, str) or method.upper() not in METHODS:
-        raise InvalidInput("method", f"{method!r} is none of {', '.join(METHODS)}")
+        raise InvalidInput("method", f"{method!r} is not one of {', '.join(METHODS)}")
     if isinstance(timeout_s, bool) or not isinstance(timeout_s, (int, float)) or not 0 < timeout_s < math.inf:
         raise InvalidInput("timeout_s", f"{timeout_s!r} is not a number of seconds above 0")
     if not isinstance(allow_private, bool):
@@ -177,17 +180,17 @@ def _check(method: object, params: object, timeout_s: object, allow_private: obj
     for name, value in (params or {}).items():
         values = value if isinstance(value, (list, tuple)) else [value]
         if not isinstance(name, str) or not all(isinstance(item, str | int | float | None) for item in values):
-            raise InvalidInput(f"params[{name!r}]", f"{value!r} is not a text, a number or a list of these")
+            raise InvalidInput(f"params[{name!r}]", f"{value!r} is not a string, a number or a list of these")
 
 
 def _target(url: object, params: dict[str, Any] | None) -> httpx.URL:
     if not isinstance(url, str):
-        raise InvalidInput("url", f"{url!r} is {type(url).__name__}; give an address such as 'https://example.org/'")
+        raise InvalidInput("url", f"{url!r} is {type(url).__name__}; give a URL such as 'https://example.org/'")
     try:
         target = httpx.URL(url)
         return target.copy_merge_params(params) if params else target
     except (httpx.InvalidURL, UnicodeError) as error:
-        raise InvalidInput("url", f"{url!r} is not an address: {error}") from error
+        raise InvalidInput("url", f"{url!r} is not a valid URL: {error}") from error
 
 
 def _body(json: object) -> bytes | None:
@@ -195,6 +198,6 @@ def _body(json: object) -> bytes | None:
 
 
 def _headers(*, with_body: bool) -> dict[str, str]:
-    # Unpacking could turn a small answer into an enormous one, so none is asked for.
+    # Ask for no compression: a small compressed response could expand to an enormous one.
     headers = {"accept": "application/json, */*;q=0.5", "accept-encoding": "identity", "user-agent": "wsaios"}
     return headers | {"content-type": "application/json"} if with_body else headers

@@ -1,4 +1,4 @@
-"""Which addresses a call may go to."""
+"""Decide which IP addresses an outbound call may connect to."""
 
 from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
@@ -6,13 +6,13 @@ from typing import Final
 
 Address = IPv4Address | IPv6Address
 
-# Where clouds hand credentials to whoever asks from the machine itself.
+# Cloud metadata services, which give credentials to any process on the machine.
 # Source: instance metadata pages of AWS (IPv4, IPv6, ECS), Google Cloud (IPv6), Alibaba Cloud and Azure (wire server).
 _METADATA: Final = tuple(
     ip_network(net)
     for net in ("169.254.0.0/16", "fd00:ec2::254/128", "fd20:ce::254/128", "100.100.100.200/32", "168.63.129.16/32")
 )
-# IPv6 that stands for an IPv4 address elsewhere: who translates it, and to where, is not known here.
+# IPv6 transition ranges. They embed an IPv4 address, and the translator and the final destination are unknown here.
 # Source: RFC 4291 (mapped, compatible), 2765 (translated), 6052 and 8215 (NAT64), 3056 and 7526 (6to4), 4380 (Teredo).
 _TRANSITION: Final = tuple(
     ip_network(net)
@@ -27,16 +27,16 @@ _TRANSITION: Final = tuple(
         "2001::/32",
     )
 )
-# Special by the IANA registries, though `is_global` of some supported Pythons says otherwise.
+# Special-purpose ranges in the IANA registries that `is_global` misses in some supported Python versions.
 _SPECIAL: Final = tuple(ip_network(net) for net in ("fec0::/10", "5f00::/16", "3fff::/20", "192.0.0.0/24"))
 _SHARED: Final = ip_network("100.64.0.0/10")
 _LOW_32_BITS: Final = 0xFFFF_FFFF
 
 
 def refusal(text: str, *, allow_private: bool) -> str | None:
-    """Why a call must not go to this address, or None when it may.
+    """Return the reason why this address is forbidden, or None if it is allowed.
 
-    `allow_private` opens everything except the metadata services of clouds.
+    `allow_private` allows every address except those of cloud metadata services.
     """
     try:
         address = ip_address(text)
@@ -52,9 +52,9 @@ def refusal(text: str, *, allow_private: bool) -> str | None:
 def _kind(address: Address) -> str | None:
     tests = (
         (address == IPv6Address("::1") or address.is_loopback, "is loopback (this machine)"),
-        (address.is_unspecified, "stands for any address of this machine"),
-        (any(address in net for net in _TRANSITION), "carries an IPv4 address inside IPv6 or a relay for that"),
-        (address in _SHARED, "is shared by a carrier (CGNAT)"),
+        (address.is_unspecified, "is unspecified (any address of this machine)"),
+        (any(address in net for net in _TRANSITION), "is an IPv6 transition address or a relay for one"),
+        (address in _SHARED, "is in the shared range of carrier-grade NAT (CGNAT)"),
         (address.is_link_local, "is link-local"),
         (address.is_multicast, "is multicast"),
         (address.is_private, "is private or reserved"),

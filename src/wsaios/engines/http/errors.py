@@ -1,25 +1,25 @@
-"""What can go wrong with a call to another service.
+"""Errors of outbound HTTP calls.
 
 HttpCallFailed
-├── CallRefused     the guard forbids the address, the port or the scheme; nothing was sent there
-├── Unreachable     the name is unknown, nobody answered, or the answer was not HTTP
-├── CallTimedOut    the whole call took longer than it may
-├── ReplyRefused    an answer came, and is larger, encoded or redirected more often than is taken
-└── StatusFailed    the service answered with a status of 400 or more
-    └── TooManyRequests  that was 429: too many calls in too short a time
+├── CallRefused     the address, port or scheme is forbidden; nothing was sent to it
+├── Unreachable     the name does not resolve, the connection failed, or the response was not HTTP
+├── CallTimedOut    the call as a whole exceeded its timeout
+├── ReplyRefused    the response is too large or compressed, or there were too many redirects
+└── StatusFailed    the service responded with a status of 400 or higher
+    └── TooManyRequests  the status was 429
 """
 
 from typing import Final
 
 from wsaios.kernel.errors import CallerError, WsaiosError
 
-_CALLERS_FAULT: Final = 400
-_SERVICES_FAULT: Final = 500
-_ANOTHER_TIME: Final = frozenset({408, 425, 429})
+_CLIENT_ERRORS_FROM: Final = 400
+_SERVER_ERRORS_FROM: Final = 500
+_TRANSIENT: Final = frozenset({408, 425, 429})
 
 
 class HttpCallFailed(WsaiosError):
-    """A call brought no result. `url` is shown without user, password and query."""
+    """An HTTP call produced no result. `url` omits the user, password and query."""
 
     def __init__(self, url: str, reason: str) -> None:
         super().__init__(f"{url}: {reason}")
@@ -28,7 +28,7 @@ class HttpCallFailed(WsaiosError):
 
 
 class CallRefused(HttpCallFailed, CallerError):
-    """The guard forbids it; `address` is the one that it stumbled over, "" for a port or a scheme."""
+    """The destination is forbidden. `address` is the forbidden IP address, or "" if the port or scheme is."""
 
     def __init__(self, url: str, reason: str, address: str = "") -> None:
         super().__init__(url, reason)
@@ -36,26 +36,29 @@ class CallRefused(HttpCallFailed, CallerError):
 
 
 class Unreachable(HttpCallFailed):
-    """There is no answer to be had there now."""
+    """The name does not resolve, the connection failed, or the response was not HTTP."""
 
 
 class CallTimedOut(HttpCallFailed):
-    """The call did not end in time; whether the service did something is unknown."""
+    """The call did not finish in time. The service may or may not have acted on it."""
 
     def __init__(self, url: str, timeout_s: float) -> None:
-        super().__init__(url, f"no complete answer within {timeout_s:g} s; a slow service needs a larger timeout_s")
+        super().__init__(url, f"no complete response within {timeout_s:g} s; raise timeout_s if the service is slow")
         self.timeout_s = timeout_s
 
 
 class ReplyRefused(HttpCallFailed):
-    """The answer is more than is taken from a service."""
+    """The response is too large or compressed, or there were too many redirects."""
 
 
 class StatusFailed(HttpCallFailed):
-    """The service said no; `body` is the start of what it said, `retry_after_s` the wait that a 429 or 503 asks for."""
+    """The service responded with an error status.
+
+    `body` is the start of the response body, and `retry_after_s` is the delay that a 429 or 503 asked for.
+    """
 
     def __init__(self, url: str, status: int, body: str, retry_after_s: float | None = None) -> None:
-        wait = "" if retry_after_s is None else f"; it asks to wait {retry_after_s:g} s"
+        wait = "" if retry_after_s is None else f"; retry after {retry_after_s:g} s"
         super().__init__(url, f"status {status}{wait}{': ' + body if body else ''}")
         self.status = status
         self.body = body
@@ -63,9 +66,9 @@ class StatusFailed(HttpCallFailed):
 
     @property
     def permanent(self) -> bool:
-        """Whether the same call would be answered the same: the service blames the call, and not the moment."""
-        return _CALLERS_FAULT <= self.status < _SERVICES_FAULT and self.status not in _ANOTHER_TIME
+        """Whether a retry would fail the same way: the status is 4xx, other than 408, 425 and 429."""
+        return _CLIENT_ERRORS_FROM <= self.status < _SERVER_ERRORS_FROM and self.status not in _TRANSIENT
 
 
 class TooManyRequests(StatusFailed):
-    """The service answered 429: a limit that learns lets fewer calls run from then on."""
+    """The service responded with 429. An adaptive limit reacts by running fewer calls at once."""

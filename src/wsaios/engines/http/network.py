@@ -1,4 +1,4 @@
-"""The network that a guarded call sees: names are resolved once, and only checked addresses are connected to."""
+"""The network layer of guarded calls: resolve a name once, and connect only to addresses that passed the check."""
 
 import asyncio
 import socket
@@ -18,7 +18,7 @@ _IDLE_S = 5.0
 
 
 async def system_resolve(host: str, port: int) -> list[str]:
-    """All addresses of a host name (or of an address in any notation), as the operating system answers.
+    """Resolve a host name, or an IP address in any notation, to all its addresses with the system resolver.
 
     Raises:
         OSError, UnicodeError: the name cannot be resolved.
@@ -28,9 +28,9 @@ async def system_resolve(host: str, port: int) -> list[str]:
 
 
 class GuardedNetwork(httpcore.AsyncNetworkBackend):
-    """Connects to the very addresses that were checked, so that a name which changes its answer gains nothing.
+    """A network backend that connects to exactly the addresses it has checked, which defeats DNS rebinding.
 
-    The layers above keep the name for the Host header, SNI and the certificate.
+    The layers above still use the host name for the Host header, SNI and certificate verification.
     """
 
     def __init__(self, resolve: Resolve, inner: httpcore.AsyncNetworkBackend, *, allow_private: bool) -> None:
@@ -42,15 +42,15 @@ class GuardedNetwork(httpcore.AsyncNetworkBackend):
         self,
         host: str,
         port: int,
-        timeout: float | None = None,  # noqa: ASYNC109 - httpcore gives the name
+        timeout: float | None = None,  # noqa: ASYNC109 - httpcore defines this parameter
         local_address: str | None = None,
         socket_options: Iterable[httpcore.SOCKET_OPTION] | None = None,
     ) -> httpcore.AsyncNetworkStream:
-        """Connect to the first address of `host` that answers; `timeout` is shared out between them.
+        """Connect to the first address of `host` that accepts; `timeout` is divided equally among the addresses.
 
         Raises:
-            CallRefused: one of its addresses is forbidden; nothing was connected.
-            Unreachable: no such name, or no address answers.
+            CallRefused: one of the addresses is forbidden; no connection was attempted.
+            Unreachable: the name does not resolve, or no address accepts a connection.
         """
         addresses = await self._checked(host, port)
         share = None if timeout is None else timeout / len(addresses)
@@ -61,33 +61,33 @@ class GuardedNetwork(httpcore.AsyncNetworkBackend):
             except (httpcore.ConnectError, httpcore.ConnectTimeout) as error:
                 failure = error
         tried = ", ".join(addresses)
-        raise Unreachable(_place(host, port), f"no connection ({tried}): {failure or 'timed out'}") from failure
+        raise Unreachable(_host_and_port(host, port), f"no connection ({tried}): {failure or 'timed out'}") from failure
 
     async def _checked(self, host: str, port: int) -> list[str]:
         try:
             addresses = await self._resolve(host, port)
         except (OSError, UnicodeError) as error:
-            raise Unreachable(_place(host, port), f"the name {host!r} does not resolve: {error}") from error
+            raise Unreachable(_host_and_port(host, port), f"the name {host!r} does not resolve: {error}") from error
         if not addresses:
-            raise Unreachable(_place(host, port), f"the name {host!r} has no address")
+            raise Unreachable(_host_and_port(host, port), f"the name {host!r} has no address")
         for address in addresses:
             reason = refusal(address, allow_private=self._allow_private)
             if reason is not None:
-                raise CallRefused(_place(host, port), f"{address} {reason}{self._hint(address)}", address)
+                raise CallRefused(_host_and_port(host, port), f"{address} {reason}{self._hint(address)}", address)
         return addresses
 
     def _hint(self, address: str) -> str:
         if refusal(address, allow_private=True) is not None:
             return ""
         return (
-            "; if this service is meant, allow it with Settings(http_allow_private=True), or with "
-            "WSAIOS_HTTP_ALLOW_PRIVATE=1 in the environment of the scheduler, "
-            "and a step of a workflow needs `allow_private: true` as well"
+            "; to allow this address, use Settings(http_allow_private=True) or set "
+            "WSAIOS_HTTP_ALLOW_PRIVATE=1 in the scheduler's environment; "
+            "a workflow step also needs `allow_private: true`"
         )
 
 
 class GuardedTransport(httpx.AsyncBaseTransport):
-    """Carries the calls of many short-lived clients over one pool of connections; closing a client leaves the pool."""
+    """A transport that shares one connection pool among short-lived clients. Closing a client leaves it open."""
 
     def __init__(self, network: GuardedNetwork, ssl_context: ssl.SSLContext) -> None:
         self._pool = httpcore.AsyncConnectionPool(
@@ -99,7 +99,7 @@ class GuardedTransport(httpx.AsyncBaseTransport):
         )
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        """Send one request as it is: no redirects, no proxies."""
+        """Send one request unchanged, without redirects or proxies."""
         url = request.url
         reply = await self._pool.handle_async_request(
             httpcore.Request(
@@ -129,5 +129,5 @@ class _Stream(httpx.AsyncByteStream):
         await self._reply.aclose()
 
 
-def _place(host: str, port: int) -> str:
+def _host_and_port(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -1,4 +1,4 @@
-"""From a reply on the wire to a result or a failure."""
+"""Convert an HTTP response into a result or an error."""
 
 from typing import Any, Final
 
@@ -6,7 +6,7 @@ import httpx
 import msgspec
 
 from wsaios.engines.http.errors import ReplyRefused, StatusFailed, TooManyRequests
-from wsaios.engines.refusal import ASKS_TO_WAIT, TOO_MANY, asked_s
+from wsaios.engines.refusal import RETRY_AFTER_STATUSES, TOO_MANY, parse_retry_after
 
 ERROR_BODY_BYTES: Final = 2_000
 KEPT_HEADERS: Final = (
@@ -24,22 +24,22 @@ KEPT_HEADERS: Final = (
 
 
 def shown(url: httpx.URL) -> str:
-    """The address without user, password and query, which may be secrets."""
+    """Return the URL for display, without the user, password and query, which may contain secrets."""
     return str(url.copy_with(username=None, password=None, query=None, fragment=None))
 
 
 async def result_of(response: httpx.Response, max_bytes: int) -> dict[str, Any]:
-    """Status, kept headers and the body: ``json`` if it says that it is and can be read so, else ``text``.
+    """Return the status, the `KEPT_HEADERS` and the body: ``json`` if declared and valid as JSON, else ``text``.
 
     Raises:
-        ReplyRefused: longer than `max_bytes`, or packed although that was not asked for.
+        ReplyRefused: the body is longer than `max_bytes`, or is compressed although that was not requested.
     """
     encoding = response.headers.get("content-encoding", "identity")
     if encoding not in ("", "identity"):
-        raise ReplyRefused(shown(response.url), f"the answer is packed ({encoding}) although that was not asked for")
+        raise ReplyRefused(shown(response.url), f"the response is compressed ({encoding}), which was not requested")
     body = await _read(response, max_bytes + 1)
     if len(body) > max_bytes:
-        raise ReplyRefused(shown(response.url), f"the answer is longer than {max_bytes} bytes, the most that is taken")
+        raise ReplyRefused(shown(response.url), f"the response is longer than the limit of {max_bytes} bytes")
     headers = {name: response.headers[name] for name in KEPT_HEADERS if name in response.headers}
     answer: dict[str, Any] = {"status": response.status_code, "headers": headers}
     kind = response.headers.get("content-type", "").partition(";")[0].strip().lower()
@@ -52,12 +52,12 @@ async def result_of(response: httpx.Response, max_bytes: int) -> dict[str, Any]:
 
 
 async def failure_of(response: httpx.Response, now_s: float) -> StatusFailed:
-    """The error for a status of 400 or more, with the start of the body; `now_s` is Unix time."""
+    """Return the error for an unsuccessful status, with the start of the body. `now_s` is Unix time."""
     body = await _read(response, ERROR_BODY_BYTES)
-    packed = response.headers.get("content-encoding", "identity") not in ("", "identity")
-    text = "" if packed else _text(body, response).strip()
-    asks = response.headers.get("retry-after") if response.status_code in ASKS_TO_WAIT else None
-    wait_s = None if asks is None else asked_s(asks, now_s)
+    compressed = response.headers.get("content-encoding", "identity") not in ("", "identity")
+    text = "" if compressed else _text(body, response).strip()
+    asks = response.headers.get("retry-after") if response.status_code in RETRY_AFTER_STATUSES else None
+    wait_s = None if asks is None else parse_retry_after(asks, now_s)
     kind = TooManyRequests if response.status_code == TOO_MANY else StatusFailed
     return kind(shown(response.url), response.status_code, text, wait_s)
 
@@ -75,7 +75,7 @@ def _text(body: bytes, response: httpx.Response) -> str:
     try:
         text = body.decode(response.charset_encoding or "utf-8", errors="replace")
     except (LookupError, ValueError):
-        # There is no such encoding, or it is none for this.
+        # The charset is unknown or is not a usable text encoding.
         text = body.decode(errors="replace")
-    # Some encodings can spell lone surrogates, which no JSON result can carry.
+    # Some encodings can produce lone surrogates, which a JSON result cannot contain.
     return text.encode(errors="replace").decode()

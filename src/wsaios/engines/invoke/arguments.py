@@ -1,4 +1,4 @@
-"""From payloads to the arguments of a call."""
+"""Decode task payloads into the arguments of a handler."""
 
 from collections.abc import Sequence
 from typing import Any, Final
@@ -19,37 +19,40 @@ from wsaios.ports.engine import Attempt
 _JSON: Final = int(Codec.JSON)
 _from_json: Final = msgspec.json.Decoder(dict[str, Any]).decode
 _from_result: Final = msgspec.json.Decoder(tuple[Any]).decode
-_KINDS: Final = {str: "a text", int: "a number", float: "a number", bool: "true or false", list: "a list"}
+_KINDS: Final = {str: "a string", int: "a number", float: "a number", bool: "a boolean", list: "a list"}
 _from_msgpack: Final = msgspec.msgpack.Decoder(dict[str, Any]).decode
 
 
 class Unfit(GiveUp):
-    """The handler cannot be called with these arguments, however often that is tried."""
+    """The arguments do not match the handler's signature, so a retry cannot succeed."""
 
     kind = "InvalidInput"
 
 
 def arguments_of(attempt: Attempt, handler: Handler) -> dict[str, Any]:
-    """The arguments by name, a new dict at every call; a batched handler gets what came before as it is.
+    """Decode the payload of an attempt into a new dict of keyword arguments.
+
+    A payload that is a JSON array wraps the result of the previous handler. A batched handler receives that result
+    unchanged.
 
     Raises:
-        InvalidInput: the payload is not one object in JSON or msgpack.
-        GiveUp: this handler cannot be called with it, be it the result of another one.
+        InvalidInput: the payload is not a JSON or msgpack object.
+        GiveUp: the payload, or the previous handler's result, does not match this handler's signature.
     """
     try:
         if attempt.codec == _JSON:
             if attempt.payload[:1] == b"[":
-                return _handed_on(_from_result(attempt.payload)[0], handler)
-            return _fitting(_from_json(attempt.payload), handler)
+                return _from_previous_result(_from_result(attempt.payload)[0], handler)
+            return _checked(_from_json(attempt.payload), handler)
         if attempt.codec == Codec.MSGPACK:
-            return _fitting(_from_msgpack(attempt.payload), handler)
+            return _checked(_from_msgpack(attempt.payload), handler)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise InvalidInput("arguments", f"the payload is not one object of arguments by name: {error}") from None
-    raise InvalidInput("arguments", f"codec {attempt.codec} carries no names to bind; use JSON or msgpack")
+        raise InvalidInput("arguments", f"the payload is not an object of keyword arguments: {error}") from None
+    raise InvalidInput("arguments", f"codec {attempt.codec} cannot carry keyword arguments; use JSON or msgpack")
 
 
-def _fitting(given: dict[str, Any], handler: Handler) -> dict[str, Any]:
-    """The same arguments. Whoever submitted them may have done so while nobody knew the handler."""
+def _checked(given: dict[str, Any], handler: Handler) -> dict[str, Any]:
+    """Check the argument names and return `given`; the handler may have been unknown when the task was submitted."""
     if not handler.batched:
         try:
             check_names(given, handler)
@@ -58,11 +61,14 @@ def _fitting(given: dict[str, Any], handler: Handler) -> dict[str, Any]:
     return given
 
 
-def _handed_on(value: Any, handler: Handler) -> dict[str, Any]:
-    """The result of the handler before: an object that has the arguments by name, else the one argument that there is.
+def _from_previous_result(value: Any, handler: Handler) -> dict[str, Any]:
+    """Convert the previous handler's result into arguments.
+
+    An object whose keys match the parameters is used as keyword arguments. Any other value becomes the handler's only
+    argument.
 
     Raises:
-        GiveUp: the handler cannot be called with it.
+        GiveUp: the result does not match the handler's signature.
     """
     required, accepts = handler.required, handler.accepts
     if handler.batched:
@@ -77,35 +83,35 @@ def _handed_on(value: Any, handler: Handler) -> dict[str, Any]:
         return {names[0]: value}
     has = _KINDS.get(type(value), "nothing")
     if isinstance(value, dict):
-        has = f"an object with {', '.join(value) or 'nothing'}"
-    takes = ", ".join(sorted(accepts or required)) or "arguments by name"
-    message = f"{handler.name} takes {takes}, and the handler before it returned {has}"
+        has = f"an object with {', '.join(value) or 'no keys'}"
+    takes = ", ".join(sorted(accepts or required)) or "keyword arguments"
+    message = f"{handler.name} takes {takes}, but the previous handler returned {has}"
     raise GiveUp(message)
 
 
 class Arguments:
-    """Makes what handlers are called with: the arguments of the payload, and a Context where one is asked for."""
+    """Builds a handler's keyword arguments: those in the payload, plus a `Context` if the handler takes one."""
 
     def __init__(self, contexts: Mailbox[Context], writer: JsonWriter) -> None:
         self._contexts = contexts
         self._writer = writer
 
     def of(self, run: Execution) -> dict[str, Any]:
-        """The arguments by name for a work with one attempt.
+        """Return the keyword arguments for a call with a single attempt.
 
         Raises:
-            InvalidInput: the payload cannot be read, or it names the parameter that takes the Context.
+            InvalidInput: the payload cannot be decoded, or it sets the parameter that receives the `Context`.
         """
         found = arguments_of(run.attempts[0], run.handler)
         name = run.handler.context
         if name is not None:
             if name in found:
-                raise InvalidInput("arguments", f"{name!r} is filled with the Context of the call; leave it out")
+                raise InvalidInput("arguments", f"{name!r} receives the Context of the call; do not pass it")
             found |= self.context(run, run.attempts)
         return found
 
     def context(self, run: Execution, attempts: Sequence[Attempt]) -> dict[str, Context]:
-        """The Context for a call of these attempts, under the name of its parameter; empty when none is asked for."""
+        """Return ``{parameter name: Context}`` for these attempts, or an empty dict if the handler takes no context."""
         name = run.handler.context
         if name is None:
             return {}

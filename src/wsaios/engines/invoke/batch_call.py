@@ -1,4 +1,4 @@
-"""A call of a batched handler, halved until the row that fails is found."""
+"""Call a batched handler, and bisect a failing micro-batch to find the rows that fail."""
 
 import inspect
 from collections.abc import Sequence
@@ -19,10 +19,10 @@ Part = Sequence[Attempt]
 
 
 class BatchCall:
-    """Says which rows to call next and takes what came of it; knows nothing of threads and loops.
+    """Chooses the rows for each call of a batched handler and collects their outcomes. The lane makes the calls.
 
-    A call that raises is repeated in halves, in row order, down to single rows; never when a service refused it, when
-    rows may run at most once, or when it is metered.
+    A call that raises is repeated in halves, in row order, down to single rows. It is not split if a service refused
+    it, if its rows may run at most once, or if it is metered (counted by a rate limit).
     """
 
     def __init__(self, run: Execution, writer: JsonWriter) -> None:
@@ -32,7 +32,7 @@ class BatchCall:
         self._parts: list[Part] = [run.attempts]
 
     def next(self) -> tuple[Part, list[dict[str, Any]]] | None:
-        """Which attempts to call next and their rows, fresh ones; None when all are done or the end was asked for."""
+        """Return the next attempts to call and their newly decoded rows, or None when finished or cancelled."""
         while self._parts and not self._run.cancelled:
             part: list[Attempt] = []
             rows: list[dict[str, Any]] = []
@@ -47,7 +47,7 @@ class BatchCall:
         return None
 
     def returned(self, part: Part, results: object) -> None:
-        """The call of `part` returned."""
+        """Record the results that the call for `part` returned."""
         name, rows = self._run.handler.name, len(part)
         if inspect.iscoroutine(results):
             self._ended += unawaited(part, results)
@@ -63,7 +63,7 @@ class BatchCall:
             self._ended += [returned(attempt, value, writer) for attempt, value in zip(part, results, strict=True)]
 
     def raised(self, part: Part, error: BaseException) -> None:
-        """The call of `part` raised."""
+        """Record that the call for `part` raised, or queue its two halves to be called again."""
         answered = isinstance(error, (RetryAfter, GiveUp)) or refused_s(error) is not None
         if len(part) == 1 or self._run.work.at_most_once or answered:
             self._ended += raised(part, error)
@@ -74,8 +74,8 @@ class BatchCall:
             middle = len(part) // 2
             self._parts += [part[middle:], part[:middle]]
 
-    def over(self) -> list[Ended]:
-        """The ends of all rows; those that were not done are stopped."""
+    def outcomes(self) -> list[Ended]:
+        """Return the outcomes of all rows; unfinished rows count as cancelled or timed out."""
         done = list(self._ended)
         known = {end.task for end in done}
         return done + stopped(self._run, [each for each in self._run.attempts if each.task not in known])

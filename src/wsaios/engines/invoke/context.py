@@ -1,4 +1,4 @@
-"""What a running handler may ask and say."""
+"""The `Context` through which a running handler reads its task's details and reports progress."""
 
 import math
 from collections.abc import Callable, Sequence
@@ -20,20 +20,26 @@ MAX_NOTE_CHARS: Final = 500
 
 
 class CallState(Protocol):
-    """What a context sees of the work it belongs to."""
+    """The part of a running call that a `Context` uses."""
 
     cancelled: bool
-    told: bool
+
+    @property
+    def told(self) -> bool:
+        """Whether the call's outcomes have been reported."""
 
     async def checkpoint(self) -> None:
-        """Yield if it is time to, and where it can be done."""
+        """Suspend the call if it is due to yield and its lane supports that."""
 
 
 class Context:
-    """The call at hand: ids, progress, checkpoint, and whether its end is asked for; usable from any thread.
+    """Gives a running handler its task's ids, progress reporting, checkpoints and cancellation state.
 
-    In a batched handler it stands for all rows of the call: `progress` applies to each, `task_ids` are theirs in order,
-    and what belongs to one task (`task_id`, `batch_id`, `attempt`, `tenant`, `traceparent`) is that of the first row.
+    A handler receives one by declaring a parameter named ``context`` or annotated with `Context`. It can be used from
+    any thread.
+
+    In a batched handler, one context covers all rows of the call: `progress` applies to every row, and `task_ids` lists
+    the rows in order. `task_id`, `batch_id`, `attempt`, `tenant` and `traceparent` describe the first row.
     """
 
     __slots__ = (
@@ -72,27 +78,30 @@ class Context:
         self._logger: Any = None
 
     def progress(self, fraction: float | None = None, note: str = "") -> None:
-        """Say how far this call has come: 0…1 (beyond is cut off; None: unsaid) and a note of at most 500 characters.
+        """Report the progress of this call.
 
-        Cheap enough for every step of a loop: only the latest is passed on.
+        `fraction` is clamped to the range 0 to 1; None means unknown. `note` is truncated to 500 characters. Only the
+        latest report is forwarded, so this is cheap enough to call in every iteration of a loop.
 
         Raises:
-            InvalidInput: `fraction` is no number or NaN, or `note` no text.
+            InvalidInput: `fraction` is NaN or not a number, or `note` is not a string.
         """
         if not isinstance(note, str):
-            raise InvalidInput("note", f"must be text, not {type(note).__name__}")
+            raise InvalidInput("note", f"must be a string, not {type(note).__name__}")
         if fraction is not None:
             fraction = min(1.0, max(0.0, _fraction(fraction)))
         self._note = (fraction, shortened(note, MAX_NOTE_CHARS))
         self._mark()
 
     def save(self, data: object) -> None:
-        """Keep `data` as the checkpoint that the next attempt finds in `saved`; it returns at once.
+        """Save `data` as a checkpoint, which the next attempt can read from `saved`.
 
-        It becomes durable soon, and no later than the end of this attempt. The newest checkpoint replaces older ones.
+        Returns immediately. The checkpoint becomes durable shortly afterwards, at the latest when this attempt
+        finishes, and replaces any earlier one.
 
         Raises:
-            InvalidInput: `data` is not JSON or too large, or the call has several rows, which may part next time.
+            InvalidInput: `data` is not JSON or is too large, or the call has several rows (a retry may group them
+                differently).
         """
         if len(self._attempts) != 1:
             raise InvalidInput("save", "a call with several rows has no checkpoint; register the handler unbatched")
@@ -103,13 +112,15 @@ class Context:
         self._mark()
 
     def used(self, **amounts: float) -> None:
-        """Say how much this call has used so far of costs that limits count, such as ``used(tokens=812)``.
+        """Report how much this call has used so far of units that limits count, such as ``used(tokens=812)``.
 
-        The latest says it all, for all rows of the call. At its end what was taken for it and not used is given back,
-        and what it used beyond that is taken; a call that says nothing has used what its `costs` say.
+        Each amount is the total for all rows of the call and replaces the previous one. When the call finishes, the
+        unused part of its reservation is returned to the limit, and any excess is charged. A call that reports nothing
+        is charged its declared `costs`.
 
         Raises:
-            InvalidInput: an amount is no number from 0, or one of requests, which are counted.
+            InvalidInput: an amount is not a non-negative number, or the unit is ``requests``, which is counted
+                automatically.
         """
         self._used = {
             **(self._used or {}),
@@ -118,49 +129,51 @@ class Context:
         self._mark()
 
     async def checkpoint(self) -> None:
-        """Let others go first: a coroutine that runs for long calls this between two pieces of its work.
+        """Let other work run. A long-running coroutine should await this between pieces of its work.
 
-        Under the policy ``mlfq`` a call that used up its time gives its slot away here, and one of a handler that is
-        `preemptible` when work of a higher class needs it; it goes on from here when its turn comes. Nothing is
-        written, and its time limit stands still meanwhile. Otherwise it costs one turn of the loop. In a thread or a
-        worker process it does nothing.
+        The call is suspended here and releases its slot in two cases: under the ``mlfq`` policy when it has used up its
+        quantum, and for a `preemptible` handler when work of a higher priority class needs the slot. It resumes from
+        this point when it is scheduled again, and its timeout is paused until then. Nothing is saved; use `save` for
+        that.
+
+        Otherwise this costs one iteration of the event loop. In a thread or worker process it does nothing.
         """
         await self._call.checkpoint()
 
     @property
     def saved(self) -> Any:
-        """The data of the last checkpoint, of this attempt or an earlier one; None when there is none."""
+        """The data last passed to `save`, in this attempt or an earlier one, or None if there is none."""
         return None if self._saved is None else msgspec.json.decode(self._saved)
 
     @property
     def cancelled(self) -> bool:
-        """Whether the end of this call is asked for: it was cancelled or has used up its time."""
+        """Whether the handler should stop, because the call was cancelled or has timed out."""
         return self._call.cancelled
 
     @property
     def task_id(self) -> str:
-        """The id of the task, as users see it."""
+        """The public id of the task."""
         return encode(self._attempts[0].task)
 
     @property
     def task_ids(self) -> list[str]:
-        """The ids of all rows of this call, in their order."""
+        """The task ids of all rows in this call, in order."""
         return [encode(attempt.task) for attempt in self._attempts]
 
     @property
     def batch_id(self) -> str | None:
-        """The id of the batch that the task is a row of, or None."""
+        """The id of the batch that the task belongs to, or None."""
         batch = self._attempts[0].batch
         return encode(batch, "batch") if batch else None
 
     @property
     def attempt(self) -> int:
-        """Which attempt this is, from 1."""
+        """The number of this attempt, starting at 1."""
         return self._attempts[0].number
 
     @property
     def tenant(self) -> str:
-        """Who the work belongs to."""
+        """The tenant that the task belongs to."""
         return self._attempts[0].tenant
 
     @property
@@ -170,30 +183,31 @@ class Context:
 
     @property
     def logger(self) -> Any:
-        """A structlog logger bound with task, attempt and handler."""
+        """A structlog logger with `task`, `attempt` and `handler` bound."""
         if self._logger is None:
-            import structlog  # noqa: PLC0415  # costs more than all the rest of this engine, and few handlers ask for it
+            import structlog  # noqa: PLC0415  # slower to import than the whole engine, and few handlers use it
 
             ids = self.task_ids if len(self._attempts) > 1 else self.task_id
             self._logger = structlog.get_logger().bind(task=ids, attempt=self.attempt, handler=self._handler)
         return self._logger
 
     def unsent(self) -> list[ProgressReport]:
-        """What was said since the last time, one for each row; for the engine, on its loop."""
+        """Return one report per row if anything changed since the last call. Called by the engine, not by handlers."""
         self._dirty = False
         note, saved, used = self._note, self._saved, self._used
-        told_note, told_saved, told_used = self._sent
+        sent_note, sent_saved, sent_used = self._sent
         self._sent = (note, saved, used)
-        if self._call.told or (note is told_note and saved is told_saved and used is told_used):
+        if self._call.told or (note is sent_note and saved is sent_saved and used is sent_used):
             return []
         fraction, text = note
-        news = saved if saved is not told_saved else None
-        notes = [ProgressReport(each.task, each.fence, fraction, text, news) for each in self._attempts]
+        new_checkpoint = saved if saved is not sent_saved else None
+        notes = [ProgressReport(each.task, each.fence, fraction, text, new_checkpoint) for each in self._attempts]
         notes[0].used = used
         return notes
 
     def _mark(self) -> None:
-        # Written before the flag is read, while `unsent` clears the flag before it reads: nothing can be overlooked.
+        # Callers write their data before this reads the flag, and `unsent` clears the flag before it reads the data, so
+        # no update is lost.
         if not self._dirty:
             self._dirty = True
             self._post(self)
@@ -201,15 +215,15 @@ class Context:
 
 def _fraction(value: object) -> float:
     with suppress(TypeError, ValueError):
-        found = float(value)  # type: ignore[arg-type]  # numbers of NumPy and others that are no float
+        found = float(value)  # type: ignore[arg-type]  # accepts NumPy scalars and other non-float numbers
         if not math.isnan(found):
             return found
-    raise InvalidInput("fraction", f"{value!r:.80} is no progress; use a number from 0 to 1, or None")
+    raise InvalidInput("fraction", f"{value!r:.80} is not a valid progress value; use a number from 0 to 1, or None")
 
 
 def _amount(unit: str, value: object) -> float:
     if unit == REQUESTS:
-        raise InvalidInput(unit, "starts are counted, nobody needs to say how many there were")
+        raise InvalidInput(unit, "requests are counted automatically; do not report them")
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= MOST_AMOUNT:
         raise InvalidInput(unit, f"must be a number from 0 to {MOST_AMOUNT:g}, not {value!r:.80}")
     return float(value)

@@ -1,4 +1,4 @@
-"""One work while an engine holds it."""
+"""The state of a `Work` item while an engine holds it, and the interface of the lanes that run it."""
 
 import asyncio
 from collections.abc import Callable
@@ -10,37 +10,44 @@ from wsaios.engines.invoke.handlers import Handler
 from wsaios.ports.engine import Attempt, Ended, Work
 
 Key = tuple[int, int]
-"""(task, fence), as a plain tuple: equal to an AttemptRef, and faster to make."""
+"""(task, fence) as a plain tuple, which equals the `AttemptRef` and is faster to create."""
 
 
 class Lane(Protocol):
-    """A pool of slots that runs works of one kind of handler."""
+    """A pool of slots that runs one kind of handler."""
 
     def begin(self, run: "Execution") -> bool:
-        """Take a work; False when no worker can be had for it."""
+        """Accept a call; return False if no worker is available for it."""
 
     def cancel(self, run: "Execution") -> None:
-        """Ask a work to end; its end is reported when it comes."""
+        """Request cancellation of a call. Its outcome is reported when it finishes."""
 
     def recall(self, *, whole: bool) -> None:
-        """Give back what waits beyond the slots, unbegun; `whole`: all that has not begun."""
+        """Return prefetched calls to the scheduler; with `whole`, return every call that has not started."""
 
     def overdue(self, run: "Execution") -> None:
-        """What was armed for this work has come due."""
+        """Handle the expiry of the call's deadline."""
 
     async def checkpoint(self, run: "Execution") -> None:
-        """A work comes to a point where it may yield."""
+        """Suspend the call at a checkpoint if it is due to yield."""
 
 
 class Execution(msgspec.Struct, eq=False):
-    """A work, who runs it, and how far that has come; `keys` stand beside `attempts`, one each.
+    """One call of a handler: a `Work` item, the lane that runs it, and its current state.
 
-    `named` are the attempts whose end was asked for, `partly` gives the ends of a batched call as far as they are
-    known. `told`: the ends are reported; `closed`: it no longer runs; between the two its slot is occupied, unless
-    `replaced`, which means that another worker took the slot over, or it stands `aside` (so many awaits at once).
-    `ahead`: it was taken as one of those that may wait beyond the slots; `expected_us` is what it was to take when a
-    worker process got it. `asked`: it shall yield at its next
-    checkpoint, as it does when it has `used_s` of `quantum_us`; `resumed` is done when it may go on.
+    Attributes:
+        keys: The (task, fence) of each entry in `attempts`.
+        partial_outcomes: For a batched call, returns the outcomes known so far.
+        cancel_requests: The attempts whose cancellation was requested.
+        prefetched: The lane accepted the call while all its slots were occupied.
+        expected_us: The estimated duration when the call was sent to a worker process.
+        reported: The outcomes have been reported.
+        closed: The call no longer runs. A call that is `reported` but not `closed` still occupies its slot, unless it
+            was `replaced` or has `open_waits`.
+        replaced: Another worker has taken over the slot.
+        open_waits: How many awaits on other tasks are in progress; the slot is released while there is one.
+        preempted: The call must yield at its next checkpoint, as it does once `used_s` reaches `quantum_us`.
+        resumed: While the call is suspended, a future that completes when it may continue.
     """
 
     work: Work
@@ -50,19 +57,19 @@ class Execution(msgspec.Struct, eq=False):
     lane: Lane
     task: asyncio.Task[None] | None = None
     timer: "tuple[float, int, Execution] | None" = None
-    partly: Callable[[], list[Ended]] | None = None
-    named: set[Key] | None = None
+    partial_outcomes: Callable[[], list[Ended]] | None = None
+    cancel_requests: set[Key] | None = None
     begun_s: float = 0.0
     begun: bool = False
-    ahead: bool = False
+    prefetched: bool = False
     expected_us: float = 0.0
     cancelled: bool = False
     overdue: bool = False
-    told: bool = False
+    reported: bool = False
     closed: bool = False
     replaced: bool = False
-    aside: int = 0
-    asked: bool = False
+    open_waits: int = 0
+    preempted: bool = False
     quantum_us: int | None = None
     timed: bool = False
     used_s: float = 0.0
@@ -70,12 +77,17 @@ class Execution(msgspec.Struct, eq=False):
     resumed: asyncio.Future[None] | None = None
 
     @property
-    def away(self) -> bool:
-        """Whether it has no slot: it awaits other tasks, or waits to go on."""
-        return self.aside > 0 or self.resumed is not None
+    def slot_released(self) -> bool:
+        """Whether the call holds no slot, because it awaits other tasks or is suspended."""
+        return self.open_waits > 0 or self.resumed is not None
+
+    @property
+    def told(self) -> bool:
+        """`reported`, under the name that the public `Context` constructor expects of its `call`."""
+        return self.reported
 
     def used_up(self, now_s: float) -> bool:
-        """Whether it has run for as long as it may; what began without a limit is measured by the clock."""
+        """Return whether the call has used up its quantum. One that started without a quantum counts elapsed time."""
         if self.quantum_us is None:
             return False
         if not self.timed:
@@ -83,22 +95,22 @@ class Execution(msgspec.Struct, eq=False):
         return self.used_s * 1e6 >= self.quantum_us
 
     def begin_turn(self, now_s: float) -> None:
-        """It goes on, with all its time before it."""
+        """Start a new quantum."""
         self.used_s, self.since_s = 0.0, now_s
 
     def took(self, seconds: float) -> None:
-        """It has run for so long."""
+        """Add running time to the current quantum."""
         self.used_s += seconds
 
     async def checkpoint(self) -> None:
-        """Yield if it is time to, and where it can be done."""
+        """Suspend the call if it is due to yield and its lane supports that."""
         await self.lane.checkpoint(self)
 
-    def name(self, key: Key) -> bool:
-        """Note that the end of this attempt is asked for; True once that holds for all attempts of the work."""
+    def request_cancel(self, key: Key) -> bool:
+        """Record a cancellation request for one attempt; return True once every attempt of the call has one."""
         if len(self.keys) == 1:
             return True
-        if self.named is None:
-            self.named = set()
-        self.named.add(key)
-        return len(self.named) == len(self.keys)
+        if self.cancel_requests is None:
+            self.cancel_requests = set()
+        self.cancel_requests.add(key)
+        return len(self.cancel_requests) == len(self.keys)

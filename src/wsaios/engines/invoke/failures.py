@@ -1,11 +1,11 @@
-"""Exceptions of handlers as values: kind, message and the part of the traceback that concerns the user."""
+"""Convert a handler's exception into a `Failure`: its kind, its message and the user's part of the traceback."""
 
 import traceback
 from pathlib import Path
 from types import TracebackType
 from typing import Final
 
-from wsaios.engines.refusal import answer_in
+from wsaios.engines.refusal import response_body_of
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.task import Failure
 
@@ -17,51 +17,51 @@ _OWN: Final = tuple(str(Path(__file__).parents[1] / package) for package in ("in
 
 
 def failure_of(error: BaseException) -> Failure:
-    """What to keep of an exception: never raises, whatever the exception does when it is asked."""
-    message, answer = message_of(error), answer_in(error)
+    """Return the `Failure` to store for an exception. Never raises, even if the exception's own methods do."""
+    message, answer = message_of(error), response_body_of(error)
     if answer:
-        message = shortened(f"{message}\nThe answer was: {answer}", MAX_MESSAGE_CHARS)
+        message = shortened(f"{message}\nResponse body: {answer}", MAX_MESSAGE_CHARS)
     return Failure(_kind(error), message, _traceback(error))
 
 
 def message_of(error: BaseException) -> str:
-    """What an exception says."""
+    """Return the exception's message, truncated to `MAX_MESSAGE_CHARS`."""
     return shortened(_message(error), MAX_MESSAGE_CHARS)
 
 
 def shortened(text: str, chars: int) -> str:
-    """The text with at most `chars` characters; an ellipsis says that some are gone."""
+    """Make `text` safe to store and truncate it to `chars` characters, marking a cut with an ellipsis."""
     text = storable(text)
     return text if len(text) <= chars else text[: chars - 1] + "…"
 
 
 def _kind(error: BaseException) -> str:
-    """The name of its class, without the code that a metaclass may have in its place."""
+    """Return the exception's class name, bypassing any `__name__` that a metaclass defines."""
     return str(type.__dict__["__name__"].__get__(type(error)))
 
 
 def _message(error: BaseException) -> str:
     try:
         return str(error)
-    except BaseException as trouble:  # noqa: BLE001  # __str__ is code of the user, SystemExit included
-        return f"(its __str__ raised {_kind(trouble)})"
+    except BaseException as inner:  # noqa: BLE001  # __str__ is user code and may even raise SystemExit
+        return f"(its __str__ raised {_kind(inner)})"
 
 
 def _traceback(error: BaseException) -> str:
-    frames = _of_the_user(error.__traceback__)
+    frames = _user_frames(error.__traceback__)
     if frames is None:
         return ""
     try:
-        told = traceback.TracebackException(type(error), error, frames, limit=-MAX_FRAMES, compact=True)
-        text = storable("".join(told.format()))
-    except BaseException:  # noqa: BLE001  # an exception that cannot be told is still a failure with kind and message
+        summary = traceback.TracebackException(type(error), error, frames, limit=-MAX_FRAMES, compact=True)
+        text = storable("".join(summary.format()))
+    except BaseException:  # noqa: BLE001  # without a traceback, the failure still has a kind and a message
         return ""
     if len(text) <= MAX_TRACEBACK_CHARS:
         return text
     return "…" + text[1 - MAX_TRACEBACK_CHARS :]
 
 
-def _of_the_user(frames: TracebackType | None) -> TracebackType | None:
+def _user_frames(frames: TracebackType | None) -> TracebackType | None:
     while frames is not None and frames.tb_frame.f_code.co_filename.startswith(_OWN):
         frames = frames.tb_next
     return frames

@@ -1,4 +1,4 @@
-"""Which callable stands behind a handler's name, and how it wants to be called."""
+"""The handler registry: maps names to callables and records how to call each one."""
 
 import contextlib
 import functools
@@ -15,14 +15,17 @@ COROUTINE_LANE: Final = "default"
 THREAD_LANE: Final = "thread"
 
 _BY_NAME: Final = (inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY)
-_BY_PLACE: Final = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
-_REST: Final = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
+_BY_POSITION: Final = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
+_VARIADIC: Final = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
 
 
 class Handler(msgspec.Struct, frozen=True):
-    """A registered callable; `context` names the parameter for the Context, `required` those without a default.
+    """A registered callable and what its signature requires.
 
-    `accepts` are all that can be given by name; None: any, or nobody knows.
+    Attributes:
+        context: The name of the parameter that receives the `Context`, if any.
+        required: The parameters without a default.
+        accepts: All parameters that can be passed by keyword; None if it takes any, or the signature is unknown.
     """
 
     name: str
@@ -44,40 +47,39 @@ class Handlers:
     def add(
         self, name: str, function: Callable[..., Any], *, lane: str | None = None, batched: bool = False
     ) -> Handler:
-        """Register a callable; without `lane`, coroutines go to ``"default"`` and plain functions to ``"thread"``.
+        """Register a callable. Without `lane`, coroutines run in ``"default"`` and plain functions in ``"thread"``.
 
-        A function takes the place of the one that stood under the same name in the same module: a cell of a notebook
-        may run again.
+        A function replaces an earlier one with the same module and qualified name, so that a notebook cell can be run
+        again.
 
-        Arguments are bound by name from a JSON object. A batched one takes a list of such objects as its first argument
-        and returns a list with one result per row, in order.
+        Arguments are bound by name from a JSON object. A batched handler takes a list of such objects as its first
+        argument and returns a list with one result per row, in order.
 
         Raises:
-            InvalidInput: the name is taken by another function or in another lane, or the function cannot be called
-                that way.
+            InvalidInput: the name is registered with another function or lane, or the signature is unsuitable.
         """
         if not name:
             raise InvalidInput("name", "a handler needs a name")
         if not callable(function):
-            raise InvalidInput(f"handler {name!r}", f"{type(function).__name__} cannot be called; pass a function")
+            raise InvalidInput(f"handler {name!r}", f"{type(function).__name__} is not callable; pass a function")
         handler = _inspected(name, function, lane, batched=batched)
         known = self._known.get(name, handler)
-        if known != handler and not _stood_there(known.function, function):
-            raise InvalidInput("name", f"{name!r} is a handler already, with another function; use a new name")
+        if known != handler and not _same_definition(known.function, function):
+            raise InvalidInput("name", f"{name!r} is already registered with another function; use a new name")
         if known.lane != handler.lane:
-            raise InvalidInput("name", f"{name!r} is a handler already, in lane {known.lane!r}; use a new name")
+            raise InvalidInput("name", f"{name!r} is already registered in lane {known.lane!r}; use a new name")
         self._known[name] = handler
         return handler
 
     def put_back(self, name: str, before: Handler | None) -> None:
-        """Undo an `add` that was a mistake; `before` it there was this handler, or none."""
+        """Undo an `add`: restore the handler `before`, or remove the name if that is None."""
         if before is None:
             self._known.pop(name, None)
         else:
             self._known[name] = before
 
     def get(self, name: str) -> Handler | None:
-        """The handler of this name, or None."""
+        """Return the handler with this name, or None."""
         return self._known.get(name)
 
     def __contains__(self, name: object) -> bool:
@@ -90,8 +92,8 @@ class Handlers:
         return len(self._known)
 
 
-def _stood_there(before: Callable[..., Any], now: Callable[..., Any]) -> bool:
-    """Whether one definition made both; what has no name, or stands inside a function, may be many things at once."""
+def _same_definition(before: Callable[..., Any], now: Callable[..., Any]) -> bool:
+    """Return whether both come from one definition. Lambdas and nested functions match only by identity."""
     if before is now:
         return True
     if not (inspect.isfunction(before) and inspect.isfunction(now)) or "<" in now.__qualname__:
@@ -120,19 +122,19 @@ def _inspected(name: str, function: Callable[..., Any], lane: str | None, *, bat
 
 
 def _body(function: Any) -> Any:
-    """The code that runs when `function` is called: that of a partial's function, or of an object's ``__call__``."""
+    """Return the code that runs when `function` is called, looking through partials and callable objects."""
     while isinstance(function, functools.partial):
         function = function.func
     return function if inspect.isroutine(function) or inspect.isclass(function) else type(function).__call__
 
 
 def _parameters(function: Callable[..., Any]) -> Mapping[str, inspect.Parameter]:
-    # Annotations are code of the user and may name what exists only for type checkers.
+    # Evaluating annotations runs user code, which may use names that exist only for type checkers.
     with contextlib.suppress(Exception):
         return inspect.signature(function, eval_str=True).parameters
     with contextlib.suppress(ValueError, TypeError):
         return inspect.signature(function).parameters
-    # Some functions of C tell nothing; they are called with whatever the caller names.
+    # Some C functions have no signature; they receive whatever arguments the caller gives.
     return {}
 
 
@@ -153,7 +155,7 @@ def _required(parameters: Mapping[str, inspect.Parameter], context: str | None) 
     return tuple(
         name
         for name, parameter in parameters.items()
-        if parameter.default is parameter.empty and name != context and parameter.kind not in _REST
+        if parameter.default is parameter.empty and name != context and parameter.kind not in _VARIADIC
     )
 
 
@@ -172,15 +174,15 @@ def _accepts(
 def _check_single(where: str, parameters: Mapping[str, inspect.Parameter]) -> None:
     for name, parameter in parameters.items():
         if parameter.kind is parameter.POSITIONAL_ONLY and parameter.default is parameter.empty:
-            raise InvalidInput(where, f"{name!r} is positional-only, and arguments are bound by name; remove the '/'")
+            raise InvalidInput(where, f"{name!r} is positional-only, but arguments are bound by name; remove the '/'")
 
 
 def _check_batched(where: str, parameters: Mapping[str, inspect.Parameter], context: str | None) -> None:
     if not parameters:
         return
     first, *others = parameters.values()
-    if first.kind not in (*_BY_PLACE, inspect.Parameter.VAR_POSITIONAL) or first.name == context:
-        raise InvalidInput(where, "the first parameter of a batched handler takes the rows, a list of dict")
+    if first.kind not in (*_BY_POSITION, inspect.Parameter.VAR_POSITIONAL) or first.name == context:
+        raise InvalidInput(where, "the first parameter of a batched handler must take the rows, a list of dicts")
     extra = [name for name in _required({item.name: item for item in others}, context) if name != first.name]
     if extra:
-        raise InvalidInput(where, f"a batched handler takes the rows alone; {', '.join(extra)} would stay empty")
+        raise InvalidInput(where, f"a batched handler receives only the rows; {', '.join(extra)} would have no value")

@@ -1,4 +1,4 @@
-"""From any thread to the loop, with one wake-up for all that gathered."""
+"""Pass items from any thread to the event loop, with one wake-up for all pending items."""
 
 import asyncio
 from collections import deque
@@ -9,9 +9,9 @@ T = TypeVar("T")
 
 
 class Mailbox(Generic[T]):
-    """Hands what any thread posts to `deliver` on the loop, in order; `after` follows each round.
+    """A thread-safe queue that calls `deliver` on the event loop for each posted item, in order.
 
-    `items` are those that wait.
+    `after` is called once per wake-up, after the deliveries. `items` holds what has not been delivered yet.
     """
 
     def __init__(
@@ -24,8 +24,9 @@ class Mailbox(Generic[T]):
         self._signalled = False
 
     def post(self, item: T) -> None:
-        """Have `item` delivered soon; a loop that is closed takes nothing more, and that is fine."""
-        # Appended before the flag is read, while the loop clears the flag before it reads: nothing can be overlooked.
+        """Queue `item` for delivery. If the loop is closed, the item is dropped."""
+        # The item is appended before the flag is read, and the loop clears the flag before it reads the items, so no
+        # item is missed.
         self.items.append(item)
         if not self._signalled:
             self._signalled = True
@@ -35,7 +36,7 @@ class Mailbox(Generic[T]):
                 self.items.clear()
 
     def collect(self) -> None:
-        """On the loop: deliver now what was posted."""
+        """Deliver all pending items now. Call this on the event loop."""
         items = self.items
         while items:
             self._deliver(items.popleft())

@@ -1,4 +1,4 @@
-"""From what a handler answered to the end of its attempt."""
+"""Convert what a handler returned or raised into the outcomes of its attempts."""
 
 import inspect
 from collections.abc import Coroutine, Iterable
@@ -13,11 +13,11 @@ from wsaios.kernel.task import Failure
 from wsaios.ports.engine import Attempt, Ended, Verdict
 
 _SUCCEEDED: Final = Verdict.SUCCEEDED
-_CANCELLED: Final = Failure("Cancelled", "its end was asked for")
+_CANCELLED: Final = Failure("Cancelled", "cancellation was requested")
 
 
 def returned(attempt: Attempt, value: object, writer: JsonWriter) -> Ended:
-    """The end of an attempt whose handler returned; an exception that is returned counts as raised."""
+    """Return the outcome of an attempt whose handler returned `value`. A returned exception counts as raised."""
     if isinstance(value, BaseException):
         return raised((attempt,), value)[0]
     data = writer.write(value)
@@ -29,14 +29,14 @@ def returned(attempt: Attempt, value: object, writer: JsonWriter) -> Ended:
 
 
 def unawaited(attempts: Iterable[Attempt], value: Coroutine[Any, Any, Any]) -> list[Ended]:
-    """The ends of attempts whose plain function returned a coroutine, whose body never ran."""
+    """Fail attempts whose plain function returned a coroutine, and close that coroutine without running it."""
     value.close()
-    advice = "write `async def` for the outermost function, too, as that of a decorator, and await the other in it"
-    return failed(attempts, "ResultNotJson", f"it returned a coroutine; {advice}", for_good=True)
+    advice = "make the outermost function (such as a decorator's wrapper) `async def` and await the inner one"
+    return failed(attempts, "ResultNotJson", f"it returned a coroutine; {advice}", permanent=True)
 
 
 def raised(attempts: Iterable[Attempt], error: BaseException) -> list[Ended]:
-    """The ends of attempts whose call raised: all the same."""
+    """Return the same outcome for every attempt of a call that raised `error`."""
     verdict, wait_s = Verdict.FAILED, 0.0
     if isinstance(error, RetryAfter):
         verdict, wait_s = Verdict.RETRY_AFTER, error.seconds
@@ -44,22 +44,22 @@ def raised(attempts: Iterable[Attempt], error: BaseException) -> list[Ended]:
     elif isinstance(error, GiveUp):
         verdict, failure = Verdict.GIVEN_UP, Failure(error.kind, message_of(error))
     else:
-        failure, asked_s = failure_of(error), refused_s(error)
-        if asked_s is not None:
-            verdict, wait_s = Verdict.REFUSED, asked_s
+        failure, refusal_s = failure_of(error), refused_s(error)
+        if refusal_s is not None:
+            verdict, wait_s = Verdict.REFUSED, refusal_s
     return [Ended(each.task, each.fence, verdict, failure=failure, retry_after_s=wait_s) for each in attempts]
 
 
-def failed(attempts: Iterable[Attempt], kind: str, message: str, *, for_good: bool = False) -> list[Ended]:
-    """The ends of attempts that failed for a reason of the engine's own words; `for_good`: a next one would as well."""
-    failure, verdict = Failure(kind, message), Verdict.GIVEN_UP if for_good else Verdict.FAILED
+def failed(attempts: Iterable[Attempt], kind: str, message: str, *, permanent: bool = False) -> list[Ended]:
+    """Fail attempts for a reason that the engine found; with `permanent`, they are not retried."""
+    failure, verdict = Failure(kind, message), Verdict.GIVEN_UP if permanent else Verdict.FAILED
     return [Ended(each.task, each.fence, verdict, failure=failure) for each in attempts]
 
 
 def stopped(run: Execution, attempts: Iterable[Attempt]) -> list[Ended]:
-    """The ends of attempts that were made to end: timed out or cancelled."""
+    """Return the outcomes of attempts that timed out or were cancelled."""
     verdict, failure = Verdict.CANCELLED, _CANCELLED
     if run.overdue:
         limit_s = run.work.timeout_s or 0.0
-        verdict, failure = Verdict.TIMED_OUT, Failure("TimedOut", f"it did not end within {limit_s:g} s")
+        verdict, failure = Verdict.TIMED_OUT, Failure("TimedOut", f"it did not finish within {limit_s:g} s")
     return [Ended(each.task, each.fence, verdict, failure=failure) for each in attempts]

@@ -1,19 +1,22 @@
-"""What a handler may answer instead of a result; raising and returning it mean the same."""
+"""Exceptions with which a handler controls retries. Raising one and returning it have the same effect."""
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.retry import LONGEST_WAIT_S
 
 
 class RetryAfter(Exception):
-    """Try this task again in `seconds` (0 to 10¹¹); it uses up no attempt, and its backoff does not apply.
+    """Raised or returned by a handler to run its task again after `seconds` (0 to 10¹¹).
+
+    The retry does not use up an attempt, and the task's backoff does not apply. `reason` becomes the exception's
+    message.
 
     Raises:
-        InvalidInput: `seconds` is outside of that, or NaN.
+        InvalidInput: `seconds` is out of range or NaN.
     """
 
     def __init__(self, seconds: float, reason: str = "") -> None:
         if not 0 <= seconds <= LONGEST_WAIT_S:
-            raise InvalidInput("seconds", f"{seconds!r} is no time to wait; use a number from 0 to {LONGEST_WAIT_S:g}")
+            raise InvalidInput("seconds", f"{seconds!r} is out of range; use a number from 0 to {LONGEST_WAIT_S:g}")
         super().__init__(seconds, reason)
         self.seconds = float(seconds)
         self.reason = reason
@@ -23,7 +26,10 @@ class RetryAfter(Exception):
 
 
 class GiveUp(Exception):
-    """End this task as failed now, whatever attempts are left."""
+    """Raised or returned by a handler to fail its task immediately, even if attempts remain.
+
+    `reason` is stored as the failure's message, and the class attribute `kind` as its kind.
+    """
 
     kind = "GiveUp"
 

@@ -1,4 +1,4 @@
-"""The engine of this process: coroutines on the loop, plain functions in threads or processes of its own."""
+"""The local engine: runs coroutines on the event loop, and plain functions in threads or worker processes."""
 
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.handlers import Handler, Handlers

@@ -1,4 +1,4 @@
-"""Coroutine handlers as tasks of the loop."""
+"""The lane that runs coroutine handlers as asyncio tasks."""
 
 import asyncio
 import contextvars
@@ -19,19 +19,19 @@ from wsaios.ports.engine import Ended, Yielded
 
 
 class CoroutineLane:
-    """Starts every work at once, each as a task of its own in a fresh copy of `base`.
+    """Starts each call immediately as an asyncio task, in its own copy of the context variables in `base`.
 
-    A call that has used up its time is cancelled; if it goes on all the same, it is told as timed out after `grace_s`
-    and keeps its slot until it ends.
+    A call that times out is cancelled. If it is still running after `grace_s`, it is reported as timed out and keeps
+    its slot until it finishes.
     """
 
     def __init__(
-        self, spec: LaneSpec, register: Tracker, writer: JsonWriter, base: contextvars.Context, grace_s: float
+        self, spec: LaneSpec, tracker: Tracker, writer: JsonWriter, base: contextvars.Context, grace_s: float
     ) -> None:
         self.slots = spec.slots
-        self._register = register
+        self._tracker = tracker
         self._writer = writer
-        self._arguments = Arguments(register.contexts, writer)
+        self._arguments = Arguments(tracker.contexts, writer)
         self._base = base
         self._grace_s = grace_s
         self._occupied = 0
@@ -39,21 +39,21 @@ class CoroutineLane:
 
     @property
     def free(self) -> int:
-        """How many slots are free."""
+        """The number of free slots."""
         return max(0, self.slots - self._occupied)
 
     def begin(self, run: Execution) -> bool:
-        """Start a work."""
+        """Start a call."""
         self._occupied += 1
         work: Coroutine[Any, Any, None] = self._batch(run) if run.handler.batched else self._single(run)
         run.quantum_us = run.work.quantum_us
         if run.quantum_us is not None:
             run.timed, work = True, Timed(work, run.took)
-        run.task = self._register.loop.create_task(work, context=self._base.copy())
+        run.task = self._tracker.loop.create_task(work, context=self._base.copy())
         return True
 
     def cancel(self, run: Execution) -> None:
-        """Cancel the task of a work; it ends as cancelled unless its handler ends it otherwise."""
+        """Cancel the call's asyncio task. The handler may still return, or raise a different error."""
         if run.cancelled or run.task is None:
             return
         run.cancelled = True
@@ -62,73 +62,73 @@ class CoroutineLane:
             self._finish(run, stopped(run, run.attempts))
 
     def overdue(self, run: Execution) -> None:
-        """Cancel a work that used up its time; the second time, tell that it goes on."""
+        """Cancel a call that timed out. If the grace period then expires too, report the call as stuck."""
         if run.task is None:
             return
         if run.overdue:
             self.stuck += 1
-            self._register.tell(run)
+            self._tracker.report_stuck(run)
             return
         run.overdue = run.cancelled = True
         run.task.cancel()
         if run.begun:
-            self._register.deadlines.arm(run, self._grace_s)
+            self._tracker.deadlines.arm(run, self._grace_s)
         else:
             self._finish(run, stopped(run, run.attempts))
 
-    def stand(self, run: Execution, *, aside: bool) -> None:
-        """A call begins or ends one await for other tasks; its slot is free from the first to the last of them."""
-        first = run.aside == 0
-        away = run.away
-        run.aside += 1 if aside else -1
-        if run.closed or not (first if aside else run.aside == 0):
+    def track_wait(self, run: Execution, *, waiting: bool) -> None:
+        """Record the start or end of an await on other tasks. The slot is released while any is in progress."""
+        first = run.open_waits == 0
+        slot_released = run.slot_released
+        run.open_waits += 1 if waiting else -1
+        if run.closed or not (first if waiting else run.open_waits == 0):
             return
-        self._occupied += away - run.away
-        self._register.stand(run, aside=aside)
+        self._occupied += slot_released - run.slot_released
+        self._tracker.track_wait(run, waiting=waiting)
 
     def recall(self, *, whole: bool) -> None:
-        """Nothing: what is here has begun."""
+        """Do nothing: this lane starts every call immediately."""
 
     async def checkpoint(self, run: Execution) -> None:
-        """Yield when the call was asked to or has used up its time; else let others run for a moment.
+        """Suspend the call if it was preempted or has used up its quantum; otherwise yield to the loop once.
 
-        While it waits to go on it has no slot, and its time limit stands still.
+        A suspended call holds no slot, and its timeout is paused.
         """
-        # A step that ends here is counted when it has ended: it always costs a turn of the loop.
+        # Running time is recorded only when the coroutine yields, so always yield once before checking the quantum.
         await asyncio.sleep(0)
         if run.resumed is not None:
-            # Another part of the call has stopped already: it goes on as one.
+            # Another asyncio task of this call is already suspended; resume together with it.
             await asyncio.wait((run.resumed,))
             return
-        used_up = run.used_up(self._register.loop.time())
-        if run.closed or run.cancelled or run.aside or not (run.asked or used_up):
+        used_up = run.used_up(self._tracker.loop.time())
+        if run.closed or run.cancelled or run.open_waits or not (run.preempted or used_up):
             return
-        run.asked, run.resumed = False, self._register.loop.create_future()
+        run.preempted, run.resumed = False, self._tracker.loop.create_future()
         left_s = None if run.timer is None else run.timer[0] - time.monotonic()
-        self._register.deadlines.disarm(run)
+        self._tracker.deadlines.disarm(run)
         self._occupied -= 1
-        self._register.report([Yielded(*run.keys[0], used_up)])
+        self._tracker.report([Yielded(*run.keys[0], used_up)])
         try:
             await run.resumed
         except BaseException:
-            # It ends, or goes on although nobody let it: in both cases it occupies a slot again.
+            # The wait was interrupted. Whether the call now ends or continues, it occupies a slot again.
             if not run.closed:
-                self._register.report([Yielded(*run.keys[0], back=True)])
+                self._tracker.report([Yielded(*run.keys[0], back=True)])
             raise
         finally:
-            away = run.away
+            slot_released = run.slot_released
             run.resumed.cancel()
             run.resumed = None
-            run.begin_turn(self._register.loop.time())
+            run.begin_turn(self._tracker.loop.time())
             if not run.closed:
-                self._occupied += away - run.away
+                self._occupied += slot_released - run.slot_released
                 if left_s is not None:
-                    self._register.deadlines.arm(run, max(0.0, left_s))
+                    self._tracker.deadlines.arm(run, max(0.0, left_s))
 
     async def stop(self, wait_s: float) -> None:
-        """Cancel everything and wait `wait_s` at most for it to end."""
+        """Cancel all calls and wait up to `wait_s` for them to finish."""
         own = asyncio.current_task()
-        mine = {run.task for run in self._register.running.values() if run.lane is self}
+        mine = {run.task for run in self._tracker.running.values() if run.lane is self}
         tasks = [task for task in mine if task is not None and task is not own]
         for task in tasks:
             task.cancel()
@@ -146,7 +146,7 @@ class CoroutineLane:
             if self._is_dropped(run):
                 raise
             ended = raised(run.attempts, error)
-        except BaseException as error:  # noqa: BLE001  # a handler may raise SystemExit; that ends its attempt, not the process
+        except BaseException as error:  # noqa: BLE001  # a handler's SystemExit must end its attempt, not the process
             ended = stopped(run, run.attempts) if _stops(run, error) else raised(run.attempts, error)
         self._finish(run, ended)
 
@@ -154,10 +154,10 @@ class CoroutineLane:
         run.begun = True
         CALL.set((self, run))
         call = BatchCall(run, self._writer)
-        run.partly = call.over
+        run.partial_outcomes = call.outcomes
         function = run.handler.function
-        while (ask := call.next()) is not None:
-            part, rows = ask
+        while (next_call := call.next()) is not None:
+            part, rows = next_call
             try:
                 results = await function(rows, **self._arguments.context(run, part))
                 if run.overdue:
@@ -171,25 +171,26 @@ class CoroutineLane:
                 if _stops(run, error):
                     break
                 call.raised(part, error)
-        self._finish(run, call.over())
+        self._finish(run, call.outcomes())
 
     def _is_dropped(self, run: Execution) -> bool:
-        """Whether a coroutine is closed from outside, because its loop is gone, and did not raise this itself."""
-        return asyncio.current_task(self._register.loop) is not run.task
+        """Return whether a GeneratorExit came from outside, because the loop is gone, and not from the handler."""
+        return asyncio.current_task(self._tracker.loop) is not run.task
 
     def _finish(self, run: Execution, ended: list[Ended]) -> None:
         if not run.closed:
-            self._occupied -= not run.away
-            if run.told:
+            self._occupied -= not run.slot_released
+            if run.reported:
                 self.stuck -= 1
-            self._register.finish(run, ended)
-            # The task's context knows the run: left to the collector, such rings cost a fifth of the loop's time.
+            self._tracker.finish(run, ended)
+            # Break the cycle between the task's context and the run. Leaving such cycles to the garbage collector costs
+            # a fifth of the loop's time.
             run.task = None
             if run.resumed is not None and not run.resumed.done():
-                # A part of it that the handler did not wait for stands at a checkpoint.
+                # An asyncio task that the handler did not await is still suspended at a checkpoint.
                 run.resumed.set_result(None)
 
 
 def _stops(run: Execution, error: BaseException) -> bool:
-    """Whether this is the end that was asked for, and not one of the handler's own."""
+    """Return whether `error` results from a timeout or cancellation, and is not the handler's own failure."""
     return run.overdue or (run.cancelled and isinstance(error, asyncio.CancelledError))

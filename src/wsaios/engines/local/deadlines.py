@@ -1,4 +1,4 @@
-"""Time limits of many works on one timer of the loop."""
+"""Track the timeouts of many calls with a single event loop timer."""
 
 import asyncio
 import time
@@ -8,25 +8,25 @@ from typing import Final
 
 from wsaios.engines.invoke.execution import Execution
 
-# Loops round timers to a millisecond; what is due within that is due.
+# Event loops round timers to a millisecond, so a deadline that close counts as due.
 _SLACK_S: Final = 0.001
-_TIDY_AT: Final = 256
+_COMPACT_AT: Final = 256
 
 
 class Deadlines:
-    """Calls `due(run)` once for each armed run whose time has come; each run has at most one deadline."""
+    """A heap of deadlines, at most one per call. Calls `due(run)` once for each deadline that expires."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, due: Callable[[Execution], None]) -> None:
         self._loop = loop
         self._due = due
         self._heap: list[tuple[float, int, Execution]] = []
         self._number = 0
-        self._gone = 0
+        self._removed = 0
         self._handle: asyncio.TimerHandle | None = None
         self._next_s = 0.0
 
     def arm(self, run: Execution, delay_s: float) -> None:
-        """Set the deadline of a run `delay_s` from now, in place of the one it may have."""
+        """Set the call's deadline to `delay_s` from now, replacing any existing one."""
         self.disarm(run)
         at_s = time.monotonic() + delay_s
         self._number += 1
@@ -36,19 +36,19 @@ class Deadlines:
             self._schedule(at_s)
 
     def disarm(self, run: Execution) -> None:
-        """Take the deadline of a run back, if it has one."""
+        """Remove the call's deadline, if it has one."""
         if run.timer is None:
             return
         run.timer = None
-        self._gone += 1
-        # Entries that are gone would stay until their time comes, hours perhaps; they may take half of the heap.
-        if self._gone > _TIDY_AT and self._gone * 2 > len(self._heap):
+        self._removed += 1
+        # Removed entries would stay until they expire, possibly for hours. Compact when they exceed half the heap.
+        if self._removed > _COMPACT_AT and self._removed * 2 > len(self._heap):
             self._heap = [entry for entry in self._heap if entry[2].timer is entry]
             heapify(self._heap)
-            self._gone = 0
+            self._removed = 0
 
     def stop(self) -> None:
-        """Forget everything."""
+        """Drop all deadlines and cancel the timer."""
         self._heap.clear()
         if self._handle is not None:
             self._handle.cancel()
@@ -67,7 +67,7 @@ class Deadlines:
             entry = heappop(self._heap)
             run = entry[2]
             if run.timer is not entry:
-                self._gone -= 1
+                self._removed -= 1
                 continue
             run.timer = None
             self._due(run)

@@ -1,4 +1,4 @@
-"""The local engine behind the Engine port."""
+"""The local implementation of the `Engine` port."""
 
 import asyncio
 import contextvars
@@ -22,17 +22,19 @@ MAX_RESULT_BYTES: Final = 1 << 20
 
 
 def utc_us() -> int:
-    """Microseconds UTC of this machine."""
+    """Return this machine's current time in microseconds since the Unix epoch."""
     return time.time_ns() // 1000
 
 
 class LocalEngine:
-    """Runs coroutines as tasks of the loop and plain functions in threads or worker processes, in lanes.
+    """Runs handlers in lanes: coroutines on the event loop, plain functions in threads or worker processes.
 
-    `lanes` is read at every `start`; a result may have `max_result_bytes` as JSON. `max_stuck` bounds the threads of a
-    lane that are replaced because they outlived their time (None: as many as it has slots); `grace_s` is how long a
-    coroutine that timed out may take to end before it is stuck, how long a function in a process may go on that timed
-    out or was cancelled before its worker is killed, and how long `stop` waits.
+    Args:
+        lanes: The lane specifications, read at every `start`.
+        max_result_bytes: The maximum size of a result as JSON.
+        max_stuck: How many timed-out threads each lane replaces at most; None means as many as it has slots.
+        grace_s: How long a timed-out coroutine may run before it counts as stuck, how long a timed-out or cancelled
+            function may run before its worker process is killed, and how long `stop` waits.
     """
 
     name = "local"
@@ -59,128 +61,129 @@ class LocalEngine:
         self._grace_s = grace_s
         self._now_us = now_us
         self._warn = warn
-        self._register: Tracker | None = None
+        self._tracker: Tracker | None = None
         self._lanes: dict[str, CoroutineLane | ThreadLane | ProcessLane] = {}
 
     async def start(self, sink: OutcomeSink) -> None:
-        """Be ready for `submit`; attempts see the context variables of this call, each a copy of its own."""
+        """Create the lanes. Each attempt gets its own copy of the context variables that are set now."""
         await self.stop()
-        self._register = register = Tracker(asyncio.get_running_loop(), sink, self._warn)
+        self._tracker = tracker = Tracker(asyncio.get_running_loop(), sink, self._warn)
         base = contextvars.copy_context()
         for name, spec in self._specs.items():
             if spec.kind == "async":
-                self._lanes[name] = CoroutineLane(spec, register, self._writer, base, self._grace_s)
+                self._lanes[name] = CoroutineLane(spec, tracker, self._writer, base, self._grace_s)
             elif spec.kind == "process":
-                self._lanes[name] = ProcessLane(spec, register, self._max_result_bytes, self._grace_s)
+                self._lanes[name] = ProcessLane(spec, tracker, self._max_result_bytes, self._grace_s)
             else:
-                self._lanes[name] = ThreadLane(spec, register, self._writer, base, self._max_stuck)
+                self._lanes[name] = ThreadLane(spec, tracker, self._writer, base, self._max_stuck)
 
     def calling(self) -> Execution | None:
-        """The call of this engine that the code which asks is part of or was begun by, unless that has ended."""
+        """Return the unfinished call of this engine that the current code runs in or was started by, or None."""
         _, run = CALL.get() or (None, None)
         return None if run is None or run.closed or run.lane not in self._lanes.values() else run
 
     async def submit(self, batch: Sequence[Work]) -> Sequence[Receipt]:
-        """Take work, one receipt per item in order; what was seen before is accepted and not run twice."""
-        register = self._register
-        if register is None:
+        """Accept work and return one receipt per item, in order. A duplicate is accepted but not run again."""
+        tracker = self._tracker
+        if tracker is None:
             return [Receipt.REJECTED] * len(batch)
-        return [self._take(register, work) for work in batch]
+        return [self._take(tracker, work) for work in batch]
 
     def cancel(self, refs: Sequence[AttemptRef]) -> None:
-        """Ask to end these: coroutines are cancelled, waiting works taken back, functions told by `Context.cancelled`.
+        """Request cancellation of these attempts.
 
-        One in a process that goes on all the same is killed. A micro-batch goes on until all of its rows are named.
+        Coroutines are cancelled, queued calls are removed, and running functions see `Context.cancelled`. A worker
+        process whose function keeps running is killed. A micro-batch is cancelled only once all of its rows are.
         """
-        if self._register is None:
+        if self._tracker is None:
             return
-        running = self._register.running
+        running = self._tracker.running
         for ref in refs:
             run = running.get(ref)
-            if run is not None and not run.told and run.name(ref):
+            if run is not None and not run.reported and run.request_cancel(ref):
                 run.lane.cancel(run)
 
     def preempt(self, refs: Sequence[AttemptRef]) -> None:
-        """Ask calls of coroutines to yield at their next checkpoint; threads and processes have none."""
+        """Ask coroutines to yield at their next checkpoint. Threads and processes have no checkpoints."""
         for ref in refs:
-            run = self._register.running.get(ref) if self._register is not None else None
+            run = self._tracker.running.get(ref) if self._tracker is not None else None
             if run is not None:
-                run.asked = True
+                run.preempted = True
 
     def resume(self, resumed: Sequence[Resumed]) -> None:
-        """Let calls that yielded go on."""
+        """Resume suspended calls."""
         for ref, quantum_us in resumed:
-            run = self._register.running.get(ref) if self._register is not None else None
+            run = self._tracker.running.get(ref) if self._tracker is not None else None
             if run is not None and run.resumed is not None and not run.resumed.done():
                 run.quantum_us = quantum_us
                 run.resumed.set_result(None)
 
     def recall(self, *, whole: bool = False) -> None:
-        """Have every lane give back what waits beyond its slots; `whole`: all that has not begun, reported at once."""
-        if self._register is not None:
+        """Return all lanes' prefetched calls; with `whole`, return every unstarted call and report that at once."""
+        if self._tracker is not None:
             for lane in self._lanes.values():
                 lane.recall(whole=whole)
             if whole:
-                self._register.flush()
+                self._tracker.flush()
 
     def capacity(self) -> Mapping[str, int]:
-        """Free slots per lane."""
+        """Return the number of free slots in each lane."""
         return {name: lane.free for name, lane in self._lanes.items()}
 
     @property
     def stuck(self) -> Mapping[str, int]:
-        """How many calls per lane go on although their time is over."""
+        """The number of calls in each lane that are still running after their timeout."""
         return {name: lane.stuck for name, lane in self._lanes.items()}
 
     async def probe(self, refs: Sequence[AttemptRef]) -> Mapping[AttemptRef, Literal["running", "unknown"]]:
-        """Which of these it is running; the ends of the others, if they ran here, were reported before this returns."""
-        if self._register is not None:
-            self._register.flush()
-        running = {} if self._register is None else self._register.running
+        """Return which attempts are running. Outcomes of those that finished here are reported before this returns."""
+        if self._tracker is not None:
+            self._tracker.flush()
+        running = {} if self._tracker is None else self._tracker.running
         return {ref: "running" if ref in running else "unknown" for ref in refs}
 
     async def drain(self, timeout_s: float) -> bool:
-        """Wait until the ends of all attempts are reported; calls that are stuck have reported theirs."""
-        if self._register is None:
+        """Wait until every outcome is reported; return False on timeout. Stuck calls are already reported."""
+        if self._tracker is None:
             return True
-        self._register.keep()
-        return await self._register.quiet(timeout_s)
+        self._tracker.detach_tasks()
+        return await self._tracker.wait_reported(timeout_s)
 
     async def stop(self) -> None:
-        """Cancel coroutines and wait a moment for them, end processes, leave threads behind.
+        """Cancel coroutines and wait briefly for them, stop worker processes, and abandon running threads.
 
         Nothing is reported afterwards.
         """
-        register, self._register = self._register, None
+        tracker, self._tracker = self._tracker, None
         lanes, self._lanes = self._lanes, {}
-        if register is None:
+        if tracker is None:
             return
-        register.keep()
-        register.stop()
-        for run in list(register.running.values()):
+        tracker.detach_tasks()
+        tracker.stop()
+        for run in list(tracker.running.values()):
             run.cancelled = True
         for lane in lanes.values():
             await lane.stop(self._grace_s)
 
-    def _take(self, register: Tracker, work: Work) -> Receipt:
+    def _take(self, tracker: Tracker, work: Work) -> Receipt:
         lane = self._lanes.get(work.lane)
         handler = self._handlers.get(work.handler)
         if lane is None or handler is None or not work.attempts or (len(work.attempts) > 1 and not handler.batched):
             return Receipt.REJECTED
         if work.not_after_us is not None and self._now_us() > work.not_after_us:
             return Receipt.REJECTED
-        run = register.admit(work, handler, lane)
+        run = tracker.admit(work, handler, lane)
         if run is None:
             return Receipt.ACCEPTED
         if handler.coroutine is not isinstance(lane, CoroutineLane):
             what, other = ("a coroutine", "async") if handler.coroutine else ("a plain function", "thread")
             message = f"{handler.name} is {what} and cannot run in lane {work.lane!r}; use a lane of kind {other!r}"
-            register.finish(run, failed(run.attempts, "WrongLane", message, for_good=True))
+            tracker.finish(run, failed(run.attempts, "WrongLane", message, permanent=True))
         elif not lane.begin(run):
-            register.forget(run)
+            tracker.forget(run)
             return Receipt.REJECTED
         elif work.timeout_s is not None and not run.closed:
-            register.deadlines.arm(run, work.timeout_s)
+            tracker.deadlines.arm(run, work.timeout_s)
         return Receipt.ACCEPTED
 
 

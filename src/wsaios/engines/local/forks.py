@@ -1,29 +1,30 @@
-"""Processes that code of the user forks."""
+"""Keep processes forked by user code from returning into the engine."""
 
 import os
 from types import TracebackType
 
 
 class ForkGuard:
-    """Around code of the user: a process that was forked in there and comes back out of it ends here.
+    """A context manager around user code: a process forked inside the block exits when it leaves the block.
 
-    Pipes, threads and the ledger belong to the process that entered. Its exit status is what Python would give it.
+    The pipes, threads and ledger belong to the parent process. The child exits with the status that Python would have
+    given it.
     """
 
     def __init__(self) -> None:
         self._pid = os.getpid()
 
     def __enter__(self) -> None:
-        """Nothing: this process is the right one."""
+        """Do nothing; the check happens on exit."""
 
     def __exit__(self, _: object, error: BaseException | None, trace: TracebackType | None) -> None:
-        """Without a flush: what stands in buffers is of the process that entered, too."""
+        """Exit if this is a forked child. Do not flush: the buffered output belongs to the parent."""
         if os.getpid() != self._pid:
             os._exit(_status(error))
 
 
 def _status(error: BaseException | None) -> int:
-    """The exit status of a process that ends with this exception."""
+    """Return the exit status of a process that ends with this exception."""
     if not isinstance(error, SystemExit):
         return int(error is not None)
     if isinstance(error.code, int):

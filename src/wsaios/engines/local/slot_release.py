@@ -1,6 +1,6 @@
-"""Calls that await other tasks, and give their slots away meanwhile.
+"""Release a call's slot while it awaits other tasks.
 
-Otherwise a lane full of parents would wait for ever for children that find no slot.
+Without this, a lane full of parent tasks would deadlock, waiting for children that can get no slot.
 """
 
 from collections.abc import Iterator
@@ -12,27 +12,27 @@ from wsaios.engines.invoke.execution import Execution
 
 
 class SlotReleasingLane(Protocol):
-    """A lane whose calls may stand aside."""
+    """A lane whose calls can release their slots while they await other tasks."""
 
-    def stand(self, run: Execution, *, aside: bool) -> None:
-        """A call begins or ends one await for other tasks."""
+    def track_wait(self, run: Execution, *, waiting: bool) -> None:
+        """Record the start or end of one await on other tasks."""
 
 
 CALL: Final[ContextVar[tuple[SlotReleasingLane | None, Execution] | None]] = ContextVar("wsaios_call", default=None)
-"""The call that this code is part of, and its lane where calls of that may stand aside."""
+"""The call that the current code belongs to, and its lane if that lane can release slots."""
 _NOTHING: Final = nullcontext()
 
 
 def standing_aside() -> AbstractContextManager[None]:
-    """Around an await for other tasks; outside of such a call it does nothing."""
+    """Return a context manager that releases the current call's slot, or does nothing outside a coroutine handler."""
     call = CALL.get()
-    return _NOTHING if call is None or call[0] is None else _aside(call[0], call[1])
+    return _NOTHING if call is None or call[0] is None else _released(call[0], call[1])
 
 
 @contextmanager
-def _aside(lane: SlotReleasingLane, run: Execution) -> Iterator[None]:
-    lane.stand(run, aside=True)
+def _released(lane: SlotReleasingLane, run: Execution) -> Iterator[None]:
+    lane.track_wait(run, waiting=True)
     try:
         yield
     finally:
-        lane.stand(run, aside=False)
+        lane.track_wait(run, waiting=False)

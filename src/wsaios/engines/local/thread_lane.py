@@ -1,4 +1,4 @@
-"""Plain functions in daemon threads of the lane's own."""
+"""The lane that runs plain functions in its own daemon threads."""
 
 import asyncio
 import contextvars
@@ -19,40 +19,40 @@ from wsaios.kernel.task import LaneSpec
 from wsaios.ports.engine import Ended, Replaced
 
 _WAKE_S = 0.001
-_PATIENCE_S = 0.1
+_NO_PROGRESS_S = 0.1
 _IDLE_S = 60.0
 
 
 class ThreadLane:
-    """A pool that grows to its slots as works come, and starts them in the order in which they came.
+    """A thread pool that grows on demand up to its number of slots and starts calls in arrival order.
 
-    Threads that a minute had no use for leave, down to one.
+    Threads that were not needed for a minute exit, down to one.
 
-    A thread that outlives the time of its work is stuck. Up to `max_stuck` of them are replaced; when such a one comes
-    back after all, one thread leaves. Until then its work keeps what it holds of limits.
+    A thread that runs past its call's timeout is stuck. Up to `max_stuck` stuck threads are replaced; when a replaced
+    thread finally returns, one thread exits. Until then, its call keeps its share of any limits.
 
-    Short calls may wait beyond the slots, as many as one thread gets through in no time: the interpreter runs one at a
-    time, however many threads there are.
+    Short calls are prefetched beyond the slots. The prefetch count is sized for one thread, because the interpreter
+    runs only one thread at a time.
     """
 
     def __init__(
-        self, spec: LaneSpec, register: Tracker, writer: JsonWriter, base: contextvars.Context, max_stuck: int | None
+        self, spec: LaneSpec, tracker: Tracker, writer: JsonWriter, base: contextvars.Context, max_stuck: int | None
     ) -> None:
         self._name = spec.name
         self.slots = spec.slots
         self._max_stuck = spec.slots if max_stuck is None else max_stuck
-        self._register = register
+        self._tracker = tracker
         self._writer = writer
-        self._arguments = Arguments(register.contexts, writer)
+        self._arguments = Arguments(tracker.contexts, writer)
         self._base = base
-        self._unforked = ForkGuard()
+        self._fork_guard = ForkGuard()
         self._queue: SimpleQueue[Execution | None] = SimpleQueue()
         self._waiting: dict[Execution, bool] = {}
-        self._over = register.mailbox(self._finish)
-        self._pace = PrefetchEstimator(spec, 1)
-        self._patience: asyncio.TimerHandle | None = None
-        self._moved_s = 0.0
-        self._longer: dict[str, bool] = {}
+        self._finished = tracker.mailbox(self._finish)
+        self._prefetch = PrefetchEstimator(spec, 1)
+        self._progress_timer: asyncio.TimerHandle | None = None
+        self._progress_s = 0.0
+        self._slower: dict[str, bool] = {}
         self._most = 0
         self._shrinking: asyncio.TimerHandle | None = None
         self._threads = 0
@@ -63,92 +63,92 @@ class ThreadLane:
 
     @property
     def free(self) -> int:
-        """How many slots are free."""
+        """The number of free slots."""
         return max(0, self.slots - self._occupied)
 
     def begin(self, run: Execution) -> bool:
-        """Hand a work to the threads; False when there is no thread and none can be started."""
+        """Queue a call for the threads; return False if there is no thread and none can be started."""
         usable = self._threads - self._replaced
         if usable < self.slots and usable <= self._occupied and not self._start_thread() and not usable:
             return False
         self._occupied += 1
-        run.ahead = self._pace.lends and self._occupied > self.slots
-        if run.ahead and self._pace.too_many(run.handler.name, self._occupied - self.slots):
-            # It was on its way when calls turned out longer.
-            self._look_soon(run.handler.name)
+        run.prefetched = self._prefetch.prefetching and self._occupied > self.slots
+        if run.prefetched and self._prefetch.too_many(run.handler.name, self._occupied - self.slots):
+            # This call was dispatched before the handler turned out to be slower.
+            self._trim_soon(run.handler.name)
         self._most = max(self._most, self._occupied)
         self._waiting[run] = True
         self._queue.put(run)
-        if self._patience is None and self._pace.lends and self._occupied > self.slots:
-            self._moved_s = time.monotonic()
-            self._patience = self._register.loop.call_later(_PATIENCE_S, self._give_back)
+        if self._progress_timer is None and self._prefetch.prefetching and self._occupied > self.slots:
+            self._progress_s = time.monotonic()
+            self._progress_timer = self._tracker.loop.call_later(_NO_PROGRESS_S, self._check_progress)
         return True
 
     def cancel(self, run: Execution) -> None:
-        """Take a work back that waits for a thread; a running one can only be asked, by `Context.cancelled`."""
+        """Cancel a queued call. A running function cannot be interrupted; it only sees `Context.cancelled`."""
         run.cancelled = True
-        # Whoever pops it has it, this or the thread that was about to begin.
+        # The atomic pop decides between this method and a thread that is about to start the call.
         if self._waiting.pop(run, None):
             self._occupied -= 1
-            self._register.finish(run, stopped(run, run.attempts))
+            self._tracker.finish(run, stopped(run, run.attempts))
 
     def recall(self, *, whole: bool = False) -> None:
-        """Give back what waits beyond the slots, the latest first; `whole`: all that no thread has begun."""
+        """Return prefetched calls, newest first; with `whole`, return every call that no thread has started."""
         self._take_back("", -self.slots if whole else 0)
 
     def _take_back(self, name: str, most: int) -> None:
-        """What waits beyond the slots and so many more, unbegun: all, or of one handler what was taken ahead."""
+        """Return queued calls in excess of the slots plus `most`; with `name`, only that handler's prefetched calls."""
         for run in reversed(list(self._waiting)):
             if self._occupied <= self.slots + most:
                 return
-            # Whoever pops it has it, this or the thread that was about to begin.
-            if (not name or (run.ahead and run.handler.name == name)) and self._waiting.pop(run, False):
+            # The atomic pop decides between this method and a thread that is about to start the call.
+            if (not name or (run.prefetched and run.handler.name == name)) and self._waiting.pop(run, False):
                 self._occupied -= 1
-                self._register.lose(run, None)
+                self._tracker.report_unfinished(run, None)
 
-    def _look_soon(self, name: str) -> None:
-        if not self._longer:
-            self._register.loop.call_soon(self._look)
-        self._longer[name] = True
+    def _trim_soon(self, name: str) -> None:
+        if not self._slower:
+            self._tracker.loop.call_soon(self._trim_prefetched)
+        self._slower[name] = True
 
-    def _look(self) -> None:
-        """Take back what was handed out as shorter than it turned out to be, once all that ended is known."""
-        self._over.collect()
-        names, self._longer = self._longer, {}
+    def _trim_prefetched(self) -> None:
+        """Collect finished calls, then return the excess prefetched calls of handlers that turned out slower."""
+        self._finished.collect()
+        names, self._slower = self._slower, {}
         for name in names:
-            self._take_back(name, self._pace.rows(name))
+            self._take_back(name, self._prefetch.rows(name))
 
     async def checkpoint(self, run: Execution) -> None:
-        """Nothing: what runs here is no coroutine."""
+        """Do nothing: plain functions cannot be suspended."""
 
     def overdue(self, run: Execution) -> None:
-        """Tell that a work used up its time and replace its thread, unless it has not used it up yet."""
-        self._over.collect()
+        """Report a timed-out call and replace its thread, or set a new deadline if the call still has time."""
+        self._finished.collect()
         timeout_s = run.work.timeout_s
         if run.closed or timeout_s is None:
             return
-        # The time runs from the beginning of the call, and for a work that waited that is later than it was armed.
+        # The timeout counts from the start of the call. For a call that was queued, that is after the deadline was set.
         left_s = run.begun_s + timeout_s - time.monotonic() if run.begun_s else max(timeout_s, 2 * _WAKE_S)
         if left_s > _WAKE_S:
-            self._register.deadlines.arm(run, left_s)
+            self._tracker.deadlines.arm(run, left_s)
             return
         run.overdue = run.cancelled = True
         self.stuck += 1
-        self._register.tell(run)
+        self._tracker.report_stuck(run)
         if self._replaced < self._max_stuck and self._start_thread():
             self._replaced += 1
             self._occupied -= 1
             run.replaced = True
-            self._register.report([Replaced(*key) for key in run.keys])
+            self._tracker.report([Replaced(*key) for key in run.keys])
             return
         left = self.slots - self.stuck + self._replaced
         if not self._warned or not left:
-            # Once, until all stuck ones came back, and when nothing can begin any more: others say the same.
+            # Warn once until all stuck threads have returned, and again when no slot is left.
             self._warned = True
-            self._register.warn(
-                f"a lane {'loses slots' if left else 'has lost all its slots'}: threads outlived their timeout_s and "
-                "no more of them are replaced; have the handler look at context.cancelled or use shorter time limits "
-                "inside, else restart this process",
+            self._tracker.warn(
+                f"a lane {'is losing slots' if left else 'has lost all its slots'}: threads ran past their timeout_s "
+                "and no more will be replaced; make the handler check context.cancelled or use shorter timeouts "
+                "inside it, or restart this process",
                 lane=self._name,
                 handler=run.work.handler,
                 stuck=self.stuck,
@@ -156,9 +156,9 @@ class ThreadLane:
             )
 
     async def stop(self, _wait_s: float) -> None:
-        """Begin nothing more, and let the threads go when they come back."""
+        """Drop the queued calls, and let each thread exit once its current call returns."""
         self._waiting.clear()
-        for timer in (self._patience, self._shrinking):
+        for timer in (self._progress_timer, self._shrinking):
             if timer is not None:
                 timer.cancel()
         for _ in range(self._threads):
@@ -172,22 +172,22 @@ class ThreadLane:
             return False
         self._threads += 1
         if self._shrinking is None and self._threads > 1:
-            self._shrinking = self._register.loop.call_later(_IDLE_S, self._shrink)
+            self._shrinking = self._tracker.loop.call_later(_IDLE_S, self._shrink)
         return True
 
     def _shrink(self) -> None:
-        """Let as many threads go as never had anything to do since this was asked last."""
+        """Stop as many threads as were never needed since the last check."""
         spare = self._threads - self._replaced - max(1, self._most)
         for _ in range(spare):
-            # Whichever takes this leaves.
+            # The thread that takes this sentinel exits.
             self._queue.put(None)
         self._threads -= max(0, spare)
         self._most = self._occupied
         more = self._threads > 1
-        self._shrinking = self._register.loop.call_later(_IDLE_S, self._shrink) if more else None
+        self._shrinking = self._tracker.loop.call_later(_IDLE_S, self._shrink) if more else None
 
     def _serve(self) -> None:
-        get, claim, post = self._queue.get, self._waiting.pop, self._over.post
+        get, claim, post = self._queue.get, self._waiting.pop, self._finished.post
         while (run := get()) is not None:
             if not claim(run, None):
                 continue
@@ -196,67 +196,67 @@ class ThreadLane:
                 run.begun_s = begun_s
             ended = self._batch(run) if run.handler.batched else self._single(run)
             post((run, ended, time.monotonic() - begun_s))
-            # A thread that waits must not keep the last payload and result alive.
+            # An idle thread must not keep the last payload and result alive.
             del run
 
     def _single(self, run: Execution) -> list[Ended]:
         context = self._base.copy()
         context.run(CALL.set, (None, run))
         try:
-            with self._unforked:
+            with self._fork_guard:
                 value = context.run(run.handler.function, **self._arguments.of(run))
             return [returned(run.attempts[0], value, self._writer)]
-        except BaseException as error:  # noqa: BLE001  # a handler may raise SystemExit; that ends its attempt, not the thread
+        except BaseException as error:  # noqa: BLE001  # a handler's SystemExit must end its attempt, not the thread
             return raised(run.attempts, error)
 
     def _batch(self, run: Execution) -> list[Ended]:
         call = BatchCall(run, self._writer)
-        run.partly = call.over
+        run.partial_outcomes = call.outcomes
         context = self._base.copy()
         context.run(CALL.set, (None, run))
-        while (ask := call.next()) is not None:
-            part, rows = ask
+        while (next_call := call.next()) is not None:
+            part, rows = next_call
             try:
-                with self._unforked:
+                with self._fork_guard:
                     results = context.run(run.handler.function, rows, **self._arguments.context(run, part))
                 call.returned(part, results)
             except BaseException as error:  # noqa: BLE001  # as above
                 call.raised(part, error)
-        return call.over()
+        return call.outcomes()
 
-    def _give_back(self) -> None:
-        """Give back what waits beyond the slots when no call ends: it is not running, and said to be."""
-        self._patience = None
+    def _check_progress(self) -> None:
+        """Return prefetched calls if no call has finished recently; they are shown as running while they only wait."""
+        self._progress_timer = None
         if self._occupied <= self.slots:
             return
-        left_s = self._moved_s + _PATIENCE_S - time.monotonic()
+        left_s = self._progress_s + _NO_PROGRESS_S - time.monotonic()
         if left_s > 0:
-            self._patience = self._register.loop.call_later(max(_WAKE_S, left_s), self._give_back)
+            self._progress_timer = self._tracker.loop.call_later(max(_WAKE_S, left_s), self._check_progress)
             return
-        self._register.report(self._pace.stands())
+        self._tracker.report(self._prefetch.stalled())
         self.recall()
 
-    def _finish(self, over: tuple[Execution, list[Ended], float]) -> None:
-        run, ended, took_s = over
-        self._moved_s = time.monotonic()
+    def _finish(self, finished: tuple[Execution, list[Ended], float]) -> None:
+        run, ended, took_s = finished
+        self._progress_s = time.monotonic()
         name = run.handler.name
-        before = self._pace.rows(name)
+        before = self._prefetch.rows(name)
         took_us = took_s * 1e6
         for end in ended:
             end.ran_us = int(took_us)
-        changed = self._pace.took(name, took_us / len(run.attempts))
+        changed = self._prefetch.took(name, took_us / len(run.attempts))
         if changed is not None:
-            self._register.report([changed])
+            self._tracker.report([changed])
             if changed.rows < before:
-                self._look_soon(name)
-        if run.told:
+                self._trim_soon(name)
+        if run.reported:
             self.stuck -= 1
             self._warned = self._warned and self.stuck > 0
         if run.replaced:
-            # Pool and replacement are one thread too many now; whichever takes this leaves.
+            # The pool now has one thread too many. The thread that takes the sentinel exits.
             self._replaced -= 1
             self._threads -= 1
             self._queue.put(None)
         else:
             self._occupied -= 1
-        self._register.finish(run, ended)
+        self._tracker.finish(run, ended)

@@ -1,4 +1,4 @@
-"""What an engine runs, what it ran lately, and what of it the sink was told."""
+"""Track an engine's running and recently finished calls, and report their outcomes to the sink."""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
@@ -26,19 +26,19 @@ from wsaios.ports.engine import (
 T = TypeVar("T")
 
 Warn = Callable[..., object]
-"""Called with a message and what belongs to it, for an operator's eyes."""
+"""Logs a warning for the operator; takes a message and keyword fields."""
 
 
 def silent(_: str, **__: object) -> None:
-    """Say nothing: for engines that nobody watches."""
+    """Discard a warning. This is the default `Warn`."""
 
 
 REMEMBERED: Final = 16_384
-"""How many attempts that ended are surely known, so that a second submit of them is recognised."""
+"""The minimum number of finished attempts that are remembered to detect duplicate submissions."""
 
 
 class Tracker:
-    """The one place where works come in and their ends go out; for the loop alone."""
+    """Registers every call of an engine and batches its reports to the sink. Use it only on the event loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, sink: OutcomeSink, warn: Warn = silent) -> None:
         self.loop = loop
@@ -52,20 +52,20 @@ class Tracker:
         self._sink = sink
         self._reports: list[Report] = []
         self._flushing = False
-        self._owed = 0
-        self._quiet = asyncio.Event()
-        self._quiet.set()
+        self._unreported = 0
+        self._all_reported = asyncio.Event()
+        self._all_reported.set()
         self._commits: set[asyncio.Task[None]] = set()
         self._closed = False
 
     def mailbox(self, deliver: Callable[[T], None]) -> Mailbox[T]:
-        """A way for threads to reach `deliver`; each round ends with a flush."""
+        """Create a mailbox through which threads reach `deliver`. Reports are flushed after each wake-up."""
         box = Mailbox(self.loop, deliver, self.flush)
         self._mailboxes.append(box)
         return box
 
     def admit(self, work: Work, handler: Handler, lane: Lane) -> Execution | None:
-        """A run for those attempts of the work that are new here; None when all were seen before."""
+        """Register a call for the attempts of `work` that are new; return None if all are duplicates."""
         running, recent, older = self.running, self._recent, self._older
         keys = [(attempt.task, attempt.fence) for attempt in work.attempts]
         attempts = work.attempts
@@ -78,20 +78,20 @@ class Tracker:
         run = Execution(work, attempts, keys, handler, lane)
         for key in keys:
             running[key] = run
-        if not self._owed:
-            self._quiet.clear()
-        self._owed += 1
+        if not self._unreported:
+            self._all_reported.clear()
+        self._unreported += 1
         return run
 
     def forget(self, run: Execution) -> None:
-        """Undo `admit` for a run that could not begin."""
+        """Undo `admit` for a call that could not start."""
         run.closed = True
         for key in run.keys:
             del self.running[key]
         self._settle(run)
 
     def finish(self, run: Execution, ended: Sequence[Ended]) -> None:
-        """A run is over: report its ends, or its slot free if the ends were told before."""
+        """Close a call and report its outcomes, or only its freed slot if the outcomes were reported earlier."""
         if run.closed or self._closed:
             return
         run.closed = True
@@ -105,7 +105,7 @@ class Tracker:
             recent.add(key)
         if len(recent) >= REMEMBERED:
             self._older, self._recent = recent, set()
-        if not run.told:
+        if not run.reported:
             self._reports += ended
             self._settle(run)
         else:
@@ -113,8 +113,8 @@ class Tracker:
         if not self._flushing:
             self._soon()
 
-    def lose(self, run: Execution, reason: str | None, output: str = "", *, begun: bool = True) -> None:
-        """A run died with its worker, which held nothing else; None: it goes back unbegun."""
+    def report_unfinished(self, run: Execution, reason: str | None, output: str = "", *, begun: bool = True) -> None:
+        """Report that a call died with its worker; if `reason` is None, return it to the scheduler unstarted."""
         if run.closed or self._closed:
             return
         run.closed = True
@@ -130,71 +130,71 @@ class Tracker:
         self._soon()
 
     def report(self, reports: Sequence[Report]) -> None:
-        """Report what is no end, such as what running handlers said."""
+        """Queue reports other than outcomes, such as progress."""
         if reports:
             self._reports += reports
             self._soon()
 
-    def tell(self, run: Execution) -> None:
-        """Report the ends of a run that is made to end but goes on, and keeps its slot."""
+    def report_stuck(self, run: Execution) -> None:
+        """Report the outcomes of a call that should have stopped but is still running and occupying its slot."""
         self.contexts.collect()
-        ends = run.partly() if run.partly else stopped(run, run.attempts)
+        ends = run.partial_outcomes() if run.partial_outcomes else stopped(run, run.attempts)
         for end in ends:
             end.freed = False
         self._reports += ends
         self._settle(run)
         self._soon()
 
-    def stand(self, run: Execution, *, aside: bool) -> None:
-        """Report that a run gives its slot away for a while, or takes it again."""
+    def track_wait(self, run: Execution, *, waiting: bool) -> None:
+        """Report that a call releases its slot to await other tasks, or takes the slot back."""
         task, fence = run.keys[0]
-        # What was not waited for at all is not worth two reports.
-        if self._reports and self._reports[-1] == SlotReleased(task, fence, back=aside):
+        # If the opposite report has not been sent yet, the two cancel out.
+        if self._reports and self._reports[-1] == SlotReleased(task, fence, back=waiting):
             self._reports.pop()
             return
-        self._reports.append(SlotReleased(task, fence, back=not aside))
+        self._reports.append(SlotReleased(task, fence, back=not waiting))
         self._soon()
 
     def flush(self) -> None:
-        """Give the sink now what has gathered."""
+        """Send the queued reports to the sink now."""
         self._flushing = False
         if not self._reports or self._closed:
             return
         reports, self._reports = self._reports, []
-        # Nothing here waits for the commit; but a sink that is a coroutine function must run all the same.
+        # The commit is not awaited here, but a sink that is a coroutine function must still be run.
         committed = self._sink(reports)
         if isinstance(committed, Coroutine):
             task = self.loop.create_task(committed)
             self._commits.add(task)
             task.add_done_callback(self._committed)
 
-    def keep(self) -> None:
-        """Have nobody but this engine wait for the coroutines that run.
+    def detach_tasks(self) -> None:
+        """Hide the running coroutines from asyncio, so that only this engine waits for them.
 
-        `asyncio.run` waits for every task that it knows, for ever if one of them goes on although it is cancelled.
+        `asyncio.run` waits for every task it knows of, and would hang on one that ignores cancellation.
         """
         for run in self.running.values():
             if run.task is not None:
                 asyncio._unregister_task(run.task)  # noqa: SLF001  # documented under "Extending asyncio"
 
-    async def quiet(self, timeout_s: float) -> bool:
-        """Wait until the ends of all works are told; False when the time was not enough."""
+    async def wait_reported(self, timeout_s: float) -> bool:
+        """Wait until the outcomes of all calls are reported; return False on timeout."""
         try:
             async with asyncio.timeout(timeout_s):
-                await self._quiet.wait()
+                await self._all_reported.wait()
         except TimeoutError:
             return False
         self.flush()
         return True
 
     def stop(self) -> None:
-        """Tell what is known, and nothing from here on."""
+        """Flush the pending reports, then report nothing more."""
         for box in self._mailboxes:
             box.collect()
         self.flush()
         self._closed = True
         self.deadlines.stop()
-        self._quiet.set()
+        self._all_reported.set()
 
     def _unseen(self, work: Work) -> tuple[list[Attempt], list[Key]]:
         attempts: list[Attempt] = []
@@ -207,14 +207,14 @@ class Tracker:
         return attempts, keys
 
     def _settle(self, run: Execution) -> None:
-        run.told = True
-        self._owed -= 1
-        if not self._owed:
-            self._quiet.set()
+        run.reported = True
+        self._unreported -= 1
+        if not self._unreported:
+            self._all_reported.set()
 
     def _committed(self, task: asyncio.Task[None]) -> None:
         self._commits.discard(task)
-        # Who takes the reports answers for them; here an error is only picked up, so that nobody misses it.
+        # The sink handles its own errors. Retrieve the exception only so that asyncio does not log it as unhandled.
         if not task.cancelled():
             task.exception()
 

@@ -242,14 +242,14 @@ async def test_an_answer_that_is_too_long_is_refused(service: Service) -> None:
     service.routes["/"] = http(body=b"0123456789")
     assert (await action.call("GET", service.url, allow_private=True))["text"] == "0123456789"
     service.routes["/"] = http(body=b"0123456789+")
-    with pytest.raises(ReplyRefused, match="longer than 10 bytes"):
+    with pytest.raises(ReplyRefused, match="longer than the limit of 10 bytes"):
         await action.call("GET", service.url, allow_private=True)
     await action.aclose()
 
 
 async def test_a_packed_answer_is_refused(service: Service, action: HttpAction) -> None:
     service.routes["/"] = http(body=b"\x1f\x8b", content_encoding="gzip")
-    with pytest.raises(ReplyRefused, match="packed"):
+    with pytest.raises(ReplyRefused, match="compressed"):
         await action.call("GET", service.url, allow_private=True)
 
 
@@ -426,7 +426,7 @@ async def test_the_name_and_not_the_address_is_shown_to_tls() -> None:
 
 async def test_only_listed_ports_are_called(service: Service) -> None:
     action = HttpAction(ports={80, 443})
-    with pytest.raises(CallRefused, match=rf"port {service.port} is not among the allowed ones \(80, 443\)"):
+    with pytest.raises(CallRefused, match=rf"port {service.port} is not among the allowed ports \(80, 443\)"):
         await action.call("GET", service.url, allow_private=True)
     assert service.connections == 0
 

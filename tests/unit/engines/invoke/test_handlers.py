@@ -158,7 +158,7 @@ def positional(text: str, /) -> str:
         (generator, "generator"),
         (async_generator, "generator"),
         (positional, "positional-only"),
-        (3, "cannot be called"),
+        (3, "is not callable"),
     ],
 )
 def test_what_cannot_be_a_handler_is_refused_with_the_reason(function: Any, told: str) -> None:
@@ -206,7 +206,7 @@ def test_a_name_stands_for_one_function() -> None:
     handlers = Handlers()
     handlers.add("shout", plain)
     assert handlers.add("shout", plain) == handlers.get("shout")
-    with pytest.raises(InvalidInput, match="'shout' is a handler already"):
+    with pytest.raises(InvalidInput, match="'shout' is already registered"):
         handlers.add("shout", coroutine)
     found = handlers.get("shout")
     assert found is not None

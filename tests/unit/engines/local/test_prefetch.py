@@ -15,11 +15,11 @@ def test_the_shorter_the_calls_the_more_wait() -> None:
 
 
 def test_only_a_great_change_is_reported() -> None:
-    pace = PrefetchEstimator(LANE, 2)
-    pace.took("a", 1_000.0)
-    assert [pace.took("a", 1_400.0) for _ in range(50)] == [None] * 50
-    assert pace.took("a", 1e6) == Prefetch("pool", "a", 0)
-    reports = [report for _ in range(100) if (report := pace.took("a", 1_000.0)) is not None]
+    prefetch = PrefetchEstimator(LANE, 2)
+    prefetch.took("a", 1_000.0)
+    assert [prefetch.took("a", 1_400.0) for _ in range(50)] == [None] * 50
+    assert prefetch.took("a", 1e6) == Prefetch("pool", "a", 0)
+    reports = [report for _ in range(100) if (report := prefetch.took("a", 1_000.0)) is not None]
     assert [report.rows for report in reports] == sorted(report.rows for report in reports)
     assert reports[-1].rows >= 10
 
@@ -30,23 +30,23 @@ def test_slots_beyond_the_workers_count_as_at_hand() -> None:
 
 
 def test_where_nothing_moves_all_is_taken_back_until_a_call_ends() -> None:
-    pace = PrefetchEstimator(LANE, 2)
-    pace.took("a", 1_000.0)
-    pace.took("b", 1e6)
-    assert pace.stands() == [Prefetch("pool", "a", 0)]
-    assert pace.stands() == []
-    assert pace.took("a", 1_000.0) == Prefetch("pool", "a", 20)
+    prefetch = PrefetchEstimator(LANE, 2)
+    prefetch.took("a", 1_000.0)
+    prefetch.took("b", 1e6)
+    assert prefetch.stalled() == [Prefetch("pool", "a", 0)]
+    assert prefetch.stalled() == []
+    assert prefetch.took("a", 1_000.0) == Prefetch("pool", "a", 20)
 
 
 def test_what_is_on_its_way_may_be_a_little_more_than_what_may_wait() -> None:
-    pace = PrefetchEstimator(LANE, 2)
-    assert pace.too_many("a", 1)
-    pace.took("a", 1_000.0)
-    assert [pace.too_many("a", ahead) for ahead in (20, 40, 41)] == [False, False, True]
+    prefetch = PrefetchEstimator(LANE, 2)
+    assert prefetch.too_many("a", 1)
+    prefetch.took("a", 1_000.0)
+    assert [prefetch.too_many("a", ahead) for ahead in (20, 40, 41)] == [False, False, True]
 
 
 def test_what_is_not_known_leaves_no_room_in_a_pipe() -> None:
-    pace = PrefetchEstimator(LANE, 2)
-    assert pace.usual_us("a") == AHEAD_US
-    pace.took("a", 5.0)
-    assert pace.usual_us("a") == 5.0
+    prefetch = PrefetchEstimator(LANE, 2)
+    assert prefetch.usual_us("a") == AHEAD_US
+    prefetch.took("a", 5.0)
+    assert prefetch.usual_us("a") == 5.0

@@ -1,1 +1,1 @@
-"""The lane of worker processes: what stands on this side of the pipes, and the worker itself."""
+"""The process lane: the scheduler's side of the pipes, and the code that runs in the worker processes."""

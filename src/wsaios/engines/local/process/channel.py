@@ -1,4 +1,4 @@
-"""In a worker: the way back to the scheduler's process."""
+"""The channel on which a worker process sends messages to the scheduler's process."""
 
 import os
 import threading
@@ -16,14 +16,14 @@ from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.ports.engine import Attempt
 
 GAP_S: Final = 0.02
-"""What handlers say often is told once in this time."""
+"""The minimum interval between progress reports."""
 _KEEP_S: Final = 0.001
 
 
 class Channel:
-    """The way back: frames on one pipe, from any thread; what is said often goes at most fifty times a second.
+    """Writes frames to the worker's reply pipe from any thread, and limits progress reports to 50 per second.
 
-    A process that a handler forked has none: nothing it says is written.
+    In a process forked by a handler, it writes nothing.
     """
 
     def __init__(self, descriptor: int, wake: int) -> None:
@@ -31,17 +31,17 @@ class Channel:
         self._wake = wake
         self._pid = os.getpid()
         self._lock = threading.Lock()
-        self._said_s = 0.0
-        self._kept_s = 0.0
+        self._sent_s = 0.0
+        self._checkpoint_s = 0.0
         self._waiting: dict[Context, bool] = {}
-        self._telling = threading.Lock()
+        self._update_lock = threading.Lock()
 
-    def send(self, answer: object) -> None:
-        """Write it; when the parent has let go, it goes nowhere, and what runs at the exit goes on."""
-        # Before the lock, which another thread may have held when this process was forked.
+    def send(self, reply: object) -> None:
+        """Write one message. If the parent has closed the pipe, drop the message so that exit handlers still run."""
+        # Check before taking the lock, which another thread may have held when this process was forked.
         if os.getpid() != self._pid:
             return
-        data = memoryview(framed(answer))
+        data = memoryview(framed(reply))
         with self._lock:
             try:
                 while data:
@@ -50,33 +50,33 @@ class Channel:
                 return
 
     def post(self, context: Context) -> None:
-        """A handler said something."""
+        """Send the context's update now, or leave it to the control thread if one was sent recently."""
         now_s = time.monotonic()
-        if now_s - self._said_s >= GAP_S:
-            self._said_s = now_s
-            self._tell(context)
+        if now_s - self._sent_s >= GAP_S:
+            self._sent_s = now_s
+            self._send_update(context)
         else:
             self._waiting[context] = True
             with suppress(BlockingIOError):
                 os.write(self._wake, b"\0")
 
-    def keep(self, context: Context) -> None:
-        """A handler saved a checkpoint: that is told at once, so that it survives the death of this process."""
+    def send_checkpoint(self, context: Context) -> None:
+        """Send a saved checkpoint at once (at most one per millisecond), so that it survives a worker crash."""
         now_s = time.monotonic()
-        if now_s - self._kept_s >= _KEEP_S:
-            self._kept_s = now_s
-            self._tell(context)
+        if now_s - self._checkpoint_s >= _KEEP_S:
+            self._checkpoint_s = now_s
+            self._send_update(context)
 
     def flush(self) -> None:
-        """Tell what waits."""
+        """Send all deferred updates."""
         while self._waiting:
             with suppress(KeyError):
-                self._tell(self._waiting.popitem()[0])
+                self._send_update(self._waiting.popitem()[0])
 
-    def _tell(self, context: Context) -> None:
+    def _send_update(self, context: Context) -> None:
         if os.getpid() != self._pid:
             return
-        with self._telling:
+        with self._update_lock:
             notes = context.unsent()
             if notes:
                 self.send(
@@ -87,7 +87,7 @@ class Channel:
 
 
 class CallContext(Context):
-    """A context whose logger hands its events to the scheduler's process."""
+    """The `Context` in a worker process, which forwards checkpoints and log events to the scheduler's process."""
 
     __slots__ = ("_channel", "_tail")
 
@@ -99,13 +99,13 @@ class CallContext(Context):
         self._tail = tail
 
     def save(self, data: object) -> None:
-        """As in any lane."""
+        """Save a checkpoint and send it to the scheduler's process without the usual progress delay."""
         super().save(data)
-        self._channel.keep(self)
+        self._channel.send_checkpoint(self)
 
     @property
     def logger(self) -> Any:
-        """As that of any handler."""
+        """A structlog logger whose events are forwarded to the scheduler's process."""
         if self._logger is None:
             forward_events(self._channel.send, self._tail)
         return super().logger

@@ -1,4 +1,4 @@
-"""A worker process: takes jobs from a pipe, runs one after the other, and answers each before it begins the next."""
+"""The main loop of a worker process: read jobs from a pipe, run them in order, and reply to each before the next."""
 
 import faulthandler
 import logging
@@ -43,8 +43,8 @@ from wsaios.engines.local.process.wire import (
     RowOutcome,
     WorkerConfig,
     WorkerReady,
+    read_cancel,
     read_jobs,
-    read_order,
 )
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
@@ -53,35 +53,35 @@ from wsaios.ports.engine import Attempt, Ended, Verdict, Work
 from wsaios.scheduler.runtime.fork_signals import keep
 
 _READ: Final = 1 << 18
-_EASY_TO_KILL: Final = "600"
+_OOM_SCORE_ADJ: Final = "600"
 
 
 class NullLane:
-    """Stands for a lane where none is needed."""
+    """A placeholder lane for the `Execution` objects inside a worker process."""
 
     def begin(self, _: Execution) -> bool:
-        """Nothing."""
+        """Accept no call."""
         return False
 
     def cancel(self, run: Execution) -> None:
-        """Nothing."""
+        """Do nothing."""
 
     def recall(self, *, whole: bool) -> None:
-        """Nothing."""
+        """Do nothing."""
 
     async def checkpoint(self, run: Execution) -> None:
-        """Nothing: what runs here is no coroutine."""
+        """Do nothing: plain functions cannot be suspended."""
 
     def overdue(self, run: Execution) -> None:
-        """Nothing."""
+        """Do nothing."""
 
 
 class Child:
-    """Runs jobs in the main thread; another thread hears orders meanwhile."""
+    """A worker process. Runs jobs in the main thread while a second thread listens for cancellations."""
 
     def __init__(self, boot: WorkerConfig) -> None:
         self._boot = boot
-        self._jobs, self._turns, self._orders, answers, tail = boot.pipes
+        self._jobs, self._turns, self._control, replies, tail = boot.pipes
         self._frames = PipeFrameReader()
         self._read: deque[Job] = deque()
         self._idle = select.poll()
@@ -90,19 +90,19 @@ class Child:
         wake, woken = os.pipe()
         os.set_blocking(woken, False)
         self._wake = wake
-        self._channel = Channel(answers, woken)
-        self._unforked = ForkGuard()
+        self._channel = Channel(replies, woken)
+        self._fork_guard = ForkGuard()
         self._tail = Tail(tail)
-        self._kept = OutputTail(self._tail)
-        self._twins = DuplicateHandlers()
+        self._output = OutputTail(self._tail)
+        self._duplicates = DuplicateHandlers()
         self._writer = JsonWriter(boot.max_result_bytes)
         self._functions = Functions()
         self._handlers: dict[int, HandlerInfo | Handler] = {}
         self._lock = threading.Lock()
-        self._left = False
+        self._closing = False
         self._begun = 0
         self._run: Execution | None = None
-        self._unwanted: set[int] = set()
+        self._cancelled: set[int] = set()
         self._done = 0
         self._statm = (
             os.open("/proc/self/statm", os.O_RDONLY) if boot.max_mib and Path("/proc/self/statm").exists() else -1
@@ -110,8 +110,8 @@ class Child:
         self._page = os.sysconf("SC_PAGESIZE")
 
     def serve(self) -> None:
-        """Until the pipe of jobs is closed, or this worker has done enough."""
-        self._twins.install(ForwardingHandler(self._channel.send, self._tail, self._twins))
+        """Run jobs until the parent closes the pipes or this worker must be replaced."""
+        self._duplicates.install(ForwardingHandler(self._channel.send, self._tail, self._duplicates))
         for name, level in self._boot.log_levels.items():
             logging.getLogger(name).setLevel(level)
         threading.Thread(target=self._listen, name="wsaios-orders", daemon=True).start()
@@ -121,26 +121,26 @@ class Child:
                 return
 
     def _next(self) -> Job | None:
-        """Wait for a turn and take its job; those before it were taken back. None: the parent let go."""
+        """Wait for a turn and return its job, skipping jobs that the lane took back; None if the pipes are closed."""
         while True:
             try:
                 turn = os.read(self._turns, TURN.size)
                 break
             except BlockingIOError:
-                # The parent may still be writing what it took back, and gives nothing more before that is read.
+                # The parent may still be writing jobs that it took back, and sends no more until they are read.
                 if (self._jobs, select.POLLIN) in self._idle.poll():
-                    self._take_in()
+                    self._read_more()
         while turn:
             while self._read:
                 job = self._read.popleft()
                 if TURN.pack(job.seq) == turn:
                     return job
-            if not self._take_in():
+            if not self._read_more():
                 break
         return None
 
-    def _take_in(self) -> bool:
-        """Read jobs; False when none will come any more."""
+    def _read_more(self) -> bool:
+        """Read from the job pipe; return False at end of file."""
         data = os.read(self._jobs, _READ)
         for frame in self._frames.feed(data):
             for job in read_jobs(frame):
@@ -150,15 +150,15 @@ class Child:
         return bool(data)
 
     def _do(self, job: Job) -> bool:
-        """Whether this was the last one."""
+        """Run one job; return True if the worker should exit afterwards."""
         run = self._begin(job)
         if run is None:
             return False
-        self._kept.begin()
+        self._output.begin()
         handler = self._handler(job)
         if handler is None:
-            # What the module printed is no output of a call.
-            self._kept.end()
+            # Discard what the import printed; it is not the output of a call.
+            self._output.end()
             self._run = None
             self._channel.send(Imported(job.seq))
             return False
@@ -167,34 +167,37 @@ class Child:
             ended = self._called(run, handler)
         finally:
             self._channel.flush()
-        output = self._kept.end()
+        output = self._output.end()
         spent_us = (time.perf_counter_ns() - began) // 1000
         self._run = None
         self._done += 1
-        tired = self._tired(ended)
-        over = JobFinished(job.seq, spent_us, tired, [_end(end) for end in ended], output)
+        retiring = self._must_retire(ended)
+        finished = JobFinished(job.seq, spent_us, retiring, [_end(end) for end in ended], output)
         try:
-            self._channel.send(over)
-        except Exception as error:  # noqa: BLE001  # whatever it is that no frame can carry, the call must have an end
-            message = f"what the call answered could not be sent on: {type(error).__name__}: {error}"
-            over.ends = [_end(end) for end in failed(run.attempts, "AnswerNotSent", message)]
-            self._channel.send(over)
-        return tired
+            self._channel.send(finished)
+        except Exception as error:  # noqa: BLE001  # the call needs an outcome even if its reply cannot be encoded
+            message = f"the call's outcome could not be sent to the scheduler: {type(error).__name__}: {error}"
+            finished.ends = [_end(end) for end in failed(run.attempts, "AnswerNotSent", message)]
+            self._channel.send(finished)
+        return retiring
 
     def _handler(self, job: Job) -> Handler | Failure | None:
-        """That of the job; None: it had to be imported. What failed may be well at the next attempt and is not kept."""
+        """Return the job's handler, None if it had to be imported first, or a `Failure` if the import failed.
+
+        A failed import is not cached, because it may succeed on the next attempt.
+        """
         known = self._handlers[job.handler]
         if isinstance(known, Handler):
             if job.timeout_s is not None:
                 self._channel.send(JobStarted(job.seq))
             return known
-        self._twins.theirs = set(known.log_handlers)
+        self._duplicates.theirs = set(known.log_handlers)
         try:
-            with self._unforked:
-                function = self._functions.find(known.place)
-        except BaseException as error:  # noqa: BLE001  # modules are code of the user; SystemExit too ends the attempt alone
-            return _unloaded(known.place, error)
-        self._twins.settle()
+            with self._fork_guard:
+                function = self._functions.find(known.ref)
+        except BaseException as error:  # noqa: BLE001  # an import may raise SystemExit; fail only the attempt
+            return _import_failure(known.ref, error)
+        self._duplicates.settle()
         self._handlers[job.handler] = Handler(
             known.name,
             function,
@@ -208,17 +211,17 @@ class Child:
         return None
 
     def _begin(self, job: Job) -> Execution | None:
-        """A run that counts as begun, its import included; None when the parent let go."""
+        """Mark the job as started, before any import, and return its call; None if the parent closed the pipes."""
         rows: list[Attempt] = [*job.rows]
         known = self._handlers[job.handler]
         work = Work(known.name, "", rows, job.timeout_s, job.at_most_once, metered=job.metered)
         keys = [(row.task, row.fence) for row in rows]
-        run = Execution(work, rows, keys, known if isinstance(known, Handler) else _NOBODY, _UNMADE)
+        run = Execution(work, rows, keys, known if isinstance(known, Handler) else _NULL_HANDLER, _NULL_LANE)
         with self._lock:
-            if self._left:
+            if self._closing:
                 return None
             self._begun, self._run = job.seq, run
-            run.cancelled = job.seq in self._unwanted
+            run.cancelled = job.seq in self._cancelled
         return run
 
     def _called(self, run: Execution, handler: Handler | Failure) -> list[Ended]:
@@ -231,39 +234,39 @@ class Child:
 
     def _single(self, run: Execution) -> list[Ended]:
         try:
-            with self._unforked:
+            with self._fork_guard:
                 value = run.handler.function(**self._arguments(run))
             return [returned(run.attempts[0], value, self._writer)]
-        except BaseException as error:  # noqa: BLE001  # a handler may raise SystemExit; that ends its attempt, not the worker
+        except BaseException as error:  # noqa: BLE001  # a handler's SystemExit must end its attempt, not the worker
             return raised(run.attempts, error)
 
     def _batch(self, run: Execution) -> list[Ended]:
         call = BatchCall(run, self._writer)
-        while (ask := call.next()) is not None:
-            part, rows = ask
+        while (next_call := call.next()) is not None:
+            part, rows = next_call
             try:
-                with self._unforked:
+                with self._fork_guard:
                     values = run.handler.function(rows, **self._context(run, part))
                 call.returned(part, values)
             except BaseException as error:  # noqa: BLE001  # as above
                 call.raised(part, error)
-        return call.over()
+        return call.outcomes()
 
     def _arguments(self, run: Execution) -> dict[str, Any]:
         name, found = run.handler.context, arguments_of(run.attempts[0], run.handler)
         if name is None:
             return found
         if name in found:
-            raise InvalidInput("arguments", f"{name!r} is filled with the Context of the call; leave it out")
+            raise InvalidInput("arguments", f"{name!r} receives the Context of the call; do not pass it")
         return found | self._context(run, run.attempts)
 
     def _context(self, run: Execution, attempts: Sequence[Attempt]) -> dict[str, Context]:
         name = run.handler.context
         return {} if name is None else {name: CallContext(run, attempts, self._channel, self._tail, self._writer)}
 
-    def _tired(self, ended: Iterable[Ended]) -> bool:
+    def _must_retire(self, ended: Iterable[Ended]) -> bool:
         boot = self._boot
-        # It may still hold what it took, and would die as it reads the next job.
+        # After a MemoryError the process may still hold the memory, and would die reading the next job.
         if any(end.failure is not None and end.failure.kind == MemoryError.__name__ for end in ended):
             return True
         if boot.max_tasks and self._done >= boot.max_tasks:
@@ -274,8 +277,8 @@ class Child:
         return pages * self._page > boot.max_mib << 20
 
     def _listen(self) -> None:
-        """Hear orders, and tell what waits to be told, until the parent lets go."""
-        frames, control = PipeFrameReader(), self._orders
+        """Receive cancellations and send deferred progress reports until the parent closes the control pipe."""
+        frames, control = PipeFrameReader(), self._control
         both = select.poll()
         both.register(control, select.POLLIN)
         both.register(self._wake, select.POLLIN)
@@ -284,53 +287,53 @@ class Child:
             if control in ready:
                 data = os.read(control, 4096)
                 if not data:
-                    self._leave()
+                    self._shut_down()
                 for frame in frames.feed(data):
-                    self._obey(read_order(frame))
+                    self._cancel(read_cancel(frame))
             if self._wake in ready:
                 time.sleep(GAP_S)
                 os.read(self._wake, 4096)
                 self._channel.flush()
 
-    def _obey(self, order: CancelJob) -> None:
+    def _cancel(self, request: CancelJob) -> None:
         with self._lock:
-            self._unwanted.add(order.cancel)
-            if order.cancel == self._begun and self._run is not None:
+            self._cancelled.add(request.cancel)
+            if request.cancel == self._begun and self._run is not None:
                 self._run.cancelled = True
 
-    def _leave(self) -> NoReturn:
-        """The parent let go: an idle worker ends by itself, one at work gets a moment."""
+    def _shut_down(self) -> NoReturn:
+        """Shut down after the parent closed the pipes. An idle worker exits by itself; a busy one gets `grace_s`."""
         with self._lock:
-            self._left = True
+            self._closing = True
             if self._run is not None:
                 self._run.cancelled = True
         time.sleep(self._boot.grace_s)
         os._exit(1)
 
 
-def main(told: list[object], path: list[str]) -> None:
-    """Be a worker that is set up so, and that looks for the modules of handlers in `path`."""
-    boot = msgspec.convert(told, WorkerConfig)
+def main(config: list[object], path: list[str]) -> None:
+    """Run a worker with the `WorkerConfig` in `config`, importing handler modules from `path`."""
+    boot = msgspec.convert(config, WorkerConfig)
     die_with(boot.parent)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        # A terminal or a service manager tells everyone; when workers end is for the scheduler to say. Not SIG_IGN,
-        # which programs that a handler starts would inherit.
+        # A terminal or service manager signals every process, but the scheduler decides when workers stop. Use a no-op
+        # handler, because programs that a handler starts would inherit SIG_IGN.
         before = signal.signal(number, lambda *_: None)
         keep(number, before)
     for descriptor in boot.pipes:
-        os.set_inheritable(descriptor, False)  # noqa: FBT003  # it takes no names
+        os.set_inheritable(descriptor, False)  # noqa: FBT003  # it takes no keyword arguments
     ForkCleanup(boot.pipes)
     _settle(boot)
     faulthandler.enable(all_threads=False)
     sys.path[:] = path
     try:
         Child(boot).serve()
-    except BaseException:  # noqa: BLE001  # what a handler left behind may raise anything, such as by a timer
+    except BaseException:  # noqa: BLE001  # code left behind by a handler, such as a timer, may raise anything
         _fail()
 
 
 def _fail() -> NoReturn:
-    """End now: a thread that a handler left behind would keep this process, and the scheduler would wait for it."""
+    """Exit immediately. A thread left by a handler would keep this process alive and the scheduler waiting."""
     try:
         traceback.print_exc()
         sys.stdout.flush()
@@ -343,20 +346,20 @@ def _settle(boot: WorkerConfig) -> None:
         os.nice(boot.nice)
     if boot.cpus:
         os.sched_setaffinity(0, boot.cpus)
-    # When memory runs out, a worker should go before the scheduler.
+    # Make the out-of-memory killer choose a worker before the scheduler.
     with suppress(OSError):
-        Path("/proc/self/oom_score_adj").write_text(_EASY_TO_KILL, "ascii")
+        Path("/proc/self/oom_score_adj").write_text(_OOM_SCORE_ADJ, "ascii")
 
 
-def _unloaded(place: FunctionRef, error: BaseException) -> Failure:
+def _import_failure(ref: FunctionRef, error: BaseException) -> Failure:
     (end,) = raised((Attempt(0, 0, 0, 0, b"", ""),), error)
     found = end.failure or Failure(type(error).__name__, "")
-    return Failure(found.kind, f"a worker process could not import {place.what}: {found.message}", found.traceback)
+    return Failure(found.kind, f"a worker process could not import {ref.what}: {found.message}", found.traceback)
 
 
 def _end(end: Ended) -> RowOutcome:
     return RowOutcome(end.task, end.fence, end.verdict, end.result, end.failure, end.retry_after_s)
 
 
-_UNMADE: Final = NullLane()
-_NOBODY: Final = Handler("", _end, "", coroutine=False)
+_NULL_LANE: Final = NullLane()
+_NULL_HANDLER: Final = Handler("", _end, "", coroutine=False)

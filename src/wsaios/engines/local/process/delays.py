@@ -1,4 +1,7 @@
-"""Metered calls that wait for a worker: counted when they were handed out, those of many seconds would begin in one."""
+"""Report rate-limited (metered) calls that wait for a worker.
+
+If such calls were counted only at dispatch, those dispatched over many seconds could all start in the same second.
+"""
 
 import asyncio
 from typing import Final
@@ -11,34 +14,37 @@ _AT_ONCE_S: Final = 0.005
 
 
 class Delays:
-    """Reports each once when it has waited a moment, so that its rates hold its part, and once as it begins."""
+    """Reports a metered call as `Delayed` after a short wait, and again when it starts.
 
-    def __init__(self, register: Tracker) -> None:
-        self._register = register
+    Between the two reports, its rate limits keep its share reserved.
+    """
+
+    def __init__(self, tracker: Tracker) -> None:
+        self._tracker = tracker
         self._since_s: dict[Execution, float] = {}
-        self._told: set[Execution] = set()
+        self._reported: set[Execution] = set()
         self._timer: asyncio.TimerHandle | None = None
 
     def waits(self, run: Execution) -> None:
-        """No worker is about to call it."""
-        if run.work.metered and run not in self._told:
-            loop = self._register.loop
+        """Record that the call is waiting for a worker."""
+        if run.work.metered and run not in self._reported:
+            loop = self._tracker.loop
             self._since_s.setdefault(run, loop.time())
-            self._timer = self._timer or loop.call_later(_AT_ONCE_S, self._tell)
+            self._timer = self._timer or loop.call_later(_AT_ONCE_S, self._report_waiting)
 
     def begins(self, run: Execution) -> None:
-        """It goes to a worker that has its handler."""
+        """Record that the call was sent to a worker that has imported its handler."""
         since_s = self._since_s.pop(run, None)
-        if run in self._told or (since_s is not None and self._register.loop.time() - since_s > _AT_ONCE_S):
-            self._told.discard(run)
-            self._register.report([Delayed(*run.keys[0], over=True)])
+        if run in self._reported or (since_s is not None and self._tracker.loop.time() - since_s > _AT_ONCE_S):
+            self._reported.discard(run)
+            self._tracker.report([Delayed(*run.keys[0], over=True)])
 
     def stop(self) -> None:
-        """Report nothing more."""
+        """Forget all waiting calls."""
         self._since_s.clear()
-        self._told.clear()
+        self._reported.clear()
 
-    def _tell(self) -> None:
+    def _report_waiting(self) -> None:
         waiting, self._since_s, self._timer = self._since_s, {}, None
-        self._told = {run for run in (*self._told, *waiting) if not run.closed}
-        self._register.report([Delayed(*run.keys[0]) for run in waiting if not run.closed])
+        self._reported = {run for run in (*self._reported, *waiting) if not run.closed}
+        self._tracker.report([Delayed(*run.keys[0]) for run in waiting if not run.closed])

@@ -1,4 +1,4 @@
-"""In a worker: processes that a handler forks."""
+"""Clean up in processes that a handler forks inside a worker."""
 
 import os
 import signal
@@ -12,15 +12,15 @@ _PR_SET_PDEATHSIG: Final = 1
 
 
 class ForkCleanup:
-    """A process that is forked here lets go of the way to the scheduler, which must hear of the end of this one.
+    """Closes the worker's pipes in a forked child, so that the scheduler still detects the worker's exit.
 
-    On Linux it ends as soon as this one does. That is meant for one forked by the thread that calls handlers: the
-    kernel ends it with the thread that forked it, and another one may be over long before. What such a process forks
-    in its turn is nobody's: it outlives both.
+    On Linux the child is also killed when the worker exits. This applies only to children forked by the thread that
+    calls handlers: the kernel kills a child when the forking thread ends, and other threads may end much earlier.
+    Processes that the child forks in turn are not tracked and outlive both.
     """
 
     def __init__(self, descriptors: Sequence[int]) -> None:
-        """For the thread that calls handlers."""
+        """Register the fork hook. Call this from the thread that calls handlers."""
         self._descriptors = descriptors
         self._pid = os.getpid()
         self._thread = threading.get_ident()
@@ -37,10 +37,10 @@ class ForkCleanup:
 
 
 def die_with(parent: int) -> None:
-    """Linux ends this process as soon as its parent ends, however that was; elsewhere the control pipe tells."""
+    """Have Linux kill this process when its parent exits for any reason. Other systems rely on the control pipe."""
     if sys.platform != "linux":
         return
-    import ctypes  # noqa: PLC0415  # only here
+    import ctypes  # noqa: PLC0415  # needed only here
 
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
     if os.getppid() != parent:

@@ -1,4 +1,4 @@
-"""In a worker: finds the functions that handlers stand for, each module imported once."""
+"""Import handler functions inside a worker process."""
 
 import importlib
 import os
@@ -13,32 +13,32 @@ from wsaios.engines.local.process.wire import FunctionRef
 
 
 class Functions:
-    """The functions of places."""
+    """Resolves `FunctionRef` values to functions, importing each module and the main program only once."""
 
     def __init__(self) -> None:
         self._program: ModuleType | None = None
 
-    def find(self, place: FunctionRef) -> Callable[..., Any]:
-        """The function at this place; raises whatever importing it raises."""
-        loading(os.fsdecode(place.path) if place.path else place.module)
+    def find(self, ref: FunctionRef) -> Callable[..., Any]:
+        """Import and return the function. Errors of the import propagate."""
+        loading(os.fsdecode(ref.path) if ref.path else ref.module)
         try:
-            found: Any = self._imported(place)
+            found: Any = self._imported(ref)
         finally:
             loading("")
-        for part in place.name.split("."):
+        for part in ref.name.split("."):
             found = getattr(found, part)
         function: Callable[..., Any] = found
         return function
 
-    def _imported(self, place: FunctionRef) -> ModuleType:
-        if place.path is None:
-            return importlib.import_module(place.module)
+    def _imported(self, ref: FunctionRef) -> ModuleType:
+        if ref.path is None:
+            return importlib.import_module(ref.module)
         if self._program is None:
             program = ModuleType(MAIN)
-            if place.path:
-                content = runpy.run_path(os.fsdecode(place.path), run_name=MAIN)
+            if ref.path:
+                content = runpy.run_path(os.fsdecode(ref.path), run_name=MAIN)
             else:
-                content = runpy.run_module(place.module, run_name=MAIN, alter_sys=True)
+                content = runpy.run_module(ref.module, run_name=MAIN, alter_sys=True)
             program.__dict__.update(content)
             self._program = sys.modules["__main__"] = sys.modules[MAIN] = program
         return self._program

@@ -1,4 +1,4 @@
-"""What workers print or log, told to the streams or loggers of this program, which may stand still."""
+"""Relay what workers print and log to this process's streams and loggers, which may block."""
 
 import atexit
 import logging
@@ -15,64 +15,64 @@ from typing import Final, TextIO
 from wsaios.engines.local.process.loggers import name_here
 from wsaios.engines.local.process.wire import LogMessage, StructlogEvent
 
-_MOST_PRINTED: Final = 1 << 20
-_MOST_LOGGED: Final = 1 << 26
+_MAX_PRINT_BACKLOG: Final = 1 << 20
+_MAX_LOG_BACKLOG: Final = 1 << 26
 _PIECE_CHARS: Final = 1000
-"""Even in UTF-8 no more than a pipe has room for when it can be written to."""
-_STILL_S: Final = 1.0
+"""Small enough to fit into a writable pipe without blocking, even as UTF-8."""
+_STALL_S: Final = 1.0
 _RECORD: Final = 1000
 
 
 class LogRelay:
-    """One thread that tells all in the order in which it came.
+    """A thread that relays output and log records in arrival order.
 
-    What is printed waits for a reader, but not inside a write, where whoever ends the program would wait too.
-    Log records cannot hold workers back: those that logging does not keep up with by far are counted, and dropped.
+    Printed output waits for its reader, but not inside a write, because that would also block the program's exit. Log
+    records never slow the workers down: if logging falls far behind, they are counted and dropped.
     """
 
     def __init__(self, name: str, drained: Callable[[], None]) -> None:
-        """Starts the thread; `drained` is called in it when there is room again after it was `full`.
+        """Start the thread, which calls `drained` whenever the relay stops being `full`.
 
         Raises:
-            RuntimeError: it could not be started.
+            RuntimeError: the thread could not be started.
         """
         self._drained = drained
         self._waiting: deque[tuple[Callable[[], None], int]] = deque()
         self._moved = threading.Condition()
-        self._size = self._told = self._dropped = 0
+        self._size = self._relayed = self._dropped = 0
         self._over = False
         self._thread = threading.Thread(target=self._serve, name=f"wsaios-{name}", daemon=True)
         self._thread.start()
 
     @property
     def full(self) -> bool:
-        """Whether no more of what workers print should be read for now."""
-        return self._size >= _MOST_PRINTED
+        """Whether the backlog is so large that no more worker output should be read for now."""
+        return self._size >= _MAX_PRINT_BACKLOG
 
     def print(self, name: str, text: str) -> None:
-        """Write to the stream of `sys` that has this name when its turn comes."""
+        """Queue `text` for the `sys` stream called `name` (``stdout`` or ``stderr``)."""
         if text:
             self._put(lambda: self._write(getattr(sys, name), text), len(text))
 
     def log(self, what: LogMessage | StructlogEvent) -> None:
-        """Give it to the logging of this program."""
-        if self._size < _MOST_LOGGED:
+        """Queue a record for this process's logging, or drop it if the backlog is too large."""
+        if self._size < _MAX_LOG_BACKLOG:
             self._put(lambda: self._log(what), _size_of(what))
         else:
             self._dropped += 1
 
     def close(self, until_s: float) -> None:
-        """Return when all is told, when nobody has taken any of it for a second, or at that time of `time.monotonic`.
+        """Wait until the backlog is empty, has not moved for a second, or `time.monotonic()` reaches `until_s`.
 
-        The rest keeps the program, as that of any program that ends with something left to write.
+        Any remaining backlog delays the program's exit, as unwritten output does in any program.
         """
         with self._moved:
             self._over = True
             self._moved.notify_all()
-            told = -1
-            while self._waiting and told != self._told and (left_s := until_s - time.monotonic()) > 0:
-                told = self._told
-                self._moved.wait(min(left_s, _STILL_S))
+            relayed = -1
+            while self._waiting and relayed != self._relayed and (left_s := until_s - time.monotonic()) > 0:
+                relayed = self._relayed
+                self._moved.wait(min(left_s, _STALL_S))
             if self._waiting:
                 atexit.register(self._thread.join)
 
@@ -91,17 +91,17 @@ class LogRelay:
                 call, size = self._waiting[0]
             try:
                 call()
-            except BaseException:  # noqa: BLE001  # handlers and filters are code of the user; SystemExit too
+            except BaseException:  # noqa: BLE001  # logging handlers and filters are user code; includes SystemExit
                 self._write(sys.stderr, traceback.format_exc())
             self._move(size)
 
     def _move(self, size: int) -> None:
-        """The first is told."""
+        """Remove the first entry, which has been relayed."""
         with self._moved:
             self._waiting.popleft()
             before = self.full
             self._size -= size
-            self._told += 1
+            self._relayed += 1
             self._moved.notify_all()
         if before and not self.full:
             self._drained()
@@ -110,24 +110,24 @@ class LogRelay:
         dropped, self._dropped = self._dropped, 0
         if dropped:
             logging.getLogger("wsaios").warning("%d log records of workers were dropped: logging is too slow", dropped)
-        _log(what) if isinstance(what, LogMessage) else _tell(what)
+        _log(what) if isinstance(what, LogMessage) else _log_event(what)
 
     def _write(self, stream: TextIO | None, text: str) -> None:
         start = 0
         while stream is not None and start < len(text):
-            # Others write there too: pieces end with lines where they can.
+            # Other code writes to this stream too, so end each piece at a line break where possible.
             end = text.rfind("\n", start, start + _PIECE_CHARS) + 1 or start + _PIECE_CHARS
-            # Output that nobody can read is no reason to stop the work, and the stream may be the user's.
+            # A failed write must not stop the work, and the stream may be a user's object.
             with suppress(BaseException):
                 _wait_for_reader(stream)
                 stream.write(text[start:end])
                 stream.flush()
             start = end
-            self._told += 1
+            self._relayed += 1
 
 
 def _wait_for_reader(stream: TextIO) -> None:
-    """Return when an output takes more, or cannot be asked."""
+    """Block until `stream` is writable; return at once if it cannot be polled."""
     with suppress(Exception):
         poll = select.poll()
         poll.register(stream.fileno(), select.POLLOUT)
@@ -135,11 +135,11 @@ def _wait_for_reader(stream: TextIO) -> None:
 
 
 class RaisedInWorker(Exception):
-    """Stands in a record of `logging` for the exception that a worker logged; its text is the traceback of that."""
+    """Represents a worker's exception in a `logging` record. Its message is the original traceback."""
 
 
 def _size_of(what: LogMessage | StructlogEvent) -> int:
-    """About how much memory it takes."""
+    """Return the approximate memory size of a record."""
     fields = what.extra | (what.fields or {}) if isinstance(what, LogMessage) else what.fields
     text = len(what.message) + len(what.trace or "") if isinstance(what, LogMessage) else 0
     return _RECORD + text + sum(len(str(each)) for each in fields.values())
@@ -147,7 +147,7 @@ def _size_of(what: LogMessage | StructlogEvent) -> int:
 
 def _log(what: LogMessage) -> None:
     logger = logging.getLogger(name_here(what.logger))
-    # Without handlers `logging` prints it as a last resort, which is for what nobody has written.
+    # Without handlers, `logging` prints the record as a last resort. Skip that if the worker has already written it.
     if not logger.isEnabledFor(what.level) or (what.written and not logger.hasHandlers()):
         return
     message = what.message if what.fields is None else what.fields
@@ -156,7 +156,7 @@ def _log(what: LogMessage) -> None:
     if what.trace is None:
         logger.handle(record)
         return
-    # Some formatters look at the text, some at `exc_info`, and some at the exception that is being handled.
+    # Formatters read `exc_text`, `exc_info` or the exception being handled, so provide all three.
     try:
         raise RaisedInWorker(what.trace)  # noqa: TRY301  # see above
     except RaisedInWorker:
@@ -164,13 +164,13 @@ def _log(what: LogMessage) -> None:
         logger.handle(record)
 
 
-def _tell(what: StructlogEvent) -> None:
-    import structlog  # noqa: PLC0415  # it is there already where a handler asked for a logger, and costs much elsewhere
+def _log_event(what: StructlogEvent) -> None:
+    import structlog  # noqa: PLC0415  # slow to import, and needed only if a handler uses a logger
 
     fields = dict(what.fields)
     event = fields.pop("event", "")
     say = getattr(structlog.get_logger(), what.level, None)
-    # Processors are code of the user.
+    # Processors are user code.
     with suppress(Exception):
         if say is not None:
             say(event, **fields)

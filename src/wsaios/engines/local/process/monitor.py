@@ -1,4 +1,4 @@
-"""What a lane of processes has to wait for, in a thread of its own: the output and the end of workers."""
+"""A thread that does the blocking work of a process lane: reading worker output and waiting for workers to exit."""
 
 import codecs
 import os
@@ -20,12 +20,12 @@ from wsaios.engines.local.process.wire import LogMessage, StructlogEvent
 
 _READ: Final = 1 << 16
 _LINE_CHARS: Final = 8_192
-_LOOK_S: Final = 0.005
-_LAST_WORDS_S: Final = 1.0
+_POLL_S: Final = 0.005
+_FINAL_OUTPUT_S: Final = 1.0
 
 
 class WorkerOutput:
-    """One output of a worker: whole lines go on to the stream of the same name here, through the outlet."""
+    """A worker's stdout or stderr pipe. Complete lines are relayed to the same stream of this process."""
 
     def __init__(self, descriptor: int, name: str) -> None:
         self.descriptor = descriptor
@@ -35,7 +35,7 @@ class WorkerOutput:
         os.set_blocking(descriptor, False)
 
     def read(self, log_relay: LogRelay) -> bool:
-        """Hand on what is there; False when nothing will come any more."""
+        """Relay the available output; return False at end of file."""
         try:
             data = os.read(self.descriptor, _READ)
         except BlockingIOError:
@@ -48,7 +48,7 @@ class WorkerOutput:
         return bool(data)
 
     def close(self, log_relay: LogRelay) -> None:
-        """Read the rest; who else still holds the other end is not waited for."""
+        """Relay the remaining output and close, without waiting for other processes that hold the write end."""
         with suppress(OSError):
             before = -1
             while self.read(log_relay) and before != len(self._rest):
@@ -59,14 +59,17 @@ class WorkerOutput:
 
 
 class WorkerProcess:
-    """A started process with its two outputs; `stayed`: it was still there when its time to end was over."""
+    """A worker's operating system process and its two output pipes.
+
+    `lingered` is True if the process was still running when its time to exit ran out.
+    """
 
     def __init__(self, process: "subprocess.Popen[bytes]") -> None:
-        assert process.stdout is not None  # noqa: S101  # pipes were asked for
+        assert process.stdout is not None  # noqa: S101  # the process was started with pipes
         assert process.stderr is not None  # noqa: S101
         self.process = process
-        self.stayed = False
-        self._taken = False
+        self.lingered = False
+        self._reaped_elsewhere = False
         self.streams = [
             WorkerOutput(os.dup(process.stdout.fileno()), "stdout"),
             WorkerOutput(os.dup(process.stderr.fileno()), "stderr"),
@@ -75,53 +78,55 @@ class WorkerProcess:
         process.stderr.close()
 
     def kill(self) -> None:
-        """End it and what it started, at once."""
+        """Kill the process and its process group."""
         with suppress(ProcessLookupError, PermissionError):
             os.killpg(self.process.pid, signal.SIGKILL)
 
     def ended(self) -> bool:
-        """Whether the process has ended. It is not reaped: its number must stay its own until its group is killed."""
+        """Return whether the process has exited, without reaping it: its pid must stay reserved until its group is
+        killed.
+        """
         options = os.WEXITED | os.WNOHANG | os.WNOWAIT
         try:
             return os.waitid(os.P_PID, self.process.pid, options) is not None
         except ChildProcessError:
-            # The program ignores SIGCHLD, or reaps whatever child of it ends.
+            # The program ignores SIGCHLD or reaps all its children itself.
             return True
 
     def reap(self) -> None:
-        """Wait for its end."""
+        """Wait for the process to exit and collect its status."""
         try:
             os.waitid(os.P_PID, self.process.pid, os.WEXITED | os.WNOWAIT)
         except ChildProcessError:
-            self._taken = True
+            self._reaped_elsewhere = True
         self.process.wait()
 
-    def told(self) -> str:
-        """How it ended."""
+    def describe_exit(self) -> str:
+        """Return a message that says how the process ended."""
         status = self.process.returncode
-        if self._taken:
-            return f"the worker process {self.process.pid} ended with a status that this program took or ignored"
-        if self.stayed and status == -signal.SIGKILL:
-            return f"the worker process {self.process.pid} no longer answered on its pipe and was killed"
+        if self._reaped_elsewhere:
+            return f"the worker process {self.process.pid} ended with a status that this program reaped or ignored"
+        if self.lingered and status == -signal.SIGKILL:
+            return f"the worker process {self.process.pid} stopped responding on its pipe and was killed"
         if status is not None and status < 0:
             name = _signal(-status)
-            more = ", perhaps for want of memory" if status == -signal.SIGKILL else ""
+            more = ", possibly because memory ran out" if status == -signal.SIGKILL else ""
             return f"the worker process {self.process.pid} died of {name}{more}"
         return f"the worker process {self.process.pid} ended with status {status}"
 
 
 class WorkerMonitor:
-    """Reads what workers print, and buries those that died; one thread, which waits for no reader of that."""
+    """A thread that reads worker output and reaps exited workers. It never blocks on the reader of that output."""
 
     def __init__(self, name: str) -> None:
-        """Starts the thread.
+        """Start the thread.
 
         Raises:
-            OSError, RuntimeError: it could not be started.
+            OSError, RuntimeError: the thread could not be started.
         """
         self._selector = selectors.DefaultSelector()
         self._calls: deque[Callable[[], None]] = deque()
-        self._leaving: dict[WorkerProcess, tuple[float, Callable[[], None]]] = {}
+        self._exiting: dict[WorkerProcess, tuple[float, Callable[[], None]]] = {}
         self._wake, self._woken = os.pipe()
         os.set_blocking(self._wake, False)
         os.set_blocking(self._woken, False)
@@ -129,20 +134,20 @@ class WorkerMonitor:
         self._calls_only = select.poll()
         self._calls_only.register(self._wake, select.POLLIN)
         self._open = True
-        outlets: list[LogRelay] = []
+        relays: list[LogRelay] = []
         try:
-            # Records may go to a file while nobody reads the output.
-            outlets.extend(LogRelay(f"{name}-{what}", lambda: self._call(_nothing)) for what in ("prints", "logs"))
-            self._log_relay, self._records = outlets
+            # Use two relays, so that log records can still go to a file while the printed output is blocked.
+            relays.extend(LogRelay(f"{name}-{what}", lambda: self._call(_nothing)) for what in ("prints", "logs"))
+            self._log_relay, self._records = relays
             threading.Thread(target=self._serve, name=f"wsaios-{name}-output", daemon=True).start()
         except RuntimeError:
-            for log_relay in outlets:
+            for log_relay in relays:
                 log_relay.close(time.monotonic())
             self._close()
             raise
 
     def watch(self, body: WorkerProcess) -> None:
-        """Hand on the output of a new worker."""
+        """Start relaying the output of a new worker."""
 
         def listen() -> None:
             for stream in body.streams:
@@ -151,26 +156,26 @@ class WorkerMonitor:
         self._call(listen)
 
     def log(self, what: LogMessage | StructlogEvent) -> None:
-        """Give it to the logging of this process."""
+        """Pass a worker's record to this process's logging."""
         self._records.log(what)
 
-    def bury(self, body: WorkerProcess, wait_s: float, then: Callable[[], None]) -> None:
-        """Give a worker `wait_s` to end by itself, kill it, hand on its last words, then call `then` in this thread."""
+    def retire(self, body: WorkerProcess, wait_s: float, then: Callable[[], None]) -> None:
+        """Give a worker `wait_s` to exit, kill it, relay its last output, and call `then` in the monitor's thread."""
         until_s = time.monotonic() + wait_s
-        self._call(lambda: self._leaving.update({body: (until_s, then)}))
+        self._call(lambda: self._exiting.update({body: (until_s, then)}))
 
     def stop(self, bodies: Sequence[WorkerProcess], wait_s: float, then: Callable[[], None]) -> None:
-        """Wait for workers that were let go, end those that stay, and end this thread; `then` follows."""
+        """Give the closed workers `wait_s` to exit, kill the rest, call `then`, and stop the monitor's thread."""
         until_s = time.monotonic() + wait_s
 
         def end() -> None:
-            for body in list(self._leaving):
-                self._bury(body)
+            for body in list(self._exiting):
+                self._retire(body)
             for body in bodies:
-                _safely(partial(self._see_off, body, until_s))
-            told_s = max(until_s, time.monotonic() + _LAST_WORDS_S)
-            self._log_relay.close(told_s)
-            self._records.close(told_s)
+                _safely(partial(self._wait_and_kill, body, until_s))
+            flush_until_s = max(until_s, time.monotonic() + _FINAL_OUTPUT_S)
+            self._log_relay.close(flush_until_s)
+            self._records.close(flush_until_s)
             self._open = False
             then()
 
@@ -183,11 +188,11 @@ class WorkerMonitor:
 
     def _serve(self) -> None:
         while self._open:
-            look_s = _LOOK_S if self._leaving else None
+            poll_s = _POLL_S if self._exiting else None
             if self._log_relay.full:
-                # Workers wait until there is room for what they print, and still end when they should.
-                self._calls_only.poll(look_s and 1000 * look_s)
-            for key, _ in self._selector.select(look_s):
+                # Leave the output unread, which blocks the workers that print, but keep handling exits.
+                self._calls_only.poll(poll_s and 1000 * poll_s)
+            for key, _ in self._selector.select(poll_s):
                 stream: WorkerOutput | None = key.data
                 if stream is None:
                     os.read(self._wake, 4096)
@@ -195,9 +200,9 @@ class WorkerMonitor:
                     self._selector.unregister(stream.descriptor)
             while self._calls:
                 _safely(self._calls.popleft())
-            for body, (until_s, _) in list(self._leaving.items()):
+            for body, (until_s, _) in list(self._exiting.items()):
                 if time.monotonic() >= until_s or body.ended():
-                    self._bury(body)
+                    self._retire(body)
         self._close()
 
     def _close(self) -> None:
@@ -206,18 +211,18 @@ class WorkerMonitor:
         woken, self._woken = self._woken, -1
         os.close(woken)
 
-    def _bury(self, body: WorkerProcess) -> None:
-        until_s, then = self._leaving.pop(body)
-        _safely(partial(self._see_off, body, until_s))
+    def _retire(self, body: WorkerProcess) -> None:
+        until_s, then = self._exiting.pop(body)
+        _safely(partial(self._wait_and_kill, body, until_s))
         _safely(then)
 
-    def _see_off(self, body: WorkerProcess, until_s: float) -> None:
-        # Its output is read meanwhile: a worker that writes while it ends would wait for ever for a full pipe.
+    def _wait_and_kill(self, body: WorkerProcess, until_s: float) -> None:
+        # Keep reading: a worker that writes while it exits would block forever on a full pipe.
         while not body.ended() and time.monotonic() < until_s:
             for stream in () if self._log_relay.full else body.streams:
                 stream.read(self._log_relay)
-            time.sleep(_LOOK_S)
-        body.stayed = not body.ended()
+            time.sleep(_POLL_S)
+        body.lingered = not body.ended()
         body.kill()
         body.reap()
         for stream in body.streams:
@@ -227,20 +232,20 @@ class WorkerMonitor:
 
 
 def _safely(call: Callable[[], None]) -> None:
-    """All workers of the lane need this thread, whatever happens to one."""
+    """Run `call` and print any exception, because all workers of the lane depend on this thread."""
     try:
         call()
-    except Exception:  # noqa: BLE001  # told below; without this thread no worker would be replaced
+    except Exception:  # noqa: BLE001  # printed below; without this thread no worker would be replaced
         with suppress(Exception):
             traceback.print_exc()
 
 
 def _nothing() -> None:
-    """What wakes a thread up."""
+    """Do nothing; queued only to wake the monitor's thread."""
 
 
 def _signal(number: int) -> str:
-    """Its name, if it has one: most signals for real time have none."""
+    """Return the name of a signal, or its number if it has none, as with most real-time signals."""
     try:
         return signal.Signals(number).name
     except ValueError:

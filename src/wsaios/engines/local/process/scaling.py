@@ -1,10 +1,10 @@
-"""When a pool of processes grows and shrinks, by its measured load. Times are seconds of a monotonic clock."""
+"""Decide from the measured load when a process pool grows and shrinks. Times are monotonic seconds."""
 
 from wsaios.kernel.task import Processes
 
 
 class Shortage:
-    """For how long calls have waited for a worker, less the time in which none did."""
+    """Decides when to add a worker, from the time during which calls waited minus the time during which none did."""
 
     def __init__(self, options: Processes) -> None:
         self._options = options
@@ -12,7 +12,10 @@ class Shortage:
         self._waits = False
 
     def grows_in_s(self, workers: int, queued: int, now_s: float) -> float:
-        """Calls wait while all are at work: how soon one more is due, if that goes on; at 0 it is counted anew."""
+        """Record that calls wait while all workers are busy; return the seconds until another worker is due.
+
+        A result of 0 means that one is due now, and restarts the measurement.
+        """
         options = self._options
         self._count(now_s, waits=True)
         if self._waited_s < options.wait_s and workers >= max(1, options.least) and not 0 < options.backlog <= queued:
@@ -21,7 +24,7 @@ class Shortage:
         return 0.0
 
     def over(self, now_s: float) -> None:
-        """No call waits."""
+        """Record that no call is waiting."""
         self._count(now_s, waits=False)
 
     def _count(self, now_s: float, *, waits: bool) -> None:
@@ -30,7 +33,7 @@ class Shortage:
 
 
 class Need:
-    """Until when a worker is needed: for `idle_s` more, whenever it has done its share of work."""
+    """Tracks until when a worker is needed: `idle_s` after each time it completes its minimum share of work."""
 
     def __init__(self, options: Processes, now_s: float) -> None:
         self._idle_s = options.idle_s
@@ -38,11 +41,11 @@ class Need:
         self.renew(now_s)
 
     def renew(self, now_s: float) -> None:
-        """Measure from now on."""
+        """Start a new measurement period."""
         self.until_s, self._worked_s = now_s + self._idle_s, 0.0
 
     def worked(self, spent_s: float, now_s: float) -> None:
-        """A call that took so long has ended."""
+        """Record a finished call that took `spent_s`."""
         self._worked_s += spent_s
         if self._worked_s >= self._share_s:
             self.renew(now_s)

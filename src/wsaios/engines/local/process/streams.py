@@ -1,4 +1,4 @@
-"""In a worker: what handlers print and log, on its way to the scheduler's process."""
+"""Capture what handlers print and log in a worker, and forward it to the scheduler's process."""
 
 import errno
 import io
@@ -12,23 +12,23 @@ from typing import Any, Final
 from wsaios.engines.invoke.failures import shortened
 from wsaios.engines.local.process.loggers import DuplicateHandlers, prints
 from wsaios.engines.local.process.tail import Tail
-from wsaios.engines.local.process.wire import LogMessage, StructlogEvent, crosses
+from wsaios.engines.local.process.wire import LogMessage, StructlogEvent, can_send
 from wsaios.kernel.codec.text import storable
 
 _MAX_TEXT: Final = 8_000
 _ORIGIN: Final = {"funcName", "process", "created", "msecs"}
 _FIELDS: Final = {"message", "asctime", *logging.LogRecord("", 0, "", 0, "", (), None).__dict__} - _ORIGIN
-"""Of a record: those that the scheduler's process makes itself."""
+"""The log record attributes that the scheduler's process sets itself."""
 _BOUND: Final = {"event", "task", "attempt", "handler"}
-"""What every event of `Context.logger` has."""
+"""The fields that every event of `Context.logger` has."""
 
 Send = Callable[[object], None]
 
 
 class RecordingStream(io.RawIOBase):
-    """Writes through to a descriptor and remembers the end of what was written.
+    """A stream that writes through to a file descriptor and records the most recent output in a `Tail`.
 
-    When a handler has closed the descriptor, another one that leads to the same place serves.
+    If a handler has closed the descriptor, the stream writes to the duplicate `spare` instead.
     """
 
     def __init__(self, descriptor: int, spare: int, tail: Tail) -> None:
@@ -39,15 +39,15 @@ class RecordingStream(io.RawIOBase):
         self._tail = tail
 
     def writable(self) -> bool:
-        """It is."""
+        """Return True."""
         return True
 
     def fileno(self) -> int:
-        """Where it writes."""
+        """Return the file descriptor that the stream writes to."""
         return self._descriptor
 
     def write(self, data: Any) -> int:
-        """All of it."""
+        """Write all of `data` and return its size in bytes."""
         view = memoryview(data).cast("B")
         self._tail.add(view)
         size = len(view)
@@ -65,7 +65,7 @@ class RecordingStream(io.RawIOBase):
 
 
 class OutputTail:
-    """The end of what the handler at work has printed, both streams together."""
+    """Replaces `sys.stdout` and `sys.stderr` to capture the end of each call's combined output."""
 
     def __init__(self, tail: Tail) -> None:
         self._tail = tail
@@ -73,14 +73,14 @@ class OutputTail:
         self._streams = sys.stdout, sys.stderr = self._stream(0), self._stream(1)
 
     def begin(self) -> None:
-        """Another handler is at work."""
+        """Discard the captured output before a new call starts."""
         self._tail.take()
 
     def end(self) -> str:
-        """What the last one has printed, at most 2,000 characters from its end."""
+        """Flush the streams and return the last 2,000 characters that the call printed."""
         for theirs in (sys.stdout, sys.stderr):
             if theirs not in self._streams:
-                # A handler's own, around one of ours; it may be anything.
+                # A handler has wrapped the stream in an object of its own, which may raise anything.
                 with suppress(Exception):
                     theirs.flush()
         try:
@@ -99,7 +99,7 @@ class OutputTail:
         )
 
     def _renew(self) -> None:
-        """A handler has closed a stream: the next one gets it as it was."""
+        """Replace the streams after a handler has closed one, so that the next call can print."""
         before, self._streams = self._streams, (self._stream(0), self._stream(1))
         for name, new in zip(("stdout", "stderr"), self._streams, strict=True):
             if getattr(sys, name) in before:
@@ -107,16 +107,16 @@ class OutputTail:
 
 
 class ForwardingHandler(logging.Handler):
-    """Hands records of `logging` on, so that the settings of the scheduler's process apply to them."""
+    """A `logging` handler that forwards records to the scheduler's process, whose configuration then applies."""
 
-    def __init__(self, send: Send, tail: Tail, twins: DuplicateHandlers) -> None:
+    def __init__(self, send: Send, tail: Tail, duplicates: DuplicateHandlers) -> None:
         super().__init__()
-        self._twins = twins
+        self._duplicates = duplicates
         self._tail = tail
         self._send = send
 
     def emit(self, record: logging.LogRecord) -> None:
-        """One record."""
+        """Forward one record, and add it to the call's captured output."""
         try:
             fields, trace = _fields_of(record), None
             if raised := record.exc_info or (fields and fields.get("exc_info") and sys.exception() and sys.exc_info()):
@@ -125,24 +125,24 @@ class ForwardingHandler(logging.Handler):
             name, path = storable(record.name), storable(record.pathname)
             extra = {storable(key): _plain(value) for key, value in record.__dict__.items() if key not in _FIELDS}
             line = f"{record.levelname} {name}: {message}\n" + (f"{trace}\n" if trace else "")
-            writers = self._twins.writers(record)
-            # What is printed is kept as that.
+            writers = self._duplicates.writers(record)
+            # A record that is printed is already captured by the stream.
             if not any(map(prints, writers)):
                 self._tail.add(line.encode(errors="replace"))
             self._send(
                 LogMessage(name, record.levelno, message, path, record.lineno, trace, extra, bool(writers), fields)
             )
-        except Exception:  # noqa: BLE001  # whatever a record of the user's holds, logging it must not end his handler
-            # Nor must a stream that is closed.
+        except Exception:  # noqa: BLE001  # logging must not fail the user's handler, whatever the record holds
+            # Neither must a closed stream.
             with suppress(Exception):
                 self.handleError(record)
 
 
 def forward_events(send: Send, tail: Tail) -> None:
-    """Hand events of structlog on, unless the user's own modules have set it up."""
-    import structlog  # noqa: PLC0415  # costs more than all the rest of a worker, and few handlers ask for it
+    """Configure structlog to forward its events, unless the user's modules have configured it already."""
+    import structlog  # noqa: PLC0415  # slower to import than the rest of a worker, and few handlers use it
 
-    def away(_: object, level: str, fields: MutableMapping[str, Any]) -> Any:
+    def forward(_: object, level: str, fields: MutableMapping[str, Any]) -> Any:
         plain = {storable(key): _plain(value) for key, value in fields.items()}
         more = "".join(f" {key}={value}" for key, value in plain.items() if key not in _BOUND)
         tail.add(f"{level.upper()} {plain.get('event', '')}{more}\n".encode(errors="replace"))
@@ -150,25 +150,25 @@ def forward_events(send: Send, tail: Tail) -> None:
         raise structlog.DropEvent
 
     if not structlog.is_configured():
-        structlog.configure([structlog.contextvars.merge_contextvars, structlog.processors.format_exc_info, away])
+        structlog.configure([structlog.contextvars.merge_contextvars, structlog.processors.format_exc_info, forward])
 
 
 def _fields_of(record: logging.LogRecord) -> dict[str, Any] | None:
-    """Its message, where that is a dict which a formatter is to make a line of."""
+    """Return the record's message if it is a dict that a formatter is meant to render, or else None."""
     if not isinstance(record.msg, dict) or record.args:
         return None
     return {storable(str(key)): _plain(value) for key, value in record.msg.items()}
 
 
 def _plain(value: object) -> object:
-    """The value if it can be sent, or else its repr."""
+    """Return `value` if it can be sent over the pipe, or else its repr. Strings are truncated."""
     if isinstance(value, str):
         return shortened(value, _MAX_TEXT)
-    return value if crosses(value) else shortened(_repr(value), _MAX_TEXT)
+    return value if can_send(value) else shortened(_repr(value), _MAX_TEXT)
 
 
 def _repr(value: object) -> str:
     try:
         return repr(value)
-    except Exception as trouble:  # noqa: BLE001  # it is code of the user
-        return f"(its __repr__ raised {type(trouble).__name__})"
+    except Exception as error:  # noqa: BLE001  # __repr__ is user code
+        return f"(its __repr__ raised {type(error).__name__})"

@@ -1,4 +1,4 @@
-"""The end of what a call has printed and logged, in memory that outlives its worker."""
+"""Keep the end of a call's printed and logged output in shared memory that outlives the worker."""
 
 import mmap
 import os
@@ -11,20 +11,20 @@ _SIZE: Final = struct.Struct("<H")
 
 
 class Tail:
-    """What a worker writes, and its lane reads when it is gone."""
+    """A buffer of recent output that the worker writes and that the lane can read after the worker has died."""
 
     def __init__(self, descriptor: int) -> None:
-        """`descriptor` is that of a file that both have."""
+        """Map the file `descriptor`, which the worker and the lane both have open."""
         os.ftruncate(descriptor, _SIZE.size + _BYTES)
         self._shared = mmap.mmap(descriptor, 0)
         self._data = b""
 
     def add(self, data: bytes | memoryview) -> None:
-        """Some more."""
+        """Append output, discarding the oldest if the buffer is full."""
         self._keep((self._data + data[-_BYTES:])[-_BYTES:])
 
     def take(self) -> str:
-        """All since the last time, at most 2,000 characters from its end."""
+        """Return the last 2,000 characters of the buffer and clear it."""
         data = self._data
         if not data:
             return ""
@@ -37,7 +37,7 @@ class Tail:
 
 
 def left_in(descriptor: int) -> str:
-    """What a worker had not taken."""
+    """Return the output that a worker left in its buffer."""
     data = os.pread(descriptor, _SIZE.size + _BYTES, 0)
     return _text(data[_SIZE.size :][: _SIZE.unpack_from(data)[0]]) if data else ""
 

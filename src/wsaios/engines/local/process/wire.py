@@ -1,4 +1,4 @@
-"""What crosses the pipes between a lane and its workers: frames of msgpack, never pickle."""
+"""The messages on the pipes between a lane and its workers: length-prefixed msgpack frames, never pickle."""
 
 import os
 import struct
@@ -13,17 +13,21 @@ from wsaios.ports.engine import Attempt
 
 _HEAD: Final = struct.Struct("<I")
 TURN: Final = struct.Struct("<Q")
-"""The number of a job in the pipe of turns: who reads it has the job, the worker or the lane that wants it back."""
+"""A turn: a job's sequence number in the turn pipe.
+
+The process that reads it owns the job: the worker to run it, or the lane to take it back.
+"""
 _encode: Final = msgspec.msgpack.Encoder(enc_hook=repr).encode
 _decode: Final = msgspec.msgpack.Decoder().decode
 LogHandler = tuple[str, str, str]
-"""What tells a handler of `logging` from others: the names of its logger, its class and its file; ``-``: it prints."""
+"""Identifies a `logging` handler by logger name, class name and file name (``-`` for stdout or stderr)."""
 
 
 class FunctionRef(msgspec.Struct, frozen=True, array_like=True):
-    """Where a function is found: `name` inside `module`, or inside the program at `path` that was started.
+    """Identifies a function: `name` in `module`, or in the main program at `path`.
 
-    The path as the file system has it, which need not be text; empty for a program that was started as a module.
+    `path` is in the file system's encoding, which need not be valid Unicode. It is empty for a program that was started
+    with ``python -m``, and None for an ordinary module.
     """
 
     module: str
@@ -32,15 +36,19 @@ class FunctionRef(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def what(self) -> str:
-        """What is imported for it, in words of the user."""
+        """The module or program to import, as named in error messages."""
         return f"the program {storable(os.fsdecode(self.path))}" if self.path else f"module {self.module!r}"
 
 
 class WorkerConfig(msgspec.Struct, array_like=True):
-    """How a worker is set up: `pipes` for jobs, turns, orders and answers, and the file of its `Tail`.
+    """The configuration of a worker process. Fields not listed here are those of `Processes`.
 
-    `log_levels` are by the names of loggers; `grace_s` is how long it may stay once it is let go; the rest as in
-    `Processes`.
+    Attributes:
+        pipes: The descriptors of the job, turn, control and reply pipes, and of the `Tail` file.
+        parent: The pid of the scheduler's process.
+        log_levels: Logging levels by logger name.
+        max_result_bytes: The maximum size of a result as JSON.
+        grace_s: How long the worker may keep running after its pipes are closed.
     """
 
     pipes: list[int]
@@ -55,18 +63,18 @@ class WorkerConfig(msgspec.Struct, array_like=True):
 
 
 class JobRow(Attempt, array_like=True, gc=False):
-    """An attempt on its way."""
+    """An `Attempt`, encoded as an array for the pipe."""
 
 
 class HandlerInfo(msgspec.Struct, array_like=True):
-    """A handler, told before its first job; jobs name it by its number.
+    """Describes a handler to a worker. It is sent with the handler's first job; later jobs use only `number`.
 
-    `log_handlers` are those of the scheduler's process, which has its module.
+    `log_handlers` are the logging handlers of the scheduler's process, which has already imported the module.
     """
 
     number: int
     name: str
-    place: FunctionRef
+    ref: FunctionRef
     batched: bool
     context: str | None
     required: tuple[str, ...] = ()
@@ -75,7 +83,7 @@ class HandlerInfo(msgspec.Struct, array_like=True):
 
 
 class Job(msgspec.Struct, array_like=True, gc=False):
-    """One work; `introduces` comes with the first one of a handler."""
+    """One call for a worker to run. `introduces` is set in the first job of each handler."""
 
     seq: int
     handler: int
@@ -87,13 +95,13 @@ class Job(msgspec.Struct, array_like=True, gc=False):
 
 
 class CancelJob(msgspec.Struct, array_like=True):
-    """Over the control pipe: have this job end."""
+    """A request on the control pipe to cancel the job with this sequence number."""
 
     cancel: int
 
 
 class RowOutcome(msgspec.Struct, array_like=True, gc=False):
-    """How one attempt of a job ended."""
+    """The outcome of one attempt of a job."""
 
     task: int
     fence: int
@@ -104,40 +112,44 @@ class RowOutcome(msgspec.Struct, array_like=True, gc=False):
 
 
 class JobFinished(msgspec.Struct, array_like=True, tag=0, gc=False):
-    """A job ended after `spent_us`; `tired`: nothing more is begun, another worker has to take the rest.
+    """A job finished after `spent_us`.
 
-    `output` is the end of what it printed and logged.
+    `retiring` means that the worker starts no more jobs, so another worker must take the rest. `output` is the end of
+    what the job printed and logged.
     """
 
     seq: int
     spent_us: int
-    tired: bool
+    retiring: bool
     ends: list[RowOutcome]
     output: str = ""
 
 
 class JobStarted(msgspec.Struct, array_like=True, tag=1):
-    """The call of this job begins now; said of calls with a limit."""
+    """The handler of this job is being called now. Sent only for jobs with a timeout."""
 
     seq: int
 
 
 class Imported(msgspec.Struct, array_like=True, tag=6):
-    """The handler of this job is there now. Its call has not begun: the work has to be given again, to any worker."""
+    """The handler of this job has been imported but not called. The job must be dispatched again, to any worker."""
 
     seq: int
 
 
 class JobProgress(msgspec.Struct, array_like=True, tag=2):
-    """What a running handler said, for each row: task, fence, fraction, note, checkpoint, what it used."""
+    """Progress of a running handler. Each row is (task, fence, fraction, note, checkpoint, usage)."""
 
     notes: list[tuple[int, int, float | None, str, bytes | None, dict[str, float] | None]]
 
 
 class LogMessage(msgspec.Struct, array_like=True, tag=3):
-    """A record of `logging`; `extra` is where and when it was made, and what the caller and filters have added.
+    """A forwarded `logging` record.
 
-    `written`: a handler in the worker has taken it. `fields`: the message was a dict, as structlog makes them.
+    Attributes:
+        extra: Where and when the record was created, and the attributes that the caller and filters added.
+        written: A logging handler in the worker has already written the record.
+        fields: The message if it was a dict, as structlog produces.
     """
 
     logger: str
@@ -152,46 +164,46 @@ class LogMessage(msgspec.Struct, array_like=True, tag=3):
 
 
 class StructlogEvent(msgspec.Struct, array_like=True, tag=4):
-    """An event of structlog."""
+    """A forwarded structlog event."""
 
     level: str
     fields: dict[str, Any]
 
 
 class WorkerReady(msgspec.Struct, array_like=True, tag=5):
-    """The worker has started and takes jobs."""
+    """The worker has started and accepts jobs."""
 
 
-Answer = JobFinished | Imported | JobStarted | JobProgress | LogMessage | StructlogEvent | WorkerReady
+Reply = JobFinished | Imported | JobStarted | JobProgress | LogMessage | StructlogEvent | WorkerReady
 
 read_jobs: Final = msgspec.msgpack.Decoder(list[Job]).decode
-read_order: Final = msgspec.msgpack.Decoder(CancelJob).decode
-read_answer: Final[Any] = msgspec.msgpack.Decoder(Answer).decode
+read_cancel: Final = msgspec.msgpack.Decoder(CancelJob).decode
+read_reply: Final[Any] = msgspec.msgpack.Decoder(Reply).decode
 
 
 def framed(value: object) -> bytes:
-    """The value as one frame; what msgpack has no form for goes as its repr."""
+    """Encode `value` as one frame. Objects that msgpack cannot encode are sent as their repr."""
     data = _encode(value)
     return _HEAD.pack(len(data)) + data
 
 
-def crosses(value: object) -> bool:
-    """Whether the wire carries this, whatever it holds inside."""
+def can_send(value: object) -> bool:
+    """Return whether `value`, with everything nested in it, can be sent over the pipe."""
     try:
         _decode(_encode(value))
-    except Exception:  # noqa: BLE001  # the repr of what the user made may raise anything
+    except Exception:  # noqa: BLE001  # the repr of a user's object may raise anything
         return False
     return True
 
 
 class PipeFrameReader:
-    """Cuts what comes out of a pipe into frames."""
+    """Splits the bytes read from a pipe into frames."""
 
     def __init__(self) -> None:
         self._rest = bytearray()
 
     def feed(self, data: bytes) -> Iterator[bytes]:
-        """The frames that are whole now."""
+        """Add `data` and yield the frames that are now complete."""
         rest = self._rest
         rest += data
         at, size = 0, len(rest)

@@ -1,4 +1,4 @@
-"""A worker process as its lane sees it: what it holds, in order, and the pipes to it."""
+"""The lane's handle on one worker process: the pipes to it and the calls assigned to it."""
 
 import asyncio
 import json
@@ -22,16 +22,16 @@ from wsaios.engines.local.process.scaling import Need
 from wsaios.engines.local.process.tail import left_in
 from wsaios.engines.local.process.wire import (
     TURN,
-    Answer,
     CancelJob,
     FunctionRef,
     HandlerInfo,
     Job,
     JobRow,
     PipeFrameReader,
+    Reply,
     WorkerConfig,
     framed,
-    read_answer,
+    read_reply,
 )
 from wsaios.kernel.task import LaneSpec
 
@@ -41,8 +41,8 @@ import sys
 sys.path[:] = filter(None, sys.path)
 import json
 from importlib import machinery, util
-with open(int(sys.argv[1]), encoding="ascii") as told:
-    boot, homes, path, sys.argv = json.load(told)
+with open(int(sys.argv[1]), encoding="ascii") as file:
+    boot, homes, path, sys.argv = json.load(file)
 sys.path += path
 for name, home in homes:
     if spec := machinery.PathFinder.find_spec(name, [home]):
@@ -51,45 +51,54 @@ for name, home in homes:
 from wsaios.engines.local.process.child import main
 main(boot, path)
 """
-"""Until a worker is set up, no file of the user stands in for a module that it needs: the interpreter's own path comes
-first, without the current folder, and its two packages are taken from where this process has them."""
-_LATE: Final = (
-    "a worker process was killed that was {doing} {what} for {limit_s:g} s; move what waits or computes there out of "
-    "the top of the module, into a function that the handler calls, or give the lane more time: Processes(import_s=…)"
+"""The startup script of a worker. It keeps user files from shadowing the modules that a worker needs.
+
+Until setup is complete, the interpreter's own path comes first, without the current directory, and msgspec and wsaios
+are loaded from where this process found them.
+"""
+_IMPORT_TIMEOUT: Final = (
+    "a worker process was killed after {doing} {what} for {limit_s:g} s; move slow or blocking code from module "
+    "level into a function that the handler calls, or give the lane more time: Processes(import_s=…)"
 )
-Heard = Callable[["Worker", Iterable[Answer]], None]
+OnReplies = Callable[["Worker", Iterable[Reply]], None]
 
 
 class Worker:
-    """Holds runs in the order in which it gets them, and begins one after the other.
+    """A worker process and the calls assigned to it, which it runs one at a time in order.
 
-    It takes a turn from a pipe before it begins a job, and answers before it takes the next one. Turns that are still
-    in there can be taken back whatever the worker does, and what it was doing when it died is known exactly.
+    The worker reads a turn (a job's sequence number) from a pipe before it starts the job, and replies before it reads
+    the next turn. The lane can therefore take back unread turns whatever the worker is doing, and knows exactly which
+    job a dead worker was running.
     """
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, spec: LaneSpec, max_result_bytes: int, grace_s: float, heard: Heard
+        self,
+        loop: asyncio.AbstractEventLoop,
+        spec: LaneSpec,
+        max_result_bytes: int,
+        grace_s: float,
+        on_replies: OnReplies,
     ) -> None:
-        """Starts the process.
+        """Start the process.
 
         Raises:
-            Exception: it could not be started.
+            Exception: the process could not be started.
         """
         self.held: deque[tuple[int, Execution]] = deque()
         self.expected_us = self.late_us = 0.0
         self.since_s = time.monotonic()
         self.need = Need(spec.processes, self.since_s)
-        self.tired = False
+        self.retiring = False
         self.answered = False
         self.loaded: set[str] = set()
-        self.late = self.last_words = ""
+        self.import_timeout = self.final_output = ""
         self.up = False
         self._loop = loop
-        self._heard = heard
+        self._on_replies = on_replies
         self._seq = 0
-        self._unbegun = 0
+        self._unstarted = 0
         self._known: dict[str, int] = {}
-        self._places: dict[str, FunctionRef] = {}
+        self._refs: dict[str, FunctionRef] = {}
         self._new: list[Job] = []
         self._out = bytearray()
         self._writing = False
@@ -117,34 +126,34 @@ class Worker:
         self._mine = mine
         self._work, self._turns, self._control, self._answers, self._unread, self._tail = mine
         loop.add_reader(self._answers, self.read)
-        self._pulse = _pidfd(self.body.process.pid)
-        if self._pulse is not None:
-            loop.add_reader(self._pulse, self._died)
+        self._pidfd = _pidfd(self.body.process.pid)
+        if self._pidfd is not None:
+            loop.add_reader(self._pidfd, self._died)
         self.dead = False
 
     @property
     def begun(self) -> bool:
-        """Whether it had begun the first of what it holds when it ended; one that never came up did."""
-        return len(self.held) > (self._unbegun if self.up else 0)
+        """Whether the worker had started its first held call when it exited; also true if it died during startup."""
+        return len(self.held) > (self._unstarted if self.up else 0)
 
     @property
     def first(self) -> Execution | None:
-        """What it is doing."""
+        """The call that the worker is running or will run next, or None."""
         return self.held[0][1] if self.held else None
 
     @property
     def importing(self) -> FunctionRef | None:
-        """What it imports for the first of what it holds, or will once it is `up`; since `since_s`."""
+        """The function being imported for the first held call (or to be, once `up`) since `since_s`, or None."""
         run = self.first
-        return self._places[run.handler.name] if run is not None and run.handler.name not in self.loaded else None
+        return self._refs[run.handler.name] if run is not None and run.handler.name not in self.loaded else None
 
     def begins(self, seq: int) -> None:
-        """The call of this job begins."""
+        """Record that the worker has started to call the handler of this job."""
         if self.held and self.held[0][0] == seq:
             self.held[0][1].begun_s = time.monotonic()
 
     def imported(self, seq: int) -> list[Execution]:
-        """The handler of this job is there, and the job comes back unbegun."""
+        """Record that the job's handler is imported, and return the unstarted call for requeuing."""
         if not self.held or self.held[0][0] != seq:
             return []
         _, run = self.held.popleft()
@@ -154,16 +163,16 @@ class Worker:
         self.expected_us = max(0.0, self.expected_us - run.expected_us) if self.held else 0.0
         return [run]
 
-    def spare(self) -> list[Execution]:
-        """Take back the work for which it imports, or will once it is up; it goes on with the import."""
+    def take_importing(self) -> list[Execution]:
+        """Take back the call that is waiting for this worker's startup or import. The import continues."""
         run = self.first
         if run is None or run.closed or self.dead or self.importing is None:
             return []
         self.held[0] = self.held[0][0], msgspec.structs.replace(run, closed=True, timer=None)
         return [run]
 
-    def give(self, run: Execution, place: FunctionRef, expected_us: float) -> None:
-        """Add a job; `send` writes what gathered."""
+    def give(self, run: Execution, ref: FunctionRef, expected_us: float) -> None:
+        """Assign a call to this worker. `send` writes the assigned jobs to the pipe."""
         if not self.held:
             self.since_s = time.monotonic()
         self._seq += 1
@@ -171,9 +180,9 @@ class Worker:
         number, new = self._known.get(handler.name), None
         if number is None:
             number = self._known[handler.name] = len(self._known) + 1
-            self._places[handler.name] = place
+            self._refs[handler.name] = ref
             takes = handler.required, handler.accepts
-            new = HandlerInfo(number, handler.name, place, handler.batched, handler.context, *takes, log_handlers())
+            new = HandlerInfo(number, handler.name, ref, handler.batched, handler.context, *takes, log_handlers())
         rows = [
             JobRow(
                 each.task,
@@ -194,7 +203,7 @@ class Worker:
         self.expected_us += expected_us
 
     def ended(self, spent_us: int) -> Execution:
-        """The first job is over; `late_us` says by how much what is behind it takes longer than it was to."""
+        """Remove and return the finished first call; `late_us` accumulates how late the calls behind it are."""
         _, run = self.held.popleft()
         self.answered, self.since_s = True, time.monotonic()
         self.need.worked(spent_us / 1e6, self.since_s)
@@ -203,7 +212,7 @@ class Worker:
         return run
 
     def send(self) -> None:
-        """Write the new jobs, all with one call as long as the pipe takes them."""
+        """Write the new jobs as one frame, in a single system call if the pipe has room."""
         if self._new and not self.dead:
             os.write(self._turns, b"".join([TURN.pack(job.seq) for job in self._new]))
             self._out += framed(self._new)
@@ -212,19 +221,19 @@ class Worker:
 
     @property
     def open(self) -> bool:
-        """Whether it may get another job."""
-        return not (self.dead or self.tired or self._writing or (self.held and self.held[0][1].cancelled))
+        """Whether the worker can be given another job."""
+        return not (self.dead or self.retiring or self._writing or (self.held and self.held[0][1].cancelled))
 
     def cancel(self, run: Execution) -> None:
-        """Tell a job that its end is asked for."""
+        """Send a cancellation request for the call."""
         for seq, held in self.held:
-            # A worker that hears nothing because a call keeps its interpreter is ended by its deadline.
+            # If a call holds the GIL, the worker cannot read this request; the call's deadline then kills it.
             if held is run and not self.dead:
                 with suppress(BlockingIOError, BrokenPipeError):
                     os.write(self._control, framed(CancelJob(seq)))
 
-    def back(self) -> list[Execution]:
-        """Take back all that it has not taken up, whatever it does; it gets no more until what it does is over."""
+    def take_unstarted(self) -> list[Execution]:
+        """Take back all calls that the worker has not started. It gets no more until its current call finishes."""
         if self.dead or not self.up:
             return []
         returned = [self.held.pop()[1] for _ in range(self._take_turns())]
@@ -232,12 +241,12 @@ class Worker:
         return returned[::-1]
 
     def read(self) -> None:
-        """Take what has come; a pipe at its end means that the process is gone."""
-        answers: list[Answer] = []
+        """Read and dispatch the available replies. End of file means that the process has exited."""
+        answers: list[Reply] = []
         try:
             while not self.dead:
                 data = os.read(self._answers, _READ)
-                answers += map(read_answer, self._frames.feed(data))
+                answers += map(read_reply, self._frames.feed(data))
                 if not data:
                     self.close()
                 if len(data) < _READ:
@@ -245,46 +254,49 @@ class Worker:
         except BlockingIOError:
             pass
         except (OSError, msgspec.MsgspecError):
-            # What speaks otherwise is no worker any more.
+            # A worker whose pipe fails or carries invalid messages is unusable.
             self.close()
-        self._heard(self, answers)
+        self._on_replies(self, answers)
 
     def _died(self) -> None:
-        """The process is gone, although one that was forked in C may keep its pipes open; what it answered counts."""
+        """Handle the exit of the process, after reading its last replies.
+
+        End of file is not enough to detect this: a child forked by C code may keep the pipes open.
+        """
         self.read()
         if not self.dead:
             self.close()
-            self._heard(self, ())
+            self._on_replies(self, ())
 
     def kill(self) -> None:
-        """End the process now; it is heard when it is gone."""
+        """Kill the process. The lane is notified once it has exited."""
         self.body.kill()
 
     def end_import(self, limit_s: float) -> None:
-        """Kill it if it still imports, and say why."""
-        place = self.importing
-        if place is not None and not self.dead:
-            doing = "importing" if self.up else "starting for"
-            self.late = _LATE.format(doing=doing, what=place.what, limit_s=limit_s)
+        """Kill the process if it is still importing, and record the reason in `import_timeout`."""
+        ref = self.importing
+        if ref is not None and not self.dead:
+            doing = "importing" if self.up else "starting up to import"
+            self.import_timeout = _IMPORT_TIMEOUT.format(doing=doing, what=ref.what, limit_s=limit_s)
             self.body.kill()
 
     def close(self) -> None:
-        """Let go of the pipes: it begins nothing more, and an idle worker ends by that."""
+        """Close the pipes. The worker starts no more jobs, and exits if it is idle."""
         if self.dead:
             return
-        self._unbegun = self._take_turns()
-        self.dead, self.last_words = True, left_in(self._tail)
+        self._unstarted = self._take_turns()
+        self.dead, self.final_output = True, left_in(self._tail)
         self._loop.remove_reader(self._answers)
-        if self._pulse is not None:
-            self._loop.remove_reader(self._pulse)
-            os.close(self._pulse)
+        if self._pidfd is not None:
+            self._loop.remove_reader(self._pidfd)
+            os.close(self._pidfd)
         if self._writing:
             self._loop.remove_writer(self._work)
         for descriptor in self._mine:
             os.close(descriptor)
 
     def _take_turns(self) -> int:
-        """How many of the last jobs it will not begin."""
+        """Drain the turn pipe and return how many of the most recent jobs the worker will therefore not start."""
         try:
             return len(os.read(self._unread, _READ)) // TURN.size
         except BlockingIOError:
@@ -305,12 +317,12 @@ class Worker:
         if self._writing:
             self._writing = False
             self._loop.remove_writer(self._work)
-            # It may get more now, and nothing else need happen that would say so.
-            self._heard(self, ())
+            # The worker can take jobs again, and no other event may come to prompt the lane.
+            self._on_replies(self, ())
 
 
 def _pidfd(pid: int) -> int | None:
-    """A descriptor that can be read once the process has ended; None where Python or the kernel has no such thing."""
+    """Return a descriptor that becomes readable when the process exits, or None if the platform has no pidfd."""
     try:
         return os.pidfd_open(pid)
     except (AttributeError, OSError):
@@ -330,21 +342,21 @@ def _started(spec: LaneSpec, theirs: list[int], max_result_bytes: int, grace_s: 
         options.max_mib,
         grace_s,
     )
-    folder = os.getcwd()  # noqa: PTH109  # as text for sys.path
-    # What is no text there no import looks at. The names of files need not be UTF-8, which this JSON can tell.
-    places: list[object] = [*sys.path]
-    path = [each or folder for each in places if isinstance(each, str)]
-    # As `multiprocessing` does; there is no public name for it.
+    folder = os.getcwd()  # noqa: PTH109  # sys.path needs a string
+    # Imports ignore entries that are not strings. File names need not be UTF-8, which `json` can still encode.
+    entries: list[object] = [*sys.path]
+    path = [each or folder for each in entries if isinstance(each, str)]
+    # `multiprocessing` uses the same private function; there is no public one.
     flags = subprocess._args_from_interpreter_flags()  # type: ignore[attr-defined]  # noqa: SLF001
     homes = [(name, str(Path(sys.modules[name].__path__[0]).parent)) for name in ("msgspec", "wsaios")]
-    told = json.dumps([msgspec.to_builtins(boot), homes, path, [str(each) for each in sys.argv]]).encode("ascii")
-    # Too long for an argument where the program was started with many.
+    config = json.dumps([msgspec.to_builtins(boot), homes, path, [str(each) for each in sys.argv]]).encode("ascii")
+    # Pass it in a file: with a long `sys.argv` it would not fit into one argument.
     with os.fdopen(os.memfd_create("wsaios-boot"), "wb") as file:
-        file.write(told)
+        file.write(config)
         file.seek(0)
-        # A group of its own: what a terminal sends to its foreground is for the scheduler alone, and a worker is ended
-        # together with whatever it started.
-        return subprocess.Popen(  # noqa: S603  # this interpreter, with arguments of our own
+        # Use a separate process group, so that terminal signals reach only the scheduler and a worker can be killed
+        # together with its children.
+        return subprocess.Popen(  # noqa: S603  # runs this interpreter with fixed arguments
             [sys.executable, *flags, "-c", _BOOT, str(file.fileno())],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

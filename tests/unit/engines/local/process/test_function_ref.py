@@ -85,7 +85,7 @@ def test_the_started_program_is_named_by_its_file_or_module(monkeypatch: pytest.
     module.__spec__ = type("Spec", (), {"name": "package.__main__"})()
     assert place_of("work", work) == FunctionRef("package.__main__", "work", b"")
     module.__spec__, module.__file__ = None, None
-    with pytest.raises(InvalidInput, match="was typed in"):
+    with pytest.raises(InvalidInput, match="was defined interactively"):
         place_of("work", work)
 
 
@@ -95,7 +95,7 @@ def test_what_was_typed_into_a_running_program_is_refused(monkeypatch: pytest.Mo
     module.__file__, module.__spec__ = __file__, type("Spec", (), {"name": "asyncio.__main__"})()
     monkeypatch.setitem(sys.modules, "__main__", module)
     exec(compile("def work(): pass", file, "exec"), module.__dict__)  # noqa: S102  # as consoles and notebooks do
-    with pytest.raises(InvalidInput, match="was typed in"):
+    with pytest.raises(InvalidInput, match="was defined interactively"):
         place_of("work", module.work)
 
 

@@ -14,10 +14,10 @@ from wsaios.engines.local.process.wire import (
     PipeFrameReader,
     RowOutcome,
     StructlogEvent,
-    crosses,
+    can_send,
     framed,
-    read_answer,
     read_jobs,
+    read_reply,
 )
 
 
@@ -34,27 +34,27 @@ def test_jobs_and_answers_come_back_as_they_were() -> None:
     job = Job(7, 1, [JobRow(1, 2, 3, 0, b"{}", "t", 4, b"1", "trace")], 2.5, at_most_once=True)
     (frame,) = PipeFrameReader().feed(framed([job]))
     assert read_jobs(frame) == [job]
-    over = JobFinished(7, 12, tired=False, ends=[RowOutcome(1, 2, 0, b"null")])
+    over = JobFinished(7, 12, retiring=False, ends=[RowOutcome(1, 2, 0, b"null")])
     (frame,) = PipeFrameReader().feed(framed(over))
-    assert read_answer(frame) == over
+    assert read_reply(frame) == over
 
 
 def test_what_msgpack_has_no_form_for_goes_as_its_repr() -> None:
     (frame,) = PipeFrameReader().feed(framed(StructlogEvent("info", {"thing": 1 + 2j})))
-    assert read_answer(frame) == StructlogEvent("info", {"thing": "(1+2j)"})
+    assert read_reply(frame) == StructlogEvent("info", {"thing": "(1+2j)"})
 
 
 def test_what_no_frame_can_carry_is_known() -> None:
-    assert all(map(crosses, (None, 1, 2**64 - 1, "text", [{"a": (1, object())}], {(1, 2): b"x"})))
+    assert all(map(can_send, (None, 1, 2**64 - 1, "text", [{"a": (1, object())}], {(1, 2): b"x"})))
     endless: list[object] = []
     endless.append(endless)
-    assert not any(map(crosses, (2**64, "\udce9", [{"\udce9": 1}], endless)))
+    assert not any(map(can_send, (2**64, "\udce9", [{"\udce9": 1}], endless)))
 
 
 def test_the_path_of_a_program_need_not_be_text() -> None:
-    place = FunctionRef("__mp_main__", "work", b"/caf\xe9/odd.py")
-    (frame,) = PipeFrameReader().feed(framed([Job(1, 1, [], introduces=HandlerInfo(1, "work", place, False, None))]))
+    ref = FunctionRef("__mp_main__", "work", b"/caf\xe9/odd.py")
+    (frame,) = PipeFrameReader().feed(framed([Job(1, 1, [], introduces=HandlerInfo(1, "work", ref, False, None))]))
     (job,) = read_jobs(frame)
     assert job.introduces is not None
-    assert job.introduces.place == place
-    assert place.what == "the program /caf\\udce9/odd.py"
+    assert job.introduces.ref == ref
+    assert ref.what == "the program /caf\\udce9/odd.py"
