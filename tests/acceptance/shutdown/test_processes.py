@@ -104,7 +104,7 @@ def test_a_function_that_was_typed_in_is_refused(tmp_path: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-c", code], cwd=tmp_path, capture_output=True, text=True, check=False, timeout=60
     )
-    assert "was typed in and stands in no file" in done.stderr
+    assert "was defined interactively, so a worker process cannot import it" in done.stderr
 
 
 def test_a_batch_from_the_command_line_runs_in_processes(tmp_path: Path) -> None:

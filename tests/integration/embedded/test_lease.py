@@ -134,7 +134,7 @@ async def test_an_owner_that_may_have_lost_the_ledger_begins_nothing_that_it_had
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # What is given back because no call ends would hide it.
-    monkeypatch.setattr(thread_lane, "_PATIENCE_S", 60.0)
+    monkeypatch.setattr(thread_lane, "_NO_PROGRESS_S", 60.0)
     came, begun, go_on = list[int](), threading.Event(), threading.Event()
 
     def short(number: int) -> None:

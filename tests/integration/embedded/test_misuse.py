@@ -142,7 +142,7 @@ async def test_a_plain_function_around_a_coroutine_fails_once_and_says_what_to_w
 
     async with scheduler:
         task = await scheduler.submit("odd", {})
-        with pytest.raises(errors.TaskFailed, match="returned a coroutine; write `async def` for the outermost"):
+        with pytest.raises(errors.TaskFailed, match="returned a coroutine; make the outermost function"):
             await task.result(timeout_s=10)
         assert [line.to_state for line in await task.history()] == ["ready", "running", "failed"]
 
@@ -367,7 +367,7 @@ def test_a_start_that_failed_may_be_tried_again_on_another_loop(tmp_path: Path) 
 def test_a_method_of_a_class_may_be_registered_twice_for_processes(scheduler: Scheduler) -> None:
     for _ in range(2):
         scheduler.add_handler("where", Path.cwd, lane="process")
-    with pytest.raises(errors.InvalidInput, match="is a handler already"):
+    with pytest.raises(errors.InvalidInput, match="is already registered"):
         scheduler.add_handler("where", Path.home, lane="process")
 
 

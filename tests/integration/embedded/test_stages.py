@@ -150,7 +150,7 @@ async def test_what_failed_goes_on_where_it_failed(scheduler: Scheduler) -> None
 async def test_a_result_that_the_next_cannot_take_fails_at_once_and_says_why(scheduler: Scheduler) -> None:
     async with known(scheduler):
         task = await scheduler.submit("add", {"n": 1}, then=["of_two"])
-        with pytest.raises(errors.TaskFailed, match="takes once, twice, and the handler before it returned a number"):
+        with pytest.raises(errors.TaskFailed, match="takes once, twice, but the previous handler returned a number"):
             await task.result(timeout_s=20)
         assert (await task.status()).attempt == 1
 
@@ -253,7 +253,7 @@ async def test_an_object_gives_arguments_by_name_where_it_has_them(scheduler: Sc
             task = await scheduler.submit("told", {"value": value}, then=["translate"])
             assert await task.result(timeout_s=20) == expected
         task = await scheduler.submit("told", {"value": {"text": "a", "mood": "b", "x": 1}}, then=["strict"])
-        with pytest.raises(errors.TaskFailed, match=r"strict takes mood, text, and .* an object with text, mood, x"):
+        with pytest.raises(errors.TaskFailed, match=r"strict takes mood, text, but .* an object with text, mood, x"):
             await task.result(timeout_s=20)
 
 

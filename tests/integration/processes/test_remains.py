@@ -87,4 +87,4 @@ async def test_a_worker_that_lives_on_without_its_pipes_is_said_to_be_killed_for
         pid = await served.value("speak", text="well")
         await served.submit(served.work("become"))
         await served.until(lambda: bool(lost(served)))
-        assert lost(served)[0].reason == f"the worker process {pid} no longer answered on its pipe and was killed"
+        assert lost(served)[0].reason == f"the worker process {pid} stopped responding on its pipe and was killed"

@@ -100,7 +100,7 @@ async def test_a_row_that_kills_its_worker_is_found_by_halves_and_the_others_suc
 
 @pytest.mark.parametrize(
     "how, slots, cause",
-    [("segfault", 50, "died of SIGSEGV"), ("exit", 2, "ended with status 3"), ("kill", 2, "for want of memory")],
+    [("segfault", 50, "died of SIGSEGV"), ("exit", 2, "ended with status 3"), ("kill", 2, "memory ran out")],
 )
 async def test_what_kills_three_workers_is_poison_and_no_neighbour_suffers(
     tmp_path: Path, how: str, slots: int, cause: str
@@ -136,7 +136,7 @@ async def test_a_crash_is_tried_again_with_its_checkpoint(tmp_path: Path) -> Non
 async def test_a_timeout_kills_and_the_next_attempt_runs_elsewhere(tmp_path: Path) -> None:
     async with scheduler(tmp_path, "sleep", "pid", slots=1) as served:
         task = await served.submit("sleep", {"seconds": 3600}, timeout_s=0.2, max_attempts=2)
-        with pytest.raises(errors.TaskFailed, match="did not end within"):
+        with pytest.raises(errors.TaskFailed, match="did not finish within"):
             await task.result(timeout_s=LIMIT_S)
         assert await (await served.submit("pid")).result(timeout_s=LIMIT_S) != os.getpid()
 
@@ -195,7 +195,7 @@ def test_a_function_inside_another_one_is_refused(tmp_path: Path) -> None:
     def inner() -> None:
         """Stands here."""
 
-    with pytest.raises(errors.InvalidInput, match="stands inside another function, so a worker"):
+    with pytest.raises(errors.InvalidInput, match="is defined inside another function, so a worker"):
         scheduler(tmp_path).add_handler("inner", inner, lane="process")
 
 

@@ -75,7 +75,7 @@ async def test_workers_that_die_before_they_are_up_are_not_held_against_the_work
         else:
             assert end.failure is not None
             assert end.failure.kind == "NoWorker"
-            assert "ended with status 7 before it was up" in end.failure.message
+            assert "ended with status 7 during startup" in end.failure.message
         assert await served.value("double", i=2) == 4
 
 

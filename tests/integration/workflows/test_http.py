@@ -124,7 +124,7 @@ async def test_an_address_that_is_not_public_is_called_only_where_both_allow_it(
 async def test_a_step_that_does_not_ask_for_a_private_address_is_told_how(site: Site, service: Service) -> None:
     scheduler = await site.open(http_allow_private=True)
     run = await scheduler.run_workflow(adding(), input={"at": service.url})
-    with pytest.raises(RunFailed, match=r"a step of a workflow needs `allow_private: true`"):
+    with pytest.raises(RunFailed, match=r"a workflow step also needs `allow_private: true`"):
         await run.result(SOON)
     assert service.seen == []
 
@@ -171,6 +171,6 @@ async def test_a_call_whose_answer_is_too_large_is_not_made_again(
     monkeypatch.setattr(service, "handle_error", lambda *_: None)
     scheduler = await site.open(http_allow_private=True)
     run = await scheduler.run_workflow(adding(allow_private=True), input={"at": service.url})
-    with pytest.raises(RunFailed, match="the answer is longer than"):
+    with pytest.raises(RunFailed, match="the response is longer than"):
         await run.result(SOON)
     assert len(service.seen) == 1
