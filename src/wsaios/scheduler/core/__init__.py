@@ -1,1 +1,1 @@
-"""The pure core: it takes events and the time, and returns a commit and its effects."""
+"""The pure scheduler core: it takes events and the time, and returns a commit and its effects."""

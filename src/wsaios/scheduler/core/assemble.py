@@ -1,4 +1,4 @@
-"""Puts the core together from its parts; nothing else here."""
+"""Construction of a core and its executor."""
 
 from collections.abc import Iterable
 
@@ -21,7 +21,7 @@ def assemble(
     died: bool = True,
     recover: bool = True,
 ) -> Core:
-    """A core over what the ledger says; `died` and `recover` as in `Core`."""
+    """Build a core from the ledger's recovery state. See `Core` for `died` and `recover`."""
     executor = Executor(ordering)
     for spec in specs:
         if isinstance(spec, LaneSpec):

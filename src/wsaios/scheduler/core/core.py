@@ -1,4 +1,4 @@
-"""The core: one step decides everything in memory, and says what to commit and what may leave afterwards."""
+"""The scheduler core: each step makes its decisions in memory and returns a commit and its effects."""
 
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
@@ -41,15 +41,16 @@ from wsaios.scheduler.core.workflows.runs import Runs
 _LOADS: Final = (ReadyAfter, DueAfter, ExpiringAfter)
 _DUE_AT_ONCE: Final = 4096
 _STOPS: Final = ("owner", "stops")
-"""The fact that an owner was told to stop: whoever ends it then, none of its tasks did."""
+"""Key of the fact that the owner was asked to stop. If it is killed then, its running tasks are not to blame."""
 
 
 class Core:
-    """Synchronous, without I/O, the only place where state changes.
+    """The scheduler's state machine. It is synchronous, does no I/O, and makes every state change.
 
-    The driver's part: take the effects, commit, call `committed`, let the effects leave, step again. It may `take`
-    events while a commit is on its way that is not `alone`; what they decide belongs to the next one. When a commit
-    fails or its end is unknown, this object is thrown away and another is made from what the ledger says.
+    The driver repeats this sequence: get the effects of a step, write their commit, call `committed`, carry out the
+    other effects. It may call `take` while a commit is in flight, unless that commit's effects are `alone`; the
+    resulting decisions go into the next commit. If a commit fails or its result is unknown, the driver discards the
+    core and builds a new one from the ledger.
     """
 
     def __init__(
@@ -62,11 +63,15 @@ class Core:
         died: bool = True,
         recover: bool = True,
     ) -> None:
-        """`died` False: the last core was thrown away by a living owner, so nobody's death is counted.
+        """Create a core from the ledger's recovery state.
 
-        `recover` False: only to take in and to act; what ran, waits or was interrupted is left to the next owner.
-
-        `components` are the five other components and what they changed; without it no goals are pursued.
+        Args:
+            executor: Holds the queues, slots and limits.
+            opening: The state read from the ledger.
+            rng: The source of retry jitter and of the choice between workflow versions.
+            components: The other five components and their change log. Without them, no goals are pursued.
+            died: False if this owner is only replacing its own core, so that no crash is counted against tasks.
+            recover: False to only accept work and apply operations, leaving existing work to the next owner.
         """
         self.table = table = TaskTable(executor, opening)
         self.executor = executor
@@ -133,18 +138,18 @@ class Core:
         }
 
     def step(self, events: Sequence[ev.Event], now_us: int, answer: Committed | None = None) -> ev.Effects:
-        """Take the answer to the last commit and the events; decide.
+        """Run one step: apply the ledger's answer to the last commit and the events, and return the effects.
 
-        Every effect but the commit itself must wait until the commit is durable.
+        Every effect other than the commit itself must wait until the commit is durable.
         """
         self.take(events, now_us, answer)
         return self.finish()
 
     def take(self, events: Sequence[ev.Event], now_us: int, answer: Committed | None = None) -> None:
-        """Decide what the events lead to; it is part of what `finish` gives.
+        """Process events and add the resulting decisions to what the next `finish` returns.
 
-        Not between effects that are `alone` and their answer: what is known must not be older than what is decided.
-        Answers to effects that want a step `again` come one by one, in the order of their commits.
+        Do not call this between effects that are `alone` and their answer, or the answer would be older than the
+        decisions made meanwhile. Pass the answers to effects that set `again` one per call, in commit order.
         """
         table = self.table
         table.begin(now_us)
@@ -178,7 +183,7 @@ class Core:
         self._start()
 
     def finish(self) -> ev.Effects:
-        """Everything decided since the last `finish`: what to commit, and what may leave once that is durable."""
+        """Return the commit and the effects of everything decided since the last `finish`."""
         if self._batches.purging:
             self._batches.purge()
         if self.table.commit.releases:
@@ -196,16 +201,16 @@ class Core:
         return effects
 
     def handed(self, effects: ev.Effects) -> None:
-        """The ledger has taken out of the commit what it writes: from here on the tasks in it may change again."""
+        """Note that the ledger has copied what it needs from the commit, so the tasks in it may change again."""
         self.table.handed(effects)
         if self._changes is not None:
             self._changes.handed()
 
     def committed(self, effects: ev.Effects) -> None:
-        """The commit of these effects is durable."""
+        """Note that the commit of these effects is durable."""
         self._settled = True
         if effects is self.table.effects:
-            # They leave now: a core that takes over must not believe that its engine never heard of them.
+            # These effects are dispatched now, so a replacement core must not treat them as unsent.
             self.table.effects = ev.Effects(self.table.commit)
         self.handover.landed()
         for reply in effects.replies:
@@ -215,22 +220,22 @@ class Core:
 
     @property
     def settled(self) -> bool:
-        """Whether a commit of it, or of one before it, is durable."""
+        """Whether this core, or one that it replaced, has made a durable commit."""
         return self._settled
 
     @property
     def drafting(self) -> bool:
-        """Whether something was taken in since the last `finish`."""
+        """Whether `take` has been called since the last `finish`."""
         return self.table.drafting
 
     @property
     def size(self) -> int:
-        """About how many tasks the commit under construction writes."""
+        """The approximate number of tasks in the commit under construction."""
         effects, commit = self.table.effects, self.table.commit
         return len(effects.works) + len(commit.payloads) + len(commit.ended)
 
     def wake_us(self) -> int | None:
-        """When to step again without an event (µs UTC); None: not before one."""
+        """Return when to step again if no event arrives (µs UTC), or None to wait for an event."""
         executor = self.executor
         first = self._goal_loop.next_us() if self._goal_loop is not None else None
         own = (self.triggers.next_us(), self.runs.next_us())
@@ -240,7 +245,7 @@ class Core:
         return first
 
     def unanswered(self) -> list[ev.Token]:
-        """Those who still wait for a reply that needs the ledger's answer first."""
+        """Return the tokens of the requests whose replies have not been committed yet."""
         return list(self.table.unanswered)
 
     def inherit(
@@ -251,13 +256,16 @@ class Core:
         reports: Iterable[Report] = (),
         unsent: Iterable[Work] = (),
     ) -> None:
-        """Take over what the engine still runs for a core that was thrown away by a living owner.
+        """Take over the attempts that the engine is still running for a core that this owner discarded.
 
-        What was decided last, and in effects that `failed` to be committed, never reached the engine; nor did works
-        that are `unsent`. `reports` of those commits come again as events, all but those of calls that yielded.
+        Args:
+            old: The discarded core. Its last decisions never reached the engine.
+            failed: Effects whose commit failed. They never reached the engine either.
+            reports: The reports in those commits. All but the reports of yields are delivered again as events.
+            unsent: Work that was committed but not sent to the engine.
         """
         if old.settled:
-            # What was wanted at the start was said, and may have been changed since.
+            # The start-up settings are already stored, and may have been changed since.
             self.wanted, self.wanted_limits, self.wanted_triggers, self._settled = None, [], (), True
         self.handover.take(old.handover, old.executor, [old.table.effects, *failed], unsent, reports)
         self._reports.sizes = self.handover.sizes
@@ -266,28 +274,28 @@ class Core:
             self.executor.prefetch.lend(lane, handler, rows)
 
     def backlog(self) -> bool:
-        """Whether some lane has work that waits for a slot."""
+        """Return whether any lane has work waiting for a slot."""
         return any(self.executor.choose(lane) is not None for lane in self.executor.lanes_awake())
 
     def held(self) -> list[AttemptRef]:
-        """The attempts that an engine may still be running."""
+        """Return the attempts that an engine may still be running."""
         return [AttemptRef(*ref) for ref in self.executor.slots]
 
     def idle(self) -> bool:
-        """Whether nothing is running and nothing could start."""
+        """Return whether nothing is running and no query to the ledger is outstanding."""
         return not self.held() and not self._waiting
 
     def _start(self) -> None:
-        """Start whatever may start, calls that are owed among it."""
+        """Start every task that may start, including the callbacks that are due."""
         if self.table.owed:
             self._callbacks.run()
         self.cycle.run()
-        # It may have found heads that had expired.
+        # The cycle may have expired tasks that have callbacks.
         if self.table.owed:
             self._start()
 
     def _hear(self, answer: Committed) -> None:
-        """Windows first: whether a task belongs into memory depends on what they cover."""
+        """Apply the ledger's answers. Window refills go first, because they decide which tasks stay in memory."""
         self._batches.heard(answer.purged_rows)
         for shard in answer.shards:
             self.table.shards.setdefault(shard.id, shard)
@@ -313,7 +321,7 @@ class Core:
                 self._batches.discard(batch)
         self._links.recover(opening.releases)
         self.reordering.recover(opening.facts)
-        # A pause that is written may never have been told to the engine.
+        # A stored pause may never have reached the engine.
         table.effects.recalls |= bool(table.paused)
         self._control.recover()
         self.runs.recover(opening.runs)
@@ -323,19 +331,19 @@ class Core:
         self.triggers.recover(opening.facts, self.wanted_triggers)
 
     def _revive(self, task: Task) -> None:
-        """A task that was in flight when its owner died or its core was thrown away."""
+        """Recover a task that was running when its owner died or its core was discarded."""
         self.executor.open(self.table.shards[task.shard], complete=False)
         if self.handover.runs_on(task):
             if task.body.deaths >= SUSPECT_DEATHS:
                 self.cycle.quarantine.group.append((task.id, task.fence))
             return
         if self._died and self._stops:
-            self._again(task, "its owner was ended while it stopped")
+            self._again(task, "its owner was killed while shutting down")
         elif self._died:
-            # Which one of a group of suspects was the reason nobody knows.
+            # A crash with a group of suspects running cannot be attributed to any one of them.
             task.body.deaths += task.body.deaths < SUSPECT_DEATHS or not task.body.flags & Flag.GROUPED
             if task.body.deaths >= POISON_DEATHS:
-                reason = f"poison: its owner died or stood still {POISON_LOSSES} times while nothing ran beside it"
+                reason = f"poison: its owner died or hung {POISON_LOSSES} times while it ran alone"
                 self.table.close(task, State.FAILED, reason, failure=Failure("Poison", reason), fence=True)
             else:
                 self._again(task, "its owner died while it ran")
@@ -353,7 +361,7 @@ class Core:
                 self._again(task, "the scheduler stopped while it ran")
 
     def _again(self, task: Task, reason: str, *, ran: bool = True) -> None:
-        """Once more, or lost where that is not allowed."""
+        """Requeue an interrupted task, or mark it lost if it ran and may run at most once."""
         table, executor = self.table, self.executor
         shard = table.shards[task.shard]
         if ran and (task.body.flags & Flag.ONCE or executor.options(task, shard.handler).at_most_once):
@@ -400,13 +408,13 @@ class Core:
             if task.state == State.PENDING and task.body.dependencies_left:
                 table.touch(task)
                 continue
-            table.move(task, State.READY, "its time has come")
+            table.move(task, State.READY, "its delay has elapsed")
             executor.offer(task, table.shards[task.shard])
         for task in executor.expiring.due(table.now_us, _DUE_AT_ONCE):
             table.close(task, State.EXPIRED, "not started by its expires_at")
 
     def _refill(self) -> None:
-        """Keep the best rows of every shard in memory, and no more than that."""
+        """Refill and trim the windows, so that memory holds the first tasks of each shard and timer and no more."""
         table, executor = self.table, self.executor
         touched = executor.touched()
         room = executor.room() if touched else 0

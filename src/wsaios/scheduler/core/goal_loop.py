@@ -1,4 +1,4 @@
-"""The loop of goals: at its cadence each open goal gets one plan, and a plan runs its actions one after the other."""
+"""The goal loop: gives each open goal one plan per interval and runs the plan's actions in sequence."""
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -20,7 +20,7 @@ _MISSING: Final = object()
 
 
 class GoalPlan(msgspec.Struct):
-    """One strategy being followed for a goal: `at` is the action that runs, `task` its task."""
+    """The progress of one strategy for a goal. `at` is the index of the current action and `task` is its task id."""
 
     goal: str
     tenant: str
@@ -33,9 +33,9 @@ class GoalPlan(msgspec.Struct):
 
 
 class GoalLoop:
-    """Pursues goals. One plan per goal is in flight.
+    """Plans and runs the actions of open goals, with at most one plan in flight per goal.
 
-    It survives the owner, for it is a fact with the task it waits for.
+    Each plan is stored as a fact, with the id of the task that it waits for, so it survives a restart.
     """
 
     def __init__(self, table: TaskTable, intake: Admission, components: CoreComponents) -> None:
@@ -49,14 +49,17 @@ class GoalLoop:
         self._heard = -1
 
     def recover(self, facts: Sequence[tuple[str, str, Any]]) -> None:
-        """Go on with the plans that a dead owner left."""
+        """Resume the plans that the previous owner stored."""
         for component, goal, value in facts:
             if component == _PLAN:
                 plan = msgspec.convert(value, GoalPlan)
                 self._plans[goal] = self._by_task[plan.task] = plan
 
     def run(self) -> list[tuple[str, str, Any]]:
-        """Carry plans on whose action ended in this step, and begin those that are due; returns what changed."""
+        """Advance the plans whose action finished in this step, and start those that are due.
+
+        Returns the facts that the components changed.
+        """
         for closed in list(self._table.effects.closed) if self._by_task else ():
             plan = self._by_task.pop(closed.outcome.id, None)
             if plan is not None:
@@ -70,11 +73,11 @@ class GoalLoop:
         return changes
 
     def stir(self) -> None:
-        """Something that decides what is feasible changed."""
+        """Force the next step to plan again, because the set of feasible strategies may have changed."""
         self._heard = -1
 
     def next_us(self) -> int | None:
-        """When the next plan is due."""
+        """Return when the next plan is due, or None."""
         return min(self._due.values(), default=None)
 
     def _begin(self) -> None:
@@ -85,7 +88,7 @@ class GoalLoop:
                 continue
             if at > now or not self._plan(goal):
                 due[goal.id] = at
-        # A goal without a feasible strategy is looked at again when something changes, not before.
+        # A goal without a feasible strategy gets no timer: it is reconsidered only when something changes.
         self._due = {goal: at for goal, at in due.items() if at > now}
 
     def _plan(self, goal: OpenGoal) -> bool:
@@ -102,7 +105,7 @@ class GoalLoop:
         return True
 
     def _feasible(self, template: Mapping[str, Any]) -> bool:
-        """Whether every action is registered and every argument that it lacks can be bound."""
+        """Return whether every action has a registered handler and all its required arguments can be bound."""
         for place, action in enumerate(template["actions"]):
             spec = self._table.executor.handlers.get(action) if isinstance(action, str) else None
             if spec is None:
@@ -113,7 +116,7 @@ class GoalLoop:
         return True
 
     def _act(self, plan: GoalPlan, before: object) -> None:
-        """Submit the action at hand; `before` is the result of the one before it."""
+        """Submit the plan's current action. `before` is the result of the previous action."""
         action = plan.actions[plan.at]
         spec = self._table.executor.handlers.get(action)
         arguments: dict[str, Any] = {}
@@ -145,7 +148,7 @@ class GoalLoop:
         try:
             return self._component_set.state.get(f"{_BOUND}.{action}.{name}", _MISSING)
         except InvalidInput:
-            # Not every name of a handler can be part of a key.
+            # Some handler names are not valid in a state key.
             return _MISSING
 
     def _carry_on(self, plan: GoalPlan, closed: Closed) -> None:
@@ -154,7 +157,7 @@ class GoalLoop:
             return
         action = plan.actions[plan.at]
         for name, value in plan.bound.items():
-            # What the state does not take, a later plan cannot have: this one goes on.
+            # If the state rejects the value, later plans cannot reuse it, but this plan can continue.
             with suppress(InvalidInput):
                 self._component_set.state.set(f"{_BOUND}.{action}.{name}", value)
         plan.at += 1

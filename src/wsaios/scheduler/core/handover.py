@@ -1,4 +1,4 @@
-"""What a core that was thrown away leaves to the next one: the attempts that the engine still runs."""
+"""Transfer of running attempts from a discarded core to its replacement."""
 
 from collections.abc import Iterable, Sequence
 
@@ -16,10 +16,14 @@ Ref = tuple[int, int]
 
 
 class Handover:
-    """The owner lives on, and so do its workers: what they run goes on, under the fence that it has.
+    """The state that a new core inherits when the owner rebuilds its core.
 
-    `alive` are attempts of which the engine has said nothing final that was committed; `never` are those that were
-    decided and not dispatched; `sizes` are those of micro-batches whose attempts left in vain.
+    The workers survive the rebuild, so their attempts keep running under their current fences.
+
+    Attributes:
+        alive: Attempts for which no final report has been committed.
+        never: Attempts that were scheduled but never sent to the engine.
+        sizes: Micro-batch sizes of the attempts whose slots were freed in a commit that failed.
     """
 
     def __init__(self) -> None:
@@ -37,16 +41,21 @@ class Handover:
         unsent: Iterable[Work],
         reports: Iterable[Report],
     ) -> None:
-        """From a core with this executor, that had a heritage itself: what it decided in `lost` left in vain.
+        """Collect the state of the discarded core.
 
-        `unsent` left and came to no engine; `reports` come once more.
+        Args:
+            before: That core's own handover.
+            executor: That core's executor.
+            lost: Effects that were decided but never carried out.
+            unsent: Work that was committed but reached no engine.
+            reports: Reports that will be delivered again.
         """
         self.calls = before.calls or (executor.yields, executor.preemption)
         works = [*unsent, *(work for effects in lost for work in effects.works)]
         never = {(attempt.task, attempt.fence) for work in works for attempt in work.attempts}
         for ref in never:
             executor.slots.leave(ref, None)
-        # Whether the core before this one wrote down what never ran, nobody knows until a commit says so.
+        # Until a commit succeeds, it is unknown whether the previous core recorded the attempts that never ran.
         self.never = never | before.never
         self.alive = {*executor.slots, *before.alive, *(ref for each in reports for ref in _over(each))} - self.never
         self.resumed = [*before.resumed, *(each.ref for effects in lost for each in effects.resumes)]
@@ -55,11 +64,11 @@ class Handover:
             self.sizes.update(effects.sizes)
 
     def runs_on(self, task: Task) -> bool:
-        """Whether what a task ran with still runs, or its end is still to be heard of."""
+        """Return whether the task's attempt is still running or its final report is still to be applied."""
         return (task.id, task.fence) in self.alive
 
     def settle(self, table: TaskTable) -> None:
-        """Once the tasks are known: what nobody waits for any more ends, and what rests stands in line again."""
+        """Cancel obsolete attempts and requeue suspended calls. Call this once the running tasks are loaded."""
         executor, effects = table.executor, table.effects
         for ref in [*executor.slots]:
             task, reservation = table.tasks.get(ref[0]), executor.slots.reservation(ref)
@@ -76,13 +85,13 @@ class Handover:
         self.alive, self.resumed, self.calls = set(), [], None
 
     def landed(self) -> None:
-        """A commit is durable: what never ran is written down as such."""
+        """Forget the attempts that never ran, now that a durable commit has recorded them."""
         if self.never and not self.alive:
             self.never = set()
 
 
 def _over(report: Report) -> list[Ref]:
-    """The attempts that a report ends."""
+    """Return the attempts that a report ends."""
     if isinstance(report, WorkerLost):
         return [*report.held]
     return [(report.task, report.fence)] if isinstance(report, Ended | Freed | Returned) else []

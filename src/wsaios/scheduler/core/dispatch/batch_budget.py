@@ -1,4 +1,4 @@
-"""What the rows of one micro-batch cost together; each may name costs of its own."""
+"""The cost budget of one micro-batch, whose rows may each declare different costs."""
 
 from msgspec.structs import replace
 
@@ -7,7 +7,7 @@ from wsaios.kernel.task import Effective, Task
 
 
 class BatchBudget:
-    """Rows join the first as long as all cost no more than `rows` like it, which its limits have let."""
+    """Admits rows to a micro-batch while their total cost is within what the limits granted: `rows` times the first."""
 
     def __init__(self, executor: Executor, handler: str, first: Effective, rows: int) -> None:
         self._executor = executor
@@ -17,7 +17,7 @@ class BatchBudget:
         self._spent = dict(first.costs)
 
     def admits(self, task: Task) -> bool:
-        """Whether a task differs in nothing but what it costs, and there is enough for it; then it is counted."""
+        """Charge a task to the budget and return True if it fits and its options differ from the first only in cost."""
         options, spent = self._executor.options(task, self._handler), self._spent
         if replace(options, costs=()) != self._free or any(unit not in spent for unit, _ in options.costs):
             return False
@@ -28,5 +28,5 @@ class BatchBudget:
 
     @property
     def options(self) -> Effective:
-        """Those of the call, with the costs of all its rows."""
+        """The options of the call, with the costs of all its rows summed."""
         return replace(self._free, costs=tuple(self._spent.items()))

@@ -1,4 +1,4 @@
-"""One scheduling decision after the other: the best eligible head, its micro-batch, a slot, its limits."""
+"""The dispatch cycle: picks the first eligible task, forms its micro-batch, and reserves a slot and its limits."""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -19,24 +19,27 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 
 _STARTED: Final = Flag.STARTED
 GAVE_WAY: Final = "gave its slot to work of a higher class"
+"""History reason of a preempted task. Preemptions are counted by it: do not reword."""
 MOST_INTERRUPTIONS: Final = 3
-"""After so many a call in a process runs to its end, whatever waits: otherwise it might begin for ever."""
-UNLIMITED: Final = "a task asks for something that none of its limits has; check its name, or set a limit for it"
+"""After this many preemptions a task in a process lane runs to completion, so that it cannot restart forever."""
+UNLIMITED: Final = "a task declares a resource or cost that no limit covers; check its name, or set a limit for it"
 
 _UNITS: Final = 4096
 _LOOKS: Final = 8
-"""So many tasks of other classes are looked at closely in a step."""
+"""Maximum number of full limit checks per step on startable tasks of other priority classes."""
 
 
 class Cycle:
-    """Fills free slots in the order of the policy.
+    """Fills free slots in policy order.
 
-    A window that cannot give anything now is parked with the reason, and whatever ends the reason unparks it:
-    nothing is looked at twice in vain. Filters (paused, limits) come before the choice of rows; what is reserved is
-    given back by `Slots.leave`. `first` is the task for which nothing else starts, as `quarantine` says (0: there is
-    none). `promised` are concurrency keys of which a place is kept for the first of a shard, while these processes end
-    for it. `emptied` are keys of lanes where what is to be cancelled has not ended yet, `stalled` of those where
-    something may stand behind it in the ledger.
+    A window that cannot start a task is parked with a reason, and is not examined again until that reason ends. Pauses
+    and limits are checked before rows are chosen. `Slots.leave` releases whatever is reserved here.
+
+    Attributes:
+        first: The quarantined task that all other tasks wait for, or 0.
+        promised: By concurrency key, the attempts being preempted and the shard that gets their capacity.
+        emptied: Scope keys of lanes that still hold tasks which a sweep is about to cancel.
+        stalled: Scope keys of lanes whose next task may be in the ledger, behind tasks being cancelled.
     """
 
     def __init__(self, table: TaskTable) -> None:
@@ -61,7 +64,7 @@ class Cycle:
         self._arbiter.heeds = self._heeds
 
     def run(self) -> None:
-        """Start whatever may start."""
+        """Start every task that may start."""
         self._rows, self._looks = MANY, _LOOKS
         self.first = self.quarantine.run(held=self.held)
         self._stands = self.held or self.first > 0
@@ -76,13 +79,13 @@ class Cycle:
             first += self._woken()
         if executor.preemption.any:
             executor.preemption.begin()
-            # Before anything starts: who loses its slot may be better than what would start elsewhere.
+            # Preempt before starting anything: a preempted task may outrank one that would start in another lane.
             for lane in self._open():
                 self._preempt(lane)
         for lane in dict.fromkeys((*first, *self._open())) if first else self._open():
             self._fill(lane)
         while self._arbiter.moved or self._freed or (self._limiters.any and self._displace()):
-            # What started, or could not, may have stood before others under a limit of which there is some left.
+            # A task that started or was parked may have been ahead of others under a limit that still has capacity.
             for lane in dict.fromkeys((*self._lanes_freed(), *(self._woken() if self._arbiter.moved else ()))):
                 self._fill(lane)
         if self._waits and executor.suspended:
@@ -90,14 +93,17 @@ class Cycle:
         self._arbiter.rest(self._table.now_us)
 
     def _lift_again(self) -> None:
-        """What was parked in this step may wait for what a call keeps that could go on."""
+        """Apply priority inheritance again: a window parked in this step may wait for what a suspended call holds."""
         self._waits = False
         self._inheritance.run()
         for lane in self._open():
             self._fill(lane)
 
     def next_us(self) -> int | None:
-        """When a micro-batch has waited long enough to start under-filled; None while nothing may start anyway."""
+        """Return the earliest time at which a micro-batch wait, limit, preemption or quarantine timer expires.
+
+        While dispatch is held or quarantined, only the quarantine timer counts.
+        """
         if self._stands:
             return self.quarantine.again_us
         if not (self._fills or self._limiters.any or self._executor.preemption.any):
@@ -108,17 +114,17 @@ class Cycle:
         return min((*self._fills.values(), *times), default=None)
 
     def fills_until_us(self, number: int) -> int | None:
-        """When the under-filled micro-batch of a shard starts at the latest."""
+        """Return the latest start time of a shard's partial micro-batch, or None if it is not waiting for rows."""
         return self._fills.get(number)
 
     def wake(self, reason: str) -> None:
-        """Look again at every window that was parked for this reason."""
+        """Unpark every window that was parked for this reason."""
         for window in list(self._executor.windows.values()):
             if window.parked == reason:
                 self._executor.unpark(window)
 
     def wake_key(self, key: Key) -> None:
-        """A place under a concurrency key, or in the queue before a handler, is free."""
+        """Unpark the windows that wait for capacity under a concurrency key or in a stage queue."""
         for number in self._keyed.pop(key, ()):
             window = self._executor.windows.get(number)
             if window is not None and window.parked in {"key", "queue"}:
@@ -126,13 +132,13 @@ class Cycle:
                 self._goes_first(window)
 
     def _goes_first(self, window: ShardWindow) -> None:
-        """What becomes free is for the best, in whatever lane that waits."""
+        """Note the window's sort key, so that freed capacity goes to the first task in order, whatever its lane."""
         place = window.place()
         if place is not None:
             self._freed[window.lane] = min(place, self._freed.get(window.lane, place))
 
     def _lanes_freed(self) -> list[str]:
-        """The lanes with a task that may have a place under a concurrency key, that of the best first."""
+        """Return the lanes with a task that may now fit under its concurrency key, ordered by that task's sort key."""
         if not (self.promised or self._freed):
             return []
         for key, (refs, number) in list(self.promised.items()):
@@ -147,7 +153,7 @@ class Cycle:
         return [lane for lane in sorted(freed, key=freed.__getitem__) if lane in opened]
 
     def _woken(self) -> list[str]:
-        """Let the best of those that wait for a limit look at it again, and the lane of the best go first."""
+        """Unpark the first windows that wait for a limit, and return their open lanes in the order to fill them."""
         executor, self._arbiter.moved = self._executor, False
         windows = self._arbiter.wake(self._table.now_us)
         for window in windows:
@@ -157,7 +163,7 @@ class Cycle:
         return [lane for lane in lanes if lane in opened]
 
     def _heeds(self, window: ShardWindow) -> bool:
-        """Whether people let the tasks of a window start."""
+        """Return whether no pause or batch restriction blocks the window's tasks."""
         return self._lets(window.shard, window.lane)
 
     def _lets(self, shard: Shard, lane: str) -> bool:
@@ -167,11 +173,11 @@ class Cycle:
         return not paused or not {"all:*", f"lane:{lane}", f"batch:{shard.batch}"} & paused
 
     def _fill(self, lane: str) -> None:
-        """Start what finds a slot, and have calls make room for what does not."""
+        """Fill the lane's free slots, then preempt running calls for the tasks that found none."""
         self._lane(lane)
         if self._executor.preemption.any:
             self._preempt(lane)
-            # What began in this step and is to end has not left yet: its slot is free.
+            # A call that started in this step and was then preempted was never dispatched, so its slot is free.
             self._lane(lane)
 
     def _lane(self, lane: str) -> None:
@@ -195,14 +201,14 @@ class Cycle:
                 rows = 0 if lane in slots.reserved else -queue
             room = slots.free(lane, rows)
             if not room:
-                # The best waits, and nothing passes it.
+                # The first task has to wait, and no other may overtake it.
                 return
             executor.touch(window)
             if spec.batch_size == 1 and not shard.concurrency_key:
                 span = executor.span(lane, shard.handler)
                 until, most = executor.yields.within(lane, span) if executor.suspended else span
                 most = min(room, self._rows, self._places, room if most is None else most)
-                # Of what stands under limits it is known how many of such may start, not of others.
+                # The limits were checked for tasks with the head's options only, so take only such tasks.
                 tasks = window.run(most, until, self._table.now_us, lasting=bool(waits) or self._rows < MANY)
                 if tasks:
                     self._dispatch_each(tasks, lane, shard)
@@ -212,11 +218,11 @@ class Cycle:
             self._start(window, task, lane, prefetch=bool(waits))
 
     def _may_wait(self, task: Task, shard: Shard, lane: str) -> bool:
-        """Whether a short call may be handed out before there is a slot for it, or a worker for its slot.
+        """Return whether a short call may be prefetched, that is, dispatched before a slot or a worker is free.
 
-        At the death of this process it must not count as begun, nor again and again as what may have been the reason.
-        Slots that are kept for a class of work, and a concurrency key, would be held in vain meanwhile, and what is
-        counted at a time would begin at another one.
+        A prefetched task counts as started if the owner dies, which rules out at-most-once tasks and those already
+        suspected of a crash. It would hold a reserved slot or a concurrency key without using it. It would also start
+        later than its expiry check and its rate limits assume.
         """
         slots, body = self._executor.slots, task.body
         if shard.concurrency_key or body.deaths or task.expires_us is not None or lane in slots.reserved:
@@ -226,13 +232,13 @@ class Cycle:
         return not self._executor.options(task, shard.handler).at_most_once
 
     def _best(self, lane: str) -> ShardWindow | None:
-        """The window whose head starts next, after calls that go on before it."""
+        """Return the window whose head starts next, after resuming the suspended calls that outrank it."""
         if self._executor.suspended:
             self._go_on(lane)
         return self._executor.choose(lane)
 
     def _go_on(self, lane: str, *, whatever_waits: bool = False) -> None:
-        """Resume calls that stopped at a checkpoint, as long as they are better than all that has not begun."""
+        """Resume suspended calls while slots are free and they outrank all waiting tasks, or regardless of those."""
         executor = self._executor
         best = executor.suspended.best if whatever_waits else executor.yields.returns
         while executor.slots.free(lane) and (rest := best(lane)) is not None:
@@ -243,7 +249,7 @@ class Cycle:
         self._table.effects.resumes.append(Resumed(AttemptRef(*ref), quantum))
 
     def _set_going(self) -> None:
-        """Put calls that stopped where they belong now."""
+        """Update the priorities of suspended calls, and resume those in lanes where nothing else may start."""
         suspended, yields = self._executor.suspended, self._executor.yields
         if yields.lifted or ((self._waits or yields.rested) and suspended):
             self._inheritance.run()
@@ -252,17 +258,17 @@ class Cycle:
         self._waits = yields.rested = False
 
     def _let_run(self) -> None:
-        """Where nothing may start, what runs already goes on, or it could never end."""
+        """Resume the suspended calls of held, paused and stalled lanes, which could otherwise never finish."""
         paused = self._paused() | self.stalled
         for lane in self._executor.suspended.lanes():
             if self.held or f"lane:{lane}" in paused or "all:*" in paused:
                 self._go_on(lane, whatever_waits=True)
 
     def _may_yield(self, lane: str, tasks: list[Task], options: Effective) -> None:
-        """A call of a preemptible handler began.
+        """Register a newly started call of a preemptible handler as a candidate for preemption.
 
-        A process is ended for better work; but not where that would lose it, nor again and again, nor several rows for
-        one.
+        Preempting a process kills the call, so it is exempt if it may run at most once, has been preempted too often,
+        or holds more than one row.
         """
         head = tasks[0]
         if self._executor.kinds[lane] != "async":
@@ -275,14 +281,14 @@ class Cycle:
         return self._table.paused | self.emptied if self.emptied else self._table.paused
 
     def _open(self) -> list[str]:
-        """The lanes with something to start that nobody has paused."""
+        """Return the unpaused lanes that have something to start."""
         paused, awake = self._paused(), self._executor.lanes_awake()
         if not paused:
             return awake
         return [] if "all:*" in paused else [lane for lane in awake if f"lane:{lane}" not in paused]
 
     def _preempt(self, lane: str) -> None:
-        """Have calls of lower classes make room for better ones that wait; which they do when their engine says so."""
+        """Preempt calls of lower priority classes for waiting tasks. Slots are freed when the engine confirms."""
         executor = self._executor
         asked, claims = Counter[object](), list[ShardWindow]()
         ahead, slots = 0, executor.slots.slots(lane)
@@ -299,13 +305,13 @@ class Cycle:
                     self.promised[window.shard.concurrency_key] = refs, window.shard.id
             ahead += calls
             if not enough or ahead >= slots or executor.slots.room(lane, window.shard.grade) > 0:
-                # What is behind it would not have the next slot.
+                # The windows behind this one would not get the next slot.
                 break
         for window in claims if self._limiters.any else ():
             self._arbiter.claim(window, self._table.now_us)
 
     def _displace(self) -> bool:
-        """End processes that hold what a better task of a higher class lacks of a limit; whether there were any."""
+        """Preempt processes that hold limit capacity needed by a task of a higher class. Return whether any were."""
         preemption, now_us = self._executor.preemption, self._table.now_us
         found = preemption.displaced(now_us) if preemption.any else None
         if found is None:
@@ -314,12 +320,15 @@ class Cycle:
         self._arbiter.claim(window, now_us)
         for lane, ref in victims:
             self._interrupt(lane, ref)
-        # One that began in this very step has left already.
+        # A victim that started in this step has already released its capacity.
         self._arbiter.moved = True
         return True
 
     def _calls(self, window: ShardWindow, lane: str, asked: Counter[object]) -> int:
-        """How many slots a window can make use of now; `asked` is what was let before: calls by limit, tasks by key."""
+        """Return how many slots a window could use now.
+
+        `asked` accumulates what earlier windows were granted: calls by limiter, and tasks by concurrency key.
+        """
         executor, shard, head, key = self._executor, window.shard, window.head(), window.shard.concurrency_key
         if head is None:
             return 0
@@ -339,19 +348,19 @@ class Cycle:
         return calls
 
     def _interrupt(self, lane: str, ref: tuple[int, int]) -> None:
-        """A coroutine is asked to stop at its next checkpoint; a process ends, and its task waits again."""
+        """Ask a coroutine to suspend at its next checkpoint, or kill a process call and requeue its task."""
         table, executor = self._table, self._executor
         reservation, task = executor.slots.reservation(ref), table.tasks.get(ref[0])
         if reservation is None or reservation.turn is None:
             return
-        # Also one that was cancelled and has not left yet: it must not be chosen again and again.
+        # Mark even a cancelled call that is still running, so that it is not chosen again.
         reservation.turn.asked_us = table.now_us
         if executor.kinds[lane] == "async":
             table.effects.preempts += [AttemptRef(*ref)] if table.served(ref) else []
             return
         if task is None or task.fence != ref[1] or task.state != State.RUNNING:
             return
-        # Its attempt is not used up, and it keeps its place.
+        # The attempt does not count, and the task keeps its sort key.
         task.body.attempts -= 1
         table.cancel_attempt(task)
         table.move(task, State.READY, GAVE_WAY, fence=True)
@@ -367,7 +376,7 @@ class Cycle:
         elif not self._places:
             window.parked = "queue"
         elif self._limiters.any and self._key_is_taken(window):
-            # Before its limits, which takes long to find out where many wait.
+            # Check the key first: checking the limits is expensive when many windows wait.
             self._wait_for_key(window)
         elif self._limiters.any:
             self._rows = self._arbiter.rows(window, self._executor.handlers[shard.handler], self._table.now_us)
@@ -384,14 +393,14 @@ class Cycle:
         return True
 
     def _hides(self, lane: str) -> bool:
-        """Whether what stands for a class of work cannot start: then it is parked, and the lane chooses anew."""
+        """Park a window that represents a priority class but cannot start. Return True if the lane must choose again."""
         for number in self._executor.lanes[lane].others():
             window = self._executor.windows[number]
             head = window.head()
             if head is None:
                 continue
             if self._could_start(window, head):
-                # It may have to let a better one go first all the same, which takes long to find out where many wait.
+                # An earlier task may still take precedence. That check is expensive, so it is capped per step.
                 if not self._looks:
                     continue
                 self._looks -= 1
@@ -400,7 +409,7 @@ class Cycle:
         return False
 
     def _could_start(self, window: ShardWindow, head: Task) -> bool:
-        """Whether the first of a window could start if it went before all others."""
+        """Return whether the window's head could start if no other task were ahead of it."""
         shard, lane, executor = window.shard, window.lane, self._executor
         if not self._lets(shard, lane) or (shard.batch and not self._places_after(shard)):
             return False
@@ -411,9 +420,9 @@ class Cycle:
         return not key or executor.slots.key_room(key, options.concurrency_limit) > 0
 
     def _places_after(self, shard: Shard) -> int:
-        """How many rows of a batch find a place before the next handler; with none the shard waits for one.
+        """Return how many rows fit in the next stage's queue. If none do, register the shard to be woken.
 
-        A micro-batch waits until half of it would, as long as there is something to do behind it.
+        While the next stage has work, a micro-batch waits until at least half of it would fit.
         """
         queue = self._table.standing.after(shard)
         if queue is None:
@@ -425,7 +434,7 @@ class Cycle:
         return 0
 
     def _set_aside(self, window: ShardWindow) -> None:
-        """The first asks for more than there is."""
+        """Pause the window's head, which needs more than a limit's total capacity."""
         (task,) = window.take(1, self._table.now_us)
         pause_for_want(self._table, task, self._arbiter.never(task, window.shard, window.lane))
 
@@ -451,7 +460,7 @@ class Cycle:
             self._arbiter.started(window)
 
     def _room_of_key(self, window: ShardWindow, head: Task) -> int:
-        """How many may start under the concurrency key of a window; 0: it waits for that."""
+        """Return how many tasks may start under the window's concurrency key. If none may, park the window."""
         shard, executor = window.shard, self._executor
         if not shard.concurrency_key:
             return MANY
@@ -475,9 +484,10 @@ class Cycle:
         self._keyed.setdefault(window.shard.concurrency_key, []).append(window.shard.id)
 
     def _after_others(self, key: str, head: Task) -> bool:
-        """Whether a better one waits under this key: with a smaller limit it would wait for ever behind such as this.
+        """Return whether an earlier task waits for this key. With a lower limit, it would starve if overtaken.
 
-        It waits for one that runs, so its end wakes both; or for a process that ends for it, and that does.
+        That task waits either for a running call or for a process preempted on its behalf. The end of either wakes both
+        windows.
         """
         windows, (_, first) = self._executor.windows, self.promised.get(key, ((), 0))
         for number in (*self._keyed.get(key, ()), first):
@@ -492,7 +502,7 @@ class Cycle:
         self._dispatch([task], lane, shard, self._executor.options(task, shard.handler))
 
     def _dispatch(self, tasks: list[Task], lane: str, shard: Shard, options: Effective) -> None:
-        """One slot for all of these tasks; the costs in `options` are those of all."""
+        """Dispatch the tasks as one call in one slot. The costs in `options` are their total."""
         table, handler = self._table, shard.handler
         attempts = table.start(tasks, shard)
         if options.at_most_once:
@@ -508,7 +518,7 @@ class Cycle:
             self._may_yield(lane, tasks, options)
 
     def _dispatch_each(self, tasks: list[Task], lane: str, shard: Shard) -> None:
-        """A slot for each of these tasks."""
+        """Dispatch each task as its own call, in its own slot."""
         executor, works, handler = self._executor, self._table.effects.works, shard.handler
         take, attempts, now_us = executor.slots.take, self._table.start(tasks, shard), self._table.now_us
         known = tasks[0].body.options
@@ -534,7 +544,7 @@ class Cycle:
         return self._limiters.any and any(limiter.limit.rates for limiter in self._limiters.of(shard, lane))
 
     def _heed_units(self, shard: Shard, lane: str, options: Effective) -> None:
-        """Say once of a resource or cost that nothing limits it: its name may be misspelt."""
+        """Warn once about each resource or cost that no limit covers, since its name may be misspelt."""
         for unit, _ in options.resources + options.costs:
             if (shard.handler, unit) in self._units or len(self._units) >= _UNITS:
                 continue
@@ -548,7 +558,7 @@ class Cycle:
                 self._table.warn(UNLIMITED, handler=shard.handler, unit=unit, limited=sorted(known))
 
     def _fills_up(self, window: ShardWindow, most: int, max_wait_us: int) -> bool:
-        """Whether an under-filled micro-batch should still wait for more rows."""
+        """Return whether a partial micro-batch should wait for more rows, and if so, park its window."""
         if not window.complete or len(window) >= most * 2 or window.ready(most) >= most:
             return False
         if not self._table.standing.more_come(window.shard):
@@ -575,6 +585,6 @@ class Cycle:
 
 
 def _mark_once(tasks: Iterable[Task]) -> None:
-    """The handler may say so and be unknown to the next owner: the task itself remembers."""
+    """Flag tasks as at-most-once, because the next owner may not know the handler that declared it."""
     for task in tasks:
         task.body.flags |= Flag.ONCE

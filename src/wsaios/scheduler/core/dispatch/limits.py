@@ -1,4 +1,4 @@
-"""Limits that people set while work runs: facts of the ledger, for whoever owns it next."""
+"""Limits set at run time. They are stored as facts, so they also apply to later owners."""
 
 from collections.abc import Iterable
 from typing import Any, Final
@@ -13,25 +13,25 @@ LIMITS: Final = "limit"
 
 
 def unlike(wanted: Iterable[Limit], facts: Iterable[tuple[str, str, Any]]) -> list[Limit]:
-    """Those of the limits that the ledger has otherwise, or not at all."""
+    """Return the limits in `wanted` that differ from the stored ones or are not stored."""
     known = {key: msgspec.convert(value, Limit) for part, key, value in facts if part == LIMITS}
     return [limit for limit in wanted if limit != known.get(limit.on, Limit(limit.on))]
 
 
 class LimitSettings:
-    """Sets limits and keeps them; those of lanes and handlers in code come with their specs."""
+    """Applies and stores limits. Limits declared in code arrive with the lane and handler specs instead."""
 
     def __init__(self, table: TaskTable) -> None:
         self._table = table
 
     def change(self, event: SetLimits) -> None:
-        """Have these limits from now on; the reply, once that is durable, are all that hold, with what is taken."""
+        """Apply limits and, once they are durable, reply with all current limits and their usage."""
         table = self._table
         self.set(event.limits)
         table.reply(event.token, table.executor.slots.limiters.views(table.now_us))
 
     def set(self, limits: Iterable[Limit]) -> None:
-        """As `change`, without anyone who waits for it."""
+        """Apply limits and add them to the commit."""
         table, limits = self._table, list(limits)
         if not limits:
             return
@@ -41,6 +41,6 @@ class LimitSettings:
             table.commit.facts.append((LIMITS, limit.on, value))
 
     def recover(self, facts: list[tuple[str, str, Any]]) -> None:
-        """Know what an owner before has set, and how much of the rates it has taken."""
+        """Load the stored limits and the recorded usage of their rates."""
         self._table.executor.limit([msgspec.convert(value, Limit) for part, _, value in facts if part == LIMITS])
         self._table.executor.slots.limiters.usage.load(facts)

@@ -1,4 +1,4 @@
-"""Calls that stopped at a checkpoint and keep what a better task waits for go on from the place of that one."""
+"""Priority inheritance: a suspended call takes the sort key of an earlier task that needs what the call holds."""
 
 from wsaios.components.executor.reservation import Reservation
 from wsaios.components.executor.values import Ref
@@ -6,21 +6,22 @@ from wsaios.kernel.task import Shard, Task
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 Place = tuple[int, int, str]
-"""The place of a task that waits, its class of work, and its tenant."""
+"""The sort key, priority class and tenant of a waiting task."""
 
 
 class PriorityInheritance:
-    """Otherwise it would wait for all that stand between the two, however good it is.
+    """Raises the priority of suspended calls that hold a limit or a concurrency key needed by an earlier task.
 
-    Of several that hold the same one is lifted at a time: one place is enough. Source: priority inheritance, Sha,
-    Rajkumar and Lehoczky (1990), https://doi.org/10.1109/12.57058
+    Without this, the waiting task would also wait for every task ordered between the two. If several calls hold the
+    same resource, only one is raised at a time, since one release is enough. Source: Sha, Rajkumar and Lehoczky (1990),
+    https://doi.org/10.1109/12.57058
     """
 
     def __init__(self, table: TaskTable) -> None:
         self._table = table
 
     def run(self) -> None:
-        """Look at all that rest and all that wait for a limit or a concurrency key."""
+        """Raise or restore the priorities of calls, according to the tasks that wait for limits and keys."""
         executor, wanted = self._table.executor, self._wanted()
         yields = executor.yields
         for ref in list(yields.lifted):
@@ -28,7 +29,7 @@ class PriorityInheritance:
             if not any(wanted[thing][0] < yields.lifted[ref] for thing in kept if thing in wanted):
                 yields.let_down(ref)
             elif ref not in executor.suspended:
-                # It is on its way to give this back.
+                # This call is already running and will release these.
                 for thing in kept:
                     wanted.pop(thing, None)
         for thing, (_, ref) in self._kept().items() if wanted else ():
@@ -42,14 +43,14 @@ class PriorityInheritance:
                 yields.lift(ref, *wanted[thing])
 
     def _wanted(self) -> dict[object, Place]:
-        """The best tasks that wait, by limit or concurrency key."""
+        """Return the rank of the first waiting task for each limiter and concurrency key."""
         table, executor, found = self._table, self._table.executor, dict[object, Place]()
         for window in executor.windows.values():
             thing: object = None
             if window.parked == "limit":
                 thing = executor.arbiter.lacks(window, table.now_us)
             elif window.parked in {"", "key"}:
-                # One that found no slot yet has not been looked at.
+                # A window that has not been offered a slot yet is not parked, but may still need its key.
                 thing = window.shard.concurrency_key or None
             head = window.head() if thing is not None else None
             if head is None or (thing == window.shard.concurrency_key and self._fits(window.shard, head)):
@@ -59,14 +60,14 @@ class PriorityInheritance:
         return found
 
     def _fits(self, shard: Shard, head: Task) -> bool:
-        """Whether there is a place under its concurrency key."""
+        """Return whether the task's concurrency key has free capacity."""
         executor = self._table.executor
         return (
             executor.slots.key_room(shard.concurrency_key, executor.options(head, shard.handler).concurrency_limit) > 0
         )
 
     def _keeps(self, reservation: Reservation | None) -> tuple[object, ...]:
-        """What a call holds of limits, and its concurrency key."""
+        """Return the concurrency key and the limiters that a call holds."""
         return (
             ()
             if reservation is None
@@ -74,7 +75,7 @@ class PriorityInheritance:
         )
 
     def _kept(self) -> dict[object, tuple[int, Ref]]:
-        """Of those that rest the first that holds something, by limit or concurrency key."""
+        """Return, for each limiter and concurrency key, the first suspended call that holds it."""
         slots, found = self._table.executor.slots, dict[object, tuple[int, Ref]]()
         for ref in self._table.executor.suspended.refs():
             reservation = slots.reservation(ref)

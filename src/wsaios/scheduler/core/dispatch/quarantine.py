@@ -1,4 +1,4 @@
-"""Tasks that were in flight at several deaths of their owner: one of them may be what ends it."""
+"""Isolation of suspects: tasks that were running during several crashes of their owner and may be the cause."""
 
 from collections.abc import Callable
 from typing import Final
@@ -12,22 +12,23 @@ from wsaios.kernel.task import Flag, Shard, Task, keyed, lane_of
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 TRIAL_US: Final = 30_000_000
-"""For so long at most nothing starts beside a task that may have ended its owner; what runs longer did not."""
+"""How long a suspect runs with nothing else starting. One that runs this long without a crash is cleared."""
 
 
 def pause_for_want(table: TaskTable, task: Task, reason: str) -> None:
-    """A ready task asks for more than there is: paused it hides nobody, and says why."""
+    """Pause a ready task that needs more than a limit's total capacity, so that it does not block others."""
     task.body.resume_to = State.READY
     table.move(task, State.PAUSED, reason)
-    table.warn("task is paused: it asks for more than there is", task=encode(task.id), reason=reason)
+    table.warn("task is paused: it needs more than a limit's total capacity", task=encode(task.id), reason=reason)
 
 
 class Quarantine:
-    """Runs suspects with nothing new beside them, until each has run or has lived for long enough.
+    """Runs suspects, starting nothing else, until each has finished or has run for `TRIAL_US`.
 
-    The first runs alone; as long as the process lives, the next group is twice as large. The death of a group is held
-    against none of it, and the next process begins with one again: so what ends its owner is soon found, and a thousand
-    that are innocent take ten groups. From the first death alone on a task runs alone.
+    The first suspect runs alone. While the process survives, each group is twice as large as the last. A crash during a
+    group counts against none of its members, and the next process starts again with one. This finds the culprit
+    quickly, and clears a thousand harmless tasks in ten groups. A task that has crashed the owner while running alone
+    always runs alone afterwards.
     """
 
     def __init__(
@@ -37,7 +38,11 @@ class Quarantine:
         resume: Callable[[Ref], None],
         lets: Callable[[Shard, str], bool],
     ) -> None:
-        """`start` and `resume` give a slot of the lane; `lets` says whether people let tasks of a shard start there."""
+        """Create the quarantine.
+
+        `start` and `resume` give a task or a suspended call a slot. `allows` returns whether pauses and restrictions
+        let a shard's tasks start in a lane.
+        """
         self._table = table
         self._executor = table.executor
         self._start, self._resume, self._lets = start, resume, lets
@@ -48,7 +53,7 @@ class Quarantine:
         self.again_us: int | None = None
 
     def run(self, *, held: bool) -> int:
-        """Start what is next, unless nothing may start; the task that all others wait for, 0: none."""
+        """Start the next group unless `held`. Return the id of the task that all others wait for, or 0."""
         self.again_us = None
         if self._began_us is None:
             self._began_us = self._table.now_us
@@ -68,7 +73,7 @@ class Quarantine:
         if reservation is None:
             return False
         if reservation.away & ~SUSPENDED:
-            # What it awaits may start beside it; it has as long to show that it is innocent.
+            # It released its slot, so let the work that it awaits start. It gets a full trial period from now.
             self._aside[ref] = self._table.now_us + TRIAL_US
             self._later(self._aside[ref])
             return False
@@ -80,13 +85,13 @@ class Quarantine:
         return False
 
     def _pardon(self, ref: Ref) -> None:
-        """This process has lived with it for long enough."""
+        """Reset the crash count of a call's tasks, because the process has survived their trial."""
         for task in self._table.served(ref):
             task.body.deaths = 0
             self._table.touch(task)
 
     def _next(self) -> int:
-        """The next group starts, or waits for calls that may be the reason themselves."""
+        """Start the next group, or wait for recently started calls that could themselves cause a crash."""
         slots = self._executor.slots
         young = [
             reservation
@@ -109,12 +114,12 @@ class Quarantine:
             return 0
         self._note_group()
         first, self._size = self.group[0][0], max(self._size, 2 * len(self.group))
-        why = "tasks run with nothing else beside them: they were in flight at several deaths of their owner"
+        why = "running tasks in quarantine: they were in flight during several crashes of their owner"
         self._table.warn(why, first=encode(first), tasks=len(self.group))
         return first
 
     def _note_group(self) -> None:
-        """Whoever takes over must know who was tried with others, or only stood by."""
+        """Flag the suspects that are not running alone, so that the next owner does not blame them for a crash."""
         for ref in (*self.group, *self._aside):
             together = len(self.group) > 1 or ref in self._aside
             for task in self._table.served(ref):
@@ -122,12 +127,15 @@ class Quarantine:
                 self._table.touch(task)
 
     def _young(self, reservation: Reservation) -> bool:
-        """Whether a call may still be what ends this process; then this looks again when it no longer may."""
+        """Return whether a call has run for less than the trial period, and if so, set a timer for its end."""
         now_us = self._table.now_us
         return self._later(now_us + TRIAL_US - reservation.ran(now_us, None))
 
     def alone_us(self, task: Task) -> int | None:
-        """Until when this process must live without a task that died alone before: its program may be the reason."""
+        """Return until when a task that crashed the owner while alone is held back, or None.
+
+        The process must first survive a trial period without the task, because the program itself may be the cause.
+        """
         until_us = (self._began_us or 0) + TRIAL_US
         return until_us if task.body.deaths > SUSPECT_DEATHS and until_us > self._table.now_us else None
 
@@ -136,21 +144,21 @@ class Quarantine:
         return until_us is None or not self._later(until_us)
 
     def _later(self, until_us: int) -> bool:
-        """Whether that is still to come; then this looks again at that time."""
+        """Return whether `until_us` is in the future, and if so, set a timer for it."""
         if until_us <= self._table.now_us:
             return False
         self.again_us = min(until_us, self.again_us or until_us)
         return True
 
     def _lane(self, task: Task) -> str | None:
-        """Where it may start, as far as people let it."""
+        """Return the task's lane, or None if its handler or lane is unknown, paused or restricted."""
         shard = self._table.shards[task.shard]
         lane = lane_of(shard, self._executor.handlers)
         known = shard.handler in self._executor.handlers and lane in self._executor.lanes
         return lane if known and self._lets(shard, lane) else None
 
     def _set_aside(self, task: Task, lane: str) -> bool:
-        """Pause a task that asks for more than there is; whether it does."""
+        """Pause the task if it needs more than a limit's total capacity, and return whether it does."""
         reason = self._executor.arbiter.never(task, self._shard(task), lane)
         if reason:
             del self._executor.suspects[task.id]
@@ -158,7 +166,7 @@ class Quarantine:
         return bool(reason)
 
     def _fits(self, task: Task, lane: str, young: list[Reservation]) -> bool:
-        """Whether slots and limits let it, or will when these calls have ended; they may not even then."""
+        """Return whether slots and limits would let the task start once the `young` calls have finished."""
         shard, slots, now_us = self._shard(task), self._executor.slots, self._table.now_us
         options, key = self._executor.options(task, shard.handler), shard.concurrency_key
         if not slots.free(lane) + sum(reservation.lane == lane for reservation in young):

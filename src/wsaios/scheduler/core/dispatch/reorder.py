@@ -1,4 +1,4 @@
-"""Another policy while work waits: what waits gets its new place in small steps, each in a commit of its own."""
+"""Changing the ordering policy at run time: waiting tasks get new sort keys in chunks, one chunk per commit."""
 
 from typing import Any, Final
 
@@ -19,10 +19,9 @@ _PIECE: Final = 500
 
 
 class Reordering:
-    """Walks over all live tasks by id, and begins anew when a crash interrupts it.
+    """Recomputes the sort keys of all unfinished tasks in id order. The scan restarts after a crash.
 
-    What comes in meanwhile has its place by the new policy already. `busy`: some may still stand where the old one
-    put them.
+    Tasks submitted during the scan get their sort keys from the new policy.
     """
 
     def __init__(self, table: TaskTable) -> None:
@@ -32,17 +31,17 @@ class Reordering:
 
     @property
     def busy(self) -> bool:
-        """Whether some of what waits may have an old place."""
+        """Whether some waiting tasks may still have sort keys from the old policy."""
         return bool(self._spans)
 
     def change(self, event: Reorder) -> None:
-        """Order by another policy from now on; the reply comes once that is durable."""
+        """Switch to another ordering, and reply once the change is durable."""
         table, ordering = self._table, event.ordering
         self.set(ordering)
         table.reply(event.token, ordering)
 
     def set(self, ordering: Ordering) -> None:
-        """As `change`, without anyone who waits for it."""
+        """Switch to another ordering, store it, and start recomputing sort keys."""
         table = self._table
         before = table.executor.ordering
         table.executor.order(ordering)
@@ -52,7 +51,7 @@ class Reordering:
         self._walk([(0, table.id_high)])
 
     def _running(self, *, timed: bool) -> None:
-        """Calls that rest or may have to make room stand by the new policy too, and learn their time from it."""
+        """Give suspended and preemptible calls new sort keys and, if `timed`, the new policy's time slice."""
         table, executor = self._table, self._table.executor
         timed = timed and executor.yields.quantum_us() is not None
         for ref in executor.slots:
@@ -63,16 +62,16 @@ class Reordering:
             if reservation.turn is not None:
                 executor.yields.renew(ref, executor.place(reservation.shard, served[0].body, table.now_us))
             if timed and executor.kinds.get(reservation.lane) == "async" and not reservation.away & SUSPENDED:
-                # They learn it when they are resumed. What rests already is told then.
+                # A call receives its time slice when it is resumed, so suspend it. Suspended calls need nothing.
                 table.effects.preempts.append(AttemptRef(*ref))
 
     def sealed(self, batch: Batch) -> None:
-        """Rows that were staged before the policy changed exist from now on."""
+        """Recompute the sort keys of a newly sealed batch if it was opened before the policy changed."""
         if batch.created_us <= self._changed_us:
             self._walk([(first, IdRange(first, length).last) for first, length in batch.ranges if length])
 
     def recover(self, facts: list[tuple[str, str, Any]]) -> None:
-        """Go on with what a dead owner began."""
+        """Restart the scan if the previous owner did not complete it."""
         if any((component, key) == _MOVING and value for component, key, value in facts):
             self._walk([(0, self._table.id_high)])
 
@@ -101,9 +100,9 @@ class Reordering:
                 table.touch(task)
                 reservation = table.executor.slots.reservation(ref)
                 if reservation is not None and reservation.turn is not None and reservation.turn.key == was:
-                    # It began while the policy changed.
+                    # The call started during the scan, with its old sort key.
                     table.executor.yields.renew(ref, key)
-        # Who let a better one under the same key go first may be the better one now.
+        # A window that yielded to an earlier task under the same concurrency key may now be first.
         for window in list(table.executor.windows.values()):
             if window.parked == "key":
                 table.executor.unpark(window)

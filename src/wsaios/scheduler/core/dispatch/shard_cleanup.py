@@ -1,4 +1,4 @@
-"""Windows and shards of what is over: they leave memory, so that a process does not grow with what it has met."""
+"""Eviction of unused windows and shards, so that a long-running scheduler's memory stays bounded."""
 
 from typing import Final
 
@@ -10,7 +10,7 @@ _SHARDS: Final = 4096
 
 
 class ShardCleanup:
-    """Looks at everything only when there is twice as much as it left the last time, so that each costs little."""
+    """Evicts unused windows and shards. It scans only when their number has doubled, which amortizes the cost."""
 
     def __init__(self, table: TaskTable) -> None:
         self._table = table
@@ -18,7 +18,7 @@ class ShardCleanup:
         self._shards = _SHARDS
 
     def sweep(self) -> None:
-        """Drop what nobody needs, when there is enough of it."""
+        """Evict unused windows and shards if their number exceeds the threshold."""
         table = self._table
         shards = len(table.shards) > self._shards
         if shards or len(table.executor.windows) > self._windows:
@@ -27,7 +27,7 @@ class ShardCleanup:
             self._drop_shards()
 
     def _drop_windows(self) -> None:
-        """Those with nothing in them, and those of batches that are finished."""
+        """Evict empty windows and those of finished batches."""
         batches, executor = self._table.batches, self._table.executor
         for window in list(executor.windows.values()):
             over = window.shard.batch and window.shard.batch not in batches
@@ -37,7 +37,7 @@ class ShardCleanup:
         self._windows = max(_WINDOWS, 2 * len(executor.windows))
 
     def _drop_shards(self) -> None:
-        """Those of which nothing is in memory; an answer of the ledger that names one brings it back."""
+        """Evict shards with nothing in memory. A ledger answer that refers to one brings it back."""
         table = self._table
         needed = {task.shard for task in table.tasks.values()}
         needed.update(table.executor.windows)

@@ -1,4 +1,4 @@
-"""How many rows of a batch stand before each of its handlers; its record counts them in the commits that move them."""
+"""Row counts of the queues between a batch's handlers, stored in the batch record by the commits that move rows."""
 
 from collections.abc import Callable
 
@@ -7,11 +7,11 @@ from wsaios.kernel.task import Shard
 from wsaios.scheduler.core.state.working_set import WorkingSet
 
 Key = str | tuple[int, str]
-"""A concurrency key; or a queue, by its batch and the handler behind it."""
+"""A concurrency key, or a stage queue identified by its batch and the handler that it feeds."""
 
 
 class StageCounts:
-    """The queues between the handlers of batches; `freed` is told of every place in one that became free."""
+    """Keeps the row counts of stage queues, and calls `freed` whenever a queue gains room."""
 
     freed: Callable[[Key], None]
 
@@ -19,12 +19,12 @@ class StageCounts:
         self._working_set = working_set
 
     def after(self, shard: Shard) -> Queue | None:
-        """The queue into which the results of a batch's rows in this shard go; None: they go nowhere else."""
+        """Return the queue that receives the results of this shard's rows, or None if there is no next stage."""
         batch = self._working_set.batches.get(shard.batch)
         return queue_after(batch.meta, shard.handler) if batch is not None and THEN in batch.meta else None
 
     def more_come(self, shard: Shard) -> bool:
-        """Whether other rows can join those of this shard: not when nothing begins before them until some have left."""
+        """Return whether more rows can reach this shard now; False if the previous stage waits for it to drain."""
         batch = self._working_set.batches.get(shard.batch)
         queue = queue_of(batch.meta, shard.handler) if batch is not None and THEN in batch.meta else None
         if batch is None or queue is None or queue.coming:
@@ -34,7 +34,7 @@ class StageCounts:
         return spec is not None and queue.room >= queue.least(spec.batch_size)
 
     def stand(self, shard: Shard, by: int) -> None:
-        """So many rows more stand before the handler of a shard, those included that it works on."""
+        """Add `by` to the number of rows at the shard's stage, running rows included."""
         batch = self._working_set.batches[shard.batch]
         queue = queue_of(batch.meta, shard.handler) if THEN in batch.meta else None
         if queue is not None:
@@ -44,18 +44,18 @@ class StageCounts:
                 self.freed((shard.batch, queue.handler))
 
     def pause(self, shard: Shard, by: int) -> None:
-        """So many rows more that stand before the handler of a shard are paused."""
+        """Add `by` to the number of paused rows at the shard's stage."""
         batch = self._working_set.batches[shard.batch]
         queue = queue_of(batch.meta, shard.handler) if THEN in batch.meta else None
         if queue is not None:
             self._working_set.touch_batch(batch)
-            # The record may come from an owner that did not count them.
+            # The record may have been written by an owner that did not count paused rows.
             queue.paused = max(0, queue.paused + by)
             if by > 0:
                 self.freed((shard.batch, queue.handler))
 
     def come(self, shard: Shard, by: int) -> None:
-        """So many rows more run that will stand in the queue after this shard."""
+        """Add `by` to the number of running rows that will enter the queue after this shard."""
         queue = self.after(shard) if shard.batch else None
         if queue is not None:
             self._working_set.touch_batch(self._working_set.batches[shard.batch])

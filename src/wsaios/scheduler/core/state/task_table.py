@@ -1,4 +1,4 @@
-"""The changes of tasks: each goes through the transition table, the history and the fence."""
+"""Task state changes: each is checked against the transition table, recorded in the history and fenced."""
 
 from collections.abc import Callable
 from typing import Final
@@ -20,7 +20,7 @@ from wsaios.scheduler.core.state.stage_counts import Key, StageCounts
 from wsaios.scheduler.core.state.working_set import WorkingSet, finished
 
 PASSED_ON: Final = " succeeded; goes on with "
-"""What a history says between two handlers when one hands its result to the next."""
+"""Text between the two handler names in the history entry of a stage change. Code reads it back: do not reword."""
 _READY: Final = int(State.READY)
 _PAUSED: Final = int(State.PAUSED)
 _RUNNING: Final = int(State.RUNNING)
@@ -28,9 +28,9 @@ _STARTED: Final = Flag.STARTED
 
 
 class TaskTable(WorkingSet):
-    """A draft that knows how tasks change.
+    """In-memory tasks; validates and records every state transition.
 
-    `key_freed` is told of every place that became free under a concurrency key.
+    `key_freed` is called whenever capacity becomes free under a concurrency key.
     """
 
     key_freed: Callable[[Key], None]
@@ -40,21 +40,23 @@ class TaskTable(WorkingSet):
         self.standing = StageCounts(self)
 
     def add(self, task: Task, payload: Payload) -> None:
-        """Accept a new task; its first history entry is there already."""
+        """Accept a new task. Its first history entry must already exist."""
         self.tasks[task.id] = self._dirty[task.id] = task
         self.commit.payloads.append(payload)
         self._fresh[task.id] = payload
 
     def stage(self, tasks: list[Task], payloads: list[Payload]) -> None:
-        """Write new tasks that nobody may start yet, without keeping them in memory; they may share their body."""
+        """Write new tasks that may not start yet, without keeping them in memory. They may share one body."""
         self.commit.accepted += tasks
         self.commit.payloads += payloads
 
     def move(self, task: Task, state: State, reason: str | None = None, *, fence: bool = False) -> None:
-        """Change the state of a live task; `fence` raises it, so that whoever holds the task now may no longer commit.
+        """Change the state of an unfinished task.
+
+        `fence=True` increments the fence, so that the current attempt can no longer commit a result.
 
         Raises:
-            IllegalTransition: the table has no such change.
+            IllegalTransition: The transition is not allowed.
         """
         was = task.state
         if (was, state) not in ALLOWED:
@@ -78,7 +80,7 @@ class TaskTable(WorkingSet):
             self._left_line(task)
 
     def _write_down(self, task: Task, reason: str | None) -> None:
-        """The state that a live task has now goes into its history."""
+        """Append the task's current state to its history."""
         body = task.body
         body.reason = reason
         body.history.append((task.state, self.now_us, task.fence, reason))
@@ -86,9 +88,9 @@ class TaskTable(WorkingSet):
             self._spill(task)
 
     def start(self, tasks: list[Task], shard: Shard) -> list[Attempt]:
-        """Ready tasks of one shard run now, each under a new fence.
+        """Mark ready tasks of one shard as running, each under a new fence, and return their attempts.
 
-        Their attempts, with payload -1 where it must be fetched.
+        An attempt has codec -1 if its payload must be fetched from the ledger.
         """
         now, fresh, fetch, dirty = self.now_us, self._fresh, self.commit.fetch, self._dirty
         tenant, batch, attempts = shard.tenant, shard.batch, []
@@ -117,15 +119,16 @@ class TaskTable(WorkingSet):
         return attempts
 
     def pass_on(self, task: Task, shard: Shard, result: bytes) -> Task:
-        """The result of a running task is its argument from now on, and it is ready again for the handler of the shard.
+        """Move a running task to its next stage, with `result` as the argument, and return its new ready record.
 
-        Nothing of what it was for the handler before it counts any more; its place stands in its record.
+        `shard` is the shard of the next handler. The task's attempt, loss and crash counters are reset, and it gets a
+        new sort key.
         """
         body, before = task.body, self.shards[task.shard]
         body.attempts = body.losses = body.deaths = body.cap = 0
         body.flags &= ~Flag.ONCE
         body.then = body.then[1:]
-        # A record of its own: what is left of the old one in the window of its shard must not come to life.
+        # Use a new record, so that a stale entry in the old shard's window cannot look ready again.
         task.state = State.SUCCEEDED
         key = self.executor.place(shard, body, self.now_us)
         onward = Task(task.id, shard.id, _READY, task.fence + 1, key, None, task.expires_us, body, task.stored_fence)
@@ -145,7 +148,7 @@ class TaskTable(WorkingSet):
         return onward
 
     def only_ends(self) -> bool:
-        """Whether nothing is to be written or started but for the ends of tasks."""
+        """Return whether the commit holds only task outcomes, with nothing else to write, query or dispatch."""
         if self._dirty or self._touched_batches or self._asked or self.effects.works or self.effects.cancels:
             return False
         return self.commit.writes_only_ends()
@@ -160,13 +163,13 @@ class TaskTable(WorkingSet):
         result: bytes = b"",
         fence: bool = False,
     ) -> None:
-        """End a task: its outcome is written once and never changes; `fence` as in `move`."""
+        """Finish a task. Its outcome is written once and never changes. `fence=True` increments the fence."""
         was = task.state
         if (was, state) not in ALLOWED:
             raise IllegalTransition(encode(task.id), State(was).word, state.word)
         stored = task.stored_fence
         if not stored:
-            # It comes and goes with one commit: its row stands as it was until now.
+            # The task is created and finished in the same commit, so first insert its row as it was until now.
             self._settle_birth(task)
             stored = task.fence
         if fence:
@@ -198,7 +201,7 @@ class TaskTable(WorkingSet):
         if body.callback:
             self.owed.append(closed)
         if failure is not None and shard.handler == CALLBACK_HANDLER:
-            self.warn("a callback is given up", task=encode(task.id), reason=str(failure))
+            self.warn("callback failed permanently", task=encode(task.id), reason=str(failure))
         if body.flags & Flag.HAS_DEPENDENTS:
             self.commit.releases.append(task.id)
             if task.id in self.commit.releases_done:
@@ -207,28 +210,28 @@ class TaskTable(WorkingSet):
             self._count(shard, state, ran=was == _RUNNING)
 
     def whole(self, batch: Batch) -> None:
-        """Owe the callback of a batch, if it has one and no row of it is left."""
+        """Queue the callback of a batch, if it has one and all its rows have finished."""
         if "callback" in batch.meta and finished(batch):
             self.owed.append(batch)
 
     def cancel_attempt(self, task: Task) -> bool:
-        """Have the engine end what it runs for this task; True: it was not yet on its way, and never will be."""
+        """Ask the engine to cancel the task's attempt. Return True if it was withdrawn before it was dispatched."""
         ref = AttemptRef(task.id, task.fence)
-        # What started before this commit was begun has left, or leaves with an earlier one.
+        # An attempt that started before this commit began is dispatched by an earlier commit and cannot be withdrawn.
         if task.body.history[-1][1] >= self._begun_us and self._take_back(ref):
             return True
         self.effects.cancels.append(ref)
         reservation = self.executor.slots.reservation(ref)
         others = any(other is not task for other in self.served(ref))
         if reservation is not None and reservation.refs[0] in self.executor.suspended and not others:
-            # An engine that misses the first must not keep it for ever.
+            # Also resume the call, so that it does not stay suspended forever if the engine misses the cancellation.
             first = AttemptRef(*reservation.refs[0])
             self.executor.yields.goes_on(first, self.now_us)
             self.effects.resumes.append(Resumed(first, None))
         return False
 
     def served(self, ref: Ref) -> list[Task]:
-        """The tasks that the call of an attempt still runs for, those of its micro-batch; none: it runs in vain."""
+        """Return the tasks that an attempt's call, or its micro-batch, still runs for. Empty if it is obsolete."""
         reservation, found = self.executor.slots.reservation(ref), []
         for number, fence in (ref,) if reservation is None else reservation.refs:
             task = self.tasks.get(number)
@@ -237,9 +240,9 @@ class TaskTable(WorkingSet):
         return found
 
     def free(self, ref: Ref, ran_us: int | None = None, *, begun: bool = True) -> Reservation | None:
-        """An attempt leaves its slot and its place under a concurrency key; its seat the first time.
+        """Release an attempt's slot and concurrency key. Return its reservation, or None if already released.
 
-        `ran_us` as in `Ended`; nothing is measured by one that had not `begun`.
+        `ran_us` is the run time from the `Ended` report. With `begun=False`, no timing is recorded.
         """
         executor = self.executor
         reservation = executor.slots.leave(ref, self.now_us if begun else None, ran_us)
@@ -252,10 +255,10 @@ class TaskTable(WorkingSet):
         return reservation
 
     def replay(self, outcome: Outcome) -> Task:
-        """Make a live task of a failed one again; what it failed with goes into its history.
+        """Turn a failed, lost or cancelled task back into an unfinished one, recording the failure in its history.
 
-        It is ready, or waits for the time that had not come when it was cancelled.
-        Dependents that were not told of its failure yet wait for it again.
+        The task becomes ready, or pending if it was cancelled before a start time that is still in the future.
+        Dependents that its failure has not reached yet wait for it again.
         """
         body, failure = outcome.body, outcome.failure
         what = str(failure) if failure else ""
@@ -272,7 +275,7 @@ class TaskTable(WorkingSet):
         fence = outcome.fence + 1
         body.history.append((state, self.now_us, fence, reason))
         shard = self.shards[outcome.shard]
-        # Another policy may hold than the one that gave it its place.
+        # The ordering policy may have changed since the task got its sort key.
         key = self.executor.place(shard, body, self.now_us)
         task = Task(outcome.id, outcome.shard, state, fence, key, due_us, outcome.expires_us, body)
         self.tasks[task.id] = self._dirty[task.id] = task
@@ -284,7 +287,7 @@ class TaskTable(WorkingSet):
         return task
 
     def _take_back(self, ref: AttemptRef) -> bool:
-        """Remove an attempt from the works that this commit would send to the engine."""
+        """Remove an attempt from the work that this commit would dispatch. Return whether it was there."""
         works = self.effects.works
         for place, work in enumerate(works):
             if any((attempt.task, attempt.fence) == ref for attempt in work.attempts):
@@ -323,7 +326,7 @@ class TaskTable(WorkingSet):
             self._left_line(task)
 
     def _left_line(self, task: Task) -> None:
-        """Who waits for a limit or a concurrency key behind a task that is ready no longer is looked at again."""
+        """Wake the tasks that waited for a limit or a concurrency key behind a task that is no longer ready."""
         if self.executor.slots.limiters.any:
             self.executor.arbiter.left(task.shard)
         shard = self.shards[task.shard]
@@ -357,7 +360,7 @@ class TaskTable(WorkingSet):
 
 
 def free_keys(table: TaskTable) -> None:
-    """What people hold back holds nobody back who waits behind it for a concurrency key."""
+    """Wake every window that waits for a concurrency key, so that paused tasks do not block those behind them."""
     windows = table.executor.windows.values()
     for key in {window.shard.concurrency_key for window in windows if window.parked == "key"}:
         table.key_freed(key)

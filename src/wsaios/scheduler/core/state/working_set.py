@@ -1,4 +1,4 @@
-"""What the core holds in memory, and the commit that the step at hand writes."""
+"""The data that the core holds in memory, and the commit under construction."""
 
 from collections import Counter, deque
 from collections.abc import Iterable
@@ -14,7 +14,7 @@ from wsaios.ports.ledger import Commit, Payload, Query, ReadyAfter, RecoveryStat
 
 SEALED: Final = "its batch was sealed"
 CALLED_OFF: Final = "called_off"
-"""Facts about batches that were cancelled while some of their rows were in the intake: by number, the reason."""
+"""Fact component for batches cancelled while some of their rows were still in the intake: batch id to reason."""
 _PENDING: Final = int(State.PENDING)
 _READY: Final = int(State.READY)
 _RUNNING: Final = int(State.RUNNING)
@@ -22,7 +22,7 @@ _SEALED: Final = int(BatchState.SEALED)
 
 
 class Propagation:
-    """A parent that ended and whose dependents are being told how, piece by piece."""
+    """A finished task whose outcome is being applied to its dependents, in chunks."""
 
     __slots__ = ("parent", "state")
 
@@ -32,14 +32,17 @@ class Propagation:
 
 
 class WorkingSet:
-    """Tasks, shards, batches and facts in memory, and the commit under construction.
+    """The tasks, shards, batches and facts in memory, and the commit under construction.
 
-    `begin` starts a commit, `finish` has everything in it that was touched, `handed` says that the ledger took that
-    out. `visited` are batches that the step at hand looks at: finished ones are in memory no longer than that. `owed`
-    are ends that a callback is to tell of, `onward` works of runs that wait again, or go on with another handler.
+    `begin` starts a commit, `finish` fills it with everything that changed, and `handed` notes that the ledger has read
+    it.
 
-    `left` are the tasks that left memory after a commit whose answers were not heard yet and before the next such one,
-    a set for each, the oldest first: what was answered to a commit knows nothing of its own set and of those behind it.
+    Attributes:
+        visited: Batches loaded for the current step. Finished ones leave memory when the step ends.
+        callbacks_due: Finished tasks, batches and runs whose callback has not been submitted yet.
+        requeued_steps: Tasks of workflow runs that are waiting again or have moved to their next handler.
+        evicted: For each commit with unprocessed answers, oldest first, the ids of the tasks that left memory between
+        that commit and the next such one. A commit's answers do not reflect its own set or any later set.
     """
 
     def __init__(self, executor: Executor, opening: RecoveryState) -> None:
@@ -78,7 +81,7 @@ class WorkingSet:
         self._begun_us = self.now_us
 
     def begin(self, now_us: int) -> None:
-        """Go on at a time that never steps back; the first time after `finish` with an empty commit."""
+        """Advance the clock, which never goes backwards, and start an empty commit unless one is under construction."""
         self.now_us = max(now_us, self.now_us)
         if not self.drafting:
             self.drafting = True
@@ -87,20 +90,20 @@ class WorkingSet:
             self.commit = self.effects.commit
 
     def ask(self, question: Query, then: Any) -> None:
-        """Have the ledger answer with this commit; `then(answer)` runs at the start of the next step."""
+        """Send a query to the ledger with this commit. `then(answer)` runs at the start of the next step."""
         self._asked.append((question, then))
 
     def reply(self, token: Token, value: object = None, error: Exception | None = None) -> None:
-        """Tell who asked, after the commit."""
+        """Queue a reply to be sent after the commit. Do nothing if `token` is None."""
         if token is not None:
             self.effects.replies.append(Reply(token, value, error))
 
     def warn(self, message: str, **fields: object) -> None:
-        """Have a line logged, after the commit."""
+        """Queue a warning to be logged after the commit."""
         self.effects.warnings.append((message, fields))
 
     def shard(self, new: NewTask, batch: int) -> Shard:
-        """The shard that a new task belongs to, made when there is none."""
+        """Return the shard that a new task belongs to, creating it if necessary."""
         key = (new.lane, new.tenant, new.handler, batch, new.concurrency_key, grade_of(new.priority))
         number = self.shard_ids.get(key)
         if number is not None:
@@ -113,10 +116,10 @@ class WorkingSet:
         return shard
 
     def adopt(self, told: Iterable[Task]) -> list[Task]:
-        """The records of live tasks that the ledger told.
+        """Bring unfinished tasks read from the ledger into memory, and return their in-memory records.
 
-        Those in memory where there are some, without what ended since and without rows of batches that are not
-        sealed, which do not exist for anyone.
+        A record that is already in memory takes precedence. Tasks that have finished since the read are skipped, and so
+        are the rows of unsealed batches, which are not visible yet.
         """
         found = []
         for task in told:
@@ -130,15 +133,15 @@ class WorkingSet:
         return found
 
     def touch(self, task: Task) -> None:
-        """Write a task although its state stays."""
+        """Include a task in the commit even though its state has not changed."""
         self._dirty[task.id] = task
 
     def touch_batch(self, batch: Batch) -> None:
-        """Write a batch."""
+        """Include a batch in the commit."""
         self._touched_batches[batch.id] = batch
 
     def finish(self) -> tuple[Effects, list[tuple[Query, Any]]]:
-        """End the step: everything that changed is in the commit, what need not be in memory is forgotten."""
+        """Complete the commit and evict what is no longer needed. Return the effects and the pending queries."""
         commit, covers = self.commit, self.executor.covers
         for task in self._visiting:
             if task.id not in self._dirty:
@@ -153,7 +156,7 @@ class WorkingSet:
             if task.state != _RUNNING and not covers(task):
                 self._drop(task)
         if commit.passed and commit.saved:
-            # A checkpoint is for the handler that saved it.
+            # A checkpoint is only valid for the handler that saved it.
             onward = {one.id for one in commit.passed}
             commit.saved = [each for each in commit.saved if each.id not in onward]
         self._settle_batches()
@@ -173,7 +176,7 @@ class WorkingSet:
         return self.effects, asked
 
     def handed(self, effects: Effects) -> None:
-        """From now on these are the fences that the ledger holds, for the next commit comes after this one."""
+        """Record the commit's fences as the stored ones, since the next commit is applied after this one."""
         commit = effects.commit
         for task in commit.accepted:
             task.stored_fence = task.fence
@@ -183,12 +186,12 @@ class WorkingSet:
             task.stored_fence = task.fence
 
     def forget(self, task: Task) -> None:
-        """Drop a task from memory unless something still needs it there."""
+        """Evict a task from memory unless it is still needed there."""
         if task.id not in self._dirty and self.tasks.get(task.id) is task and not self.executor.covers(task):
             self._drop(task)
 
     def heard(self) -> None:
-        """The oldest answers that were open are heard."""
+        """Note that the answers to the oldest outstanding commit have been processed."""
         self.left.popleft()
 
     def _drop(self, task: Task) -> None:
@@ -198,7 +201,7 @@ class WorkingSet:
             self.left[-1].add(task.id)
 
     def _settle_batches(self) -> None:
-        """Write the batches that changed; those that are finished leave memory."""
+        """Add the changed batches to the commit and evict the finished ones."""
         for batch in self._touched_batches.values():
             self.commit.batches.append(batch)
             if finished(batch):
@@ -213,7 +216,7 @@ class WorkingSet:
                 del self.batches[number]
 
     def _let_go(self, batch: Batch) -> None:
-        """A paused batch is finished: a row of it that is replayed must find neither the pause nor a parked window."""
+        """Clear the pause and the parked windows of a finished batch, so that they do not block a replayed row."""
         paused = f"batch:{batch.id}"
         self.paused.discard(paused)
         self.commit.facts.append(("pause", paused, None))
@@ -222,7 +225,7 @@ class WorkingSet:
                 self.executor.drop(window)
 
     def _settle_seal(self, task: Task) -> None:
-        """Let the history of a staged row say when its batch was sealed, which one row told for all of them."""
+        """Add the seal to a staged row's history. Sealing writes only the batch record, not each row."""
         history = task.body.history
         number = self.shards[task.shard].batch
         if number and task.state == _READY and history[-1][0] == _PENDING:
@@ -237,15 +240,15 @@ class WorkingSet:
 
 
 def shard_key(shard: Shard) -> tuple[str, str, str, int, str, int]:
-    """What a shard stands for."""
+    """Return the fields that identify a shard."""
     return shard.lane, shard.tenant, shard.handler, shard.batch, shard.concurrency_key, shard.grade
 
 
 def finished(batch: Batch) -> bool:
-    """Whether all of its rows have ended."""
+    """Return whether a batch is sealed and all its rows have finished."""
     return batch.state == BatchState.SEALED and sum(batch.ended.values()) >= batch.rows
 
 
 def over(batch: Batch) -> bool:
-    """Whether nothing will become of it any more, unless a row of it is replayed."""
+    """Return whether a batch is aborted or finished, so that only a replay can change it."""
     return batch.state == BatchState.ABORTED or finished(batch)

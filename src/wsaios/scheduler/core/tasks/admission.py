@@ -1,4 +1,4 @@
-"""How work comes in: checked against dependencies and idempotency keys, given an id and a place, and written."""
+"""Task admission: checks dependencies and idempotency keys, assigns ids and sort keys, and writes new tasks."""
 
 from collections.abc import Callable, Sequence
 from typing import Final
@@ -16,18 +16,18 @@ _READY: Final = int(State.READY)
 _PENDING: Final = int(State.PENDING)
 CLIENT: Final = "\0client"
 RUN: Final = "\0run\0"
-"""Before the tenant of keys that stand for a run."""
+"""Prefix of the tenant in idempotency keys that identify a workflow run."""
 CLIENT_WINDOW_US: Final = 3_600_000_000
-NO_DEPENDENCY: Final = "waits for its dependencies"
-NOT_YET: Final = "waits for its time"
+NO_DEPENDENCY: Final = "waiting for its dependencies"
+NOT_YET: Final = "waiting for its start time"
 Pair = tuple[str, str]
-"""Tenant and idempotency key."""
+"""A tenant and an idempotency key."""
 
 
 class Admission:
-    """Turns `Submit` into tasks.
+    """Turns submissions into tasks.
 
-    What needs the ledger's word first (keys, dependencies) is looked up and taken up again.
+    A submission with idempotency keys or dependencies first queries the ledger, and continues when the answer arrives.
     """
 
     def __init__(self, table: TaskTable) -> None:
@@ -36,12 +36,12 @@ class Admission:
         self._depths: dict[int, int] = {}
 
     def begin(self) -> None:
-        """Start a step: what was answered before may be out of date."""
+        """Start a step by discarding earlier answers, which may be stale."""
         self._keys.clear()
         self._depths.clear()
 
     def submit(self, event: Submit) -> None:
-        """Accept all tasks of the event or none."""
+        """Accept all tasks of the submission, or none."""
         parents: set[int] = set()
         pairs = set(_sent_as(event)) if event.again else set()
         for new in event.tasks:
@@ -58,7 +58,7 @@ class Admission:
             self._accept_plain(event)
 
     def accept(self, new: NewTask, depth: int, step: tuple[int, int, int]) -> int:
-        """Accept the work of a step of a run, whose depth is known; returns its id."""
+        """Accept the task of a workflow step, whose dependency depth is already known, and return its id."""
         table = self._table
         number = new.id = table.ids.one(table.now_us)
         task = make(table, new, depth=depth)
@@ -68,7 +68,7 @@ class Admission:
         return number
 
     def take_batch(self, event: AdmitBatch) -> None:
-        """Accept the head of a batch that a client left; its rows follow one by one."""
+        """Accept a batch record from the intake. Its rows arrive in later events."""
         table, batch = self._table, event.batch
         table.id_high = max(table.id_high, batch.id)
         table.batches[batch.id] = batch
@@ -78,7 +78,11 @@ class Admission:
         table.reply(event.token)
 
     def take_in(self, event: AdmitTasks) -> None:
-        """Accept what a client left; it was acknowledged then, so what cannot be accepted fails and says why."""
+        """Accept tasks from the intake.
+
+        The client already has its acknowledgement, so a task that cannot be accepted is stored as failed, with the
+        reason.
+        """
         parents = {parent for new in event.tasks for parent in new.depends_on}
         if not parents:
             self._take_in(event, {}, {})
@@ -102,7 +106,7 @@ class Admission:
         table.reply(event.token)
 
     def _called_off(self, new: NewTask, event: AdmitTasks) -> str | None:
-        """Why a task was cancelled before it was taken in; None: it was not."""
+        """Return the reason if the task was cancelled while in the intake, otherwise None."""
         reason = self._table.called_off.get(event.batch)
         if reason is not None or not event.called_off:
             return reason
@@ -113,7 +117,7 @@ class Admission:
         return next((reason for scope, reason in event.called_off if scope in keys), None)
 
     def _turn_away(self, new: NewTask, event: AdmitTasks, state: State, reason: str, lacking: int) -> None:
-        """End a task that never was ready; `lacking` is how many had not succeeded that it depends on."""
+        """Store a task and finish it at once. `lacking` is the number of its dependencies that have not succeeded."""
         table, failure = self._table, Failure("InvalidInput", reason) if state == State.FAILED else None
         task = make(table, new, event.batch, event.at_us)
         task.state, task.body.reason, task.body.dependencies_left = _PENDING, LEFT, lacking
@@ -128,7 +132,7 @@ class Admission:
         def found(answer: Answer) -> None:
             self._found(answer, live, over)
             for parent in parents - live.keys() - over.keys():
-                # With parents of its own it was taken in a moment ago, in this very step: the answer is older.
+                # A parent with dependencies of its own may have been admitted in this step, after the ledger answered.
                 task = self._table.tasks.get(parent)
                 if task is not None:
                     live[parent], self._depths[parent] = task, task.body.depth
@@ -151,10 +155,7 @@ class Admission:
         return None
 
     def _look_up(self, event: Submit, parents: set[int], pairs: set[Pair]) -> None:
-        """Parents and keys as of one commit.
-
-        What is known of the ones must not be older than what is known of the others.
-        """
+        """Query dependencies and idempotency keys in the same commit, so that both answers are equally recent."""
         live: dict[int, Task] = {}
         over: dict[int, State] = {}
 
@@ -215,7 +216,7 @@ class Admission:
         table.reply(event.token, ids)
 
     def _kept(self, event: Submit, ids: Sequence[int]) -> list[IdempotencyRow]:
-        """What a repeat of this submission will be told."""
+        """Return the key rows that let a resend of this submission get the same task ids."""
         until_us = self._table.now_us + CLIENT_WINDOW_US
         return [IdempotencyRow(*pair, task, "", until_us) for pair, task in zip(_sent_as(event), ids, strict=False)]
 
@@ -246,7 +247,7 @@ class Admission:
         self._add(task, new)
 
     def _add(self, task: Task, new: NewTask) -> None:
-        """Write the task, and have it in memory where its time or its turn will come."""
+        """Add the task to the commit, and to its ready queue and timers."""
         table = self._table
         executor = table.executor
         table.add(task, Payload(task.id, new.codec, new.payload))
@@ -259,9 +260,9 @@ class Admission:
 
 
 def make(table: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = None, depth: int = 0) -> Task:
-    """The record of a new task that is not yet written; `at_us` is when it came, where that was before now.
+    """Build the record of a new task without writing it.
 
-    `depth` is the longest chain of tasks that it waits for.
+    `at_us` is the arrival time, if earlier than now. `depth` is the length of its longest chain of dependencies.
     """
     now, priority, due = table.now_us, clamp_priority(new.priority), new.due_us
     came_us = now if at_us is None else min(at_us, now)
@@ -285,7 +286,7 @@ def _refused(
     new: NewTask, known: IdempotencyRow | None, live: dict[int, Task], over: dict[int, State]
 ) -> Exception | None:
     if known is not None:
-        # Its parents were there when it came, and may have been pruned since.
+        # Skip the dependency check: they existed at the first submission and may have been pruned since.
         return IdempotencyConflict(new.idempotency_key, encode(known.task)) if known.digest != new.digest else None
     for parent in new.depends_on:
         if parent not in live and parent not in over:
@@ -294,7 +295,7 @@ def _refused(
 
 
 def _sent_as(event: Submit) -> list[Pair]:
-    """The keys under which a repeat of this submission finds the tasks of the first one."""
+    """Return the keys, one per task, under which a resend of this submission finds the original tasks."""
     if not event.client_token:
         return []
     return [
@@ -303,7 +304,7 @@ def _sent_as(event: Submit) -> list[Pair]:
 
 
 def start(task: Task, now_us: int) -> None:
-    """Write the first line of its history."""
+    """Write the first entry of a task's history."""
     task.body.history.append((task.state, now_us, 1, task.body.reason))
 
 

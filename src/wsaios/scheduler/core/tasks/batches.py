@@ -1,4 +1,4 @@
-"""How a batch comes in: opened, staged in chunks, sealed with one row, or taken back without a trace."""
+"""Batch submission: a batch is opened, staged in chunks, and then either sealed or aborted and deleted."""
 
 from functools import partial
 from typing import Final
@@ -16,12 +16,15 @@ from wsaios.scheduler.core.dispatch.reorder import Reordering
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import make
 
-STAGED: Final = "waits for its batch to be sealed"
+STAGED: Final = "waiting for its batch to be sealed"
 _FIRST_RANGE: Final = 4096
 
 
 class Batches:
-    """Staged rows are stored as ready ones of a shard that nobody may start, so that sealing is one row."""
+    """Opens, stages, seals and aborts batches.
+
+    Staged rows are stored as ready tasks in a shard that may not start, so sealing writes only the batch record.
+    """
 
     def __init__(self, table: TaskTable, reordering: Reordering) -> None:
         self._table = table
@@ -32,7 +35,7 @@ class Batches:
         self.purging: dict[int, Batch] = {}
 
     def open(self, event: OpenBatch) -> None:
-        """Begin a batch; the reply is its id."""
+        """Open a batch and reply with its id."""
         batch = event.batch
         batch.id = self._table.ids.one(self._table.now_us)
         batch.created_us = self._table.now_us
@@ -42,7 +45,7 @@ class Batches:
         self._table.reply(event.token, batch.id)
 
     def stage(self, event: StageRows) -> None:
-        """Write rows that do not exist for anyone yet; their ids go on where the last chunk ended."""
+        """Write a chunk of rows that stay invisible until the seal. Their ids follow those of the previous chunk."""
         table = self._table
         batch = self._staging(event.token, "add rows to", event.batch)
         if batch is None:
@@ -66,7 +69,7 @@ class Batches:
         table.reply(event.token, batch.rows)
 
     def seal(self, event: SealBatch) -> None:
-        """One row makes all rows exist."""
+        """Make all rows of a batch visible by updating its record."""
         table = self._table
         batch = self._staging(event.token, "seal", event.batch)
         if batch is None:
@@ -93,14 +96,14 @@ class Batches:
         table.reply(event.token, batch)
 
     def abort(self, event: AbortBatch) -> None:
-        """Take an open batch back; its rows are deleted in small steps, each with the next commit."""
+        """Abort an open batch. Its rows are deleted in chunks, one per commit."""
         batch = self._staging(event.token, "abort", event.batch)
         if batch is not None:
             self.discard(batch)
             self._table.reply(event.token, batch.id)
 
     def discard(self, batch: Batch) -> None:
-        """Delete what an interrupted submission has left."""
+        """Mark an unsealed batch as aborted and schedule the deletion of its rows."""
         batch.state = BatchState.ABORTED
         self._room.pop(batch.id, None)
         self._timed.discard(batch.id)
@@ -111,7 +114,7 @@ class Batches:
                 self._table.executor.drop(window)
 
     def purge(self) -> None:
-        """Ask for the next piece of the deletion, when there is one."""
+        """Add the next chunk of a pending deletion to the commit, if there is one."""
         for number, batch in list(self.purging.items()):
             table = self._table
             spans = [(first, IdRange(first, length).last) for first, length in batch.ranges if length]
@@ -124,7 +127,7 @@ class Batches:
             break
 
     def heard(self, purged_rows: int) -> None:
-        """How many rows the last commit deleted."""
+        """Record how many rows the last commit deleted."""
         self._purged_rows = purged_rows
 
     def _purged(self, batch: Batch, _: Answer) -> None:
@@ -145,7 +148,7 @@ class Batches:
         return batch
 
     def _take_ids(self, batch: Batch, count: int) -> list[int]:
-        """Ids from the batch's open range, which is followed by one twice as long when it is full."""
+        """Allocate `count` ids from the batch's current range. When it is full, add a range at least twice as long."""
         taken: list[int] = []
         while len(taken) < count:
             room = self._room.get(batch.id, 0)

@@ -1,4 +1,4 @@
-"""Who is to be told of an end is told by a task, which is accepted in the very commit that holds that end."""
+"""Completion callbacks. Each is a task, accepted in the same commit as the outcome that it reports."""
 
 from wsaios.kernel.ids import encode
 from wsaios.kernel.task import CALLBACK_HANDLER
@@ -9,7 +9,7 @@ from wsaios.scheduler.core.tasks.admission import Admission
 
 
 class Callbacks:
-    """Turns the ends that the book says are `owed` into tasks; those have no callback themselves."""
+    """Turns the task table's `callbacks_due` into tasks, which have no callbacks of their own."""
 
     def __init__(self, table: TaskTable, intake: Admission) -> None:
         self._table = table
@@ -17,7 +17,7 @@ class Callbacks:
         self._warned = False
 
     def run(self) -> None:
-        """Accept a call for each end."""
+        """Submit a callback task for each finished task, batch or run that needs one."""
         table = self._table
         owed, table.owed = table.owed, []
         for ended in owed:
@@ -26,5 +26,5 @@ class Callbacks:
             self._intake.submit(Submit(None, [new]))
             if CALLBACK_HANDLER not in table.executor.handlers and table.executor.lanes and not self._warned:
                 self._warned = True
-                reason = "this scheduler has no secret to sign them with"
-                table.warn("callbacks wait", first=encode(new.id), reason=reason)
+                reason = "this scheduler has no secret for signing them"
+                table.warn("callbacks are waiting", first=encode(new.id), reason=reason)

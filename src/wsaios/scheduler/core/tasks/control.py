@@ -1,4 +1,4 @@
-"""Cancel, pause, resume, replay: for one task at once, for a batch, a lane or everything piece by piece."""
+"""Cancel, pause, resume and replay: immediately for one task, and in chunks for a batch, a lane or everything."""
 
 from collections.abc import Iterable
 from functools import partial
@@ -25,9 +25,13 @@ _REPLAYABLE: Final = (*_BROKEN, int(State.CANCELLED))
 
 
 class Sweep(msgspec.Struct):
-    """A verb on its way through many tasks: what is left of the id ranges, and how many it met.
+    """A cancel or replay in progress over many tasks.
 
-    What was cancelled or replayed after `asked_us` (0: not known) is left as it is, and so is what is in `but`.
+    Attributes:
+        spans: The id ranges that remain to be scanned.
+        met: The number of tasks affected so far.
+        asked_us: When it was requested, or 0 if unknown. Tasks cancelled or replayed after that are left alone.
+        but: Scopes that are excluded.
     """
 
     verb: str
@@ -41,26 +45,28 @@ class Sweep(msgspec.Struct):
     but: list[Scope] = []
 
     def before(self, at_us: int) -> bool:
-        """Whether it was asked for before this time."""
+        """Return whether the sweep was requested before `at_us`."""
         return 0 < self.asked_us < at_us
 
     def ahead(self, number: int) -> bool:
-        """Whether a task is among those that it has yet to look at."""
+        """Return whether the sweep has yet to reach this task id."""
         return any(first <= number <= last for first, last in self.spans)
 
 
 class TaskControl:
-    """The verbs of people. A sweep that a crash interrupts goes on after the restart: it is a fact until it is done.
+    """Applies cancel, pause, resume and replay requests.
 
-    Of a cancel and a replay the later one holds, also where the earlier one is still under way.
+    A sweep is stored as a fact until it completes, so it continues after a crash. When a cancel and a replay overlap,
+    the later request wins, even if the earlier one is still in progress.
     """
 
     def __init__(self, table: TaskTable, facts: Iterable[tuple[str, str, Any]]) -> None:
-        """`facts` tell of sweeps that a dead owner left."""
+        """Load the sweeps that the previous owner left unfinished from `facts`."""
         self._table = table
         self._sweeps: dict[str, Sweep] = {}
         self._by_scope: dict[str, list[Sweep]] | None = None
-        # Shards that are not loaded for a cancel; `changed`: one is over since, or is about less.
+        # `_emptied` holds the shards that are not refilled because a cancel is in progress. `_changed` is set when a
+        # sweep ends or its scope shrinks.
         self._emptied: set[int] = set()
         self._changed = False
         for component, key, value in facts:
@@ -69,7 +75,7 @@ class TaskControl:
                 sweep.key = key
 
     def act(self, event: Act) -> None:
-        """Do it now, or begin to."""
+        """Apply an operation, or start the query or sweep that will apply it."""
         scope = event.scope
         if scope.kind == "task":
             self._find(event)
@@ -81,21 +87,21 @@ class TaskControl:
             self._sweep(event.token, event.verb, scope, event.reason)
 
     def recover(self) -> None:
-        """Go on with the sweeps that a dead owner left."""
+        """Resume the sweeps that the previous owner left unfinished."""
         for sweep in list(self._sweeps.values()):
             self._next(sweep)
 
     def cancel(self, task: Task, reason: str) -> None:
-        """End a live task as cancelled; what runs is told to stop and can no longer commit."""
+        """Cancel an unfinished task. A running attempt is asked to stop and can no longer commit."""
         if task.state == State.RUNNING:
             self._table.cancel_attempt(task)
         self._table.close(task, State.CANCELLED, reason, fence=True)
 
     def hasten(self) -> tuple[frozenset[str], frozenset[str]]:
-        """End what runs or would start next, where a cancel under way will meet it.
+        """Cancel the in-memory tasks that a sweep in progress would reach later, so that they do not run meanwhile.
 
-        Returns the keys of lanes where nothing may start yet: those with more of it than a step has room for, and those
-        whose first queue is not loaded until its cancel is over.
+        Returns two sets of scope keys of lanes in which nothing may start yet: lanes with more such tasks than one step
+        can cancel, and lanes with an empty window that is not refilled until its cancel completes.
         """
         if not (self._sweeps or self._changed or self._emptied):
             return _NO_LANES
@@ -122,9 +128,9 @@ class TaskControl:
         return frozenset(lanes)
 
     def empties(self, window: ShardWindow) -> bool:
-        """Whether a cancel under way will end the tasks of a shard; until it is over, none of them is loaded in vain.
+        """Return whether a sweep in progress will cancel this window's tasks, so that loading them is pointless.
 
-        Nor does a batch stand in the way of others meanwhile, if all of it is cancelled.
+        If a whole batch is being cancelled, also park its window so that it does not block other work.
         """
         shard = window.shard
         sweeps = self._about(shard.id) if self._cancels() else []
@@ -147,7 +153,7 @@ class TaskControl:
         return [] if batch is None else batch.ranges
 
     def _look_again(self) -> None:
-        """What was not loaded may be wanted when its cancel is over, or is about less; and what came since."""
+        """Unpark skipped windows if a sweep has ended or shrunk, or if new tasks have arrived in them."""
         for number in list(self._emptied):
             window = self._table.executor.windows.get(number)
             if window is None or self._changed:
@@ -157,7 +163,7 @@ class TaskControl:
         self._changed = False
 
     def _cancels(self) -> dict[str, list[Sweep]]:
-        """Those under way, by what they are about."""
+        """Return the cancel sweeps in progress, by scope key."""
         if self._by_scope is None:
             self._by_scope = {}
             for sweep in self._sweeps.values():
@@ -166,7 +172,7 @@ class TaskControl:
         return self._by_scope
 
     def _about(self, number: int) -> list[Sweep]:
-        """The cancels under way that are about a shard."""
+        """Return the cancel sweeps in progress that cover a shard."""
         shard, known = self._table.shards.get(number), self._cancels()
         if shard is None:
             return []
@@ -191,18 +197,18 @@ class TaskControl:
         return True
 
     def _learned(self, event: Act, answer: Answer) -> None:
-        """A batch that is not in memory is finished, or there is none."""
+        """Continue an operation on a batch that was not in memory, and so is finished or does not exist."""
         if not answer.batches:
             self._table.reply(event.token, error=UnknownBatch(encode(event.scope.number, "batch")))
         elif event.verb in {"cancel", "replay"}:
-            # A replay that is under way may bring rows of it back at any moment.
+            # Sweep even a finished batch: a replay in progress may bring its rows back at any time.
             self._visit(answer.batches[0])
             self._sweep(event.token, event.verb, event.scope, event.reason)
         else:
             self._table.reply(event.token, 0)
 
     def _missing(self, outcomes: list[Outcome]) -> bool:
-        """Whether batches of these outcomes must be read first; then that is asked for."""
+        """Query the batches of these outcomes that are not in memory, and return whether there were any."""
         shards, batches = self._table.shards, self._table.batches
         numbers = {shards[outcome.shard].batch for outcome in outcomes if outcome.shard in shards} - {0}
         missing = [number for number in numbers if number not in batches]
@@ -261,7 +267,7 @@ class TaskControl:
             table.reply(event.token, error=NotPossible(verb, encode(task.id), state.word, hint))
 
     def pause(self, task: Task, reason: str) -> None:
-        """Hold a live task that is not paused yet; what runs is told to stop."""
+        """Pause an unfinished task that is not already paused. A running attempt is asked to stop."""
         resume_to = task.state
         if task.state == State.RUNNING:
             self._table.cancel_attempt(task)
@@ -272,7 +278,7 @@ class TaskControl:
         self._table.move(task, State.PAUSED, reason, fence=True)
 
     def resume(self, task: Task) -> None:
-        """Back to where the task was when it was paused, or further when what it waited for is over."""
+        """Restore a paused task's previous state, or make it ready if it has nothing left to wait for."""
         table, body = self._table, task.body
         target = State(body.resume_to or State.READY)
         over = task.due_us is None or task.due_us <= table.now_us
@@ -290,13 +296,13 @@ class TaskControl:
     def _replay_one(self, event: Act, outcome: Outcome) -> None:
         if outcome.body.step is not None:
             name, run = encode(outcome.id), encode(outcome.body.step[0], "run")
-            hint = f"it is the work of a step; retry the run: {run}"
+            hint = f"it belongs to a workflow step; retry the run: {run}"
             self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
         elif outcome.state not in _REPLAYABLE or _lacks(outcome):
             name = encode(outcome.id)
-            hint = "only failed, lost and cancelled ones can be"
+            hint = "only failed, lost and cancelled tasks can be replayed"
             if _lacks(outcome):
-                hint = "not all that it depends on had succeeded; submit it again"
+                hint = "some of its dependencies had not succeeded; submit it again"
             self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
         else:
             self._table.reply(event.token, self._again(outcome))
@@ -313,7 +319,7 @@ class TaskControl:
         return State(task.state)
 
     def _switch(self, event: Act) -> None:
-        """Pause or resume a batch, a lane or everything: a fact that the cycle heeds; no task is touched."""
+        """Pause or resume a batch, a lane or everything, by writing a fact that dispatch checks. No task changes."""
         table, key = self._table, event.scope.key
         if event.verb == "pause":
             table.paused.add(key)
@@ -335,7 +341,7 @@ class TaskControl:
             batch = self._table.batches.get(scope.number)
             spans = [(first, IdRange(first, length).last) for first, length in batch.ranges] if batch else []
             if batch is not None and verb == "cancel" and of_ledger(batch.id) and not finished(batch):
-                # Rows of it may be in the intake still: they end when they are taken in.
+                # Some of its rows may still be in the intake. They are cancelled when they are admitted.
                 told = self._table.called_off[batch.id] = reason or "cancelled"
                 self._table.commit.facts.append((CALLED_OFF, str(batch.id), told))
             elif batch is not None and self._table.called_off.pop(batch.id, None) is not None:
@@ -349,9 +355,9 @@ class TaskControl:
         self._next(sweep)
 
     def _overrule(self, verb: str, scope: Scope) -> None:
-        """Take what a new verb is about away from opposite sweeps under way; one that has nothing left is over."""
+        """Remove `scope` from opposing sweeps in progress, and end those that it covers completely."""
         if verb == "replay" and scope.kind != "batch":
-            # It brings back nothing that was cancelled, so a cancel goes on.
+            # Such a replay does not restore cancelled tasks, so it does not conflict with a cancel.
             return
         for sweep in [each for each in self._sweeps.values() if each.verb != verb]:
             if scope.kind == "all" or scope == sweep.scope:
@@ -377,7 +383,7 @@ class TaskControl:
         elif sweep.verb == "cancel":
             self._table.ask(LiveAfter(sweep.spans[0][0] - 1, sweep.spans[0][1], _PIECE), partial(self._piece, sweep))
         else:
-            # What was called off one by one, in many places and at any time, does not come back with all the rest.
+            # A replay of a lane or of everything skips cancelled tasks, which users cancelled at unrelated times.
             states = _REPLAYABLE if sweep.scope.kind == "batch" else _BROKEN
             question = EndedAfter(sweep.spans[0][0] - 1, sweep.spans[0][1], states, _PIECE)
             self._table.ask(question, partial(self._piece, sweep))
@@ -432,12 +438,16 @@ class TaskControl:
 
 
 def _is_wanted(outcome: Outcome) -> bool:
-    """Whether it runs again with others: a run does so as a whole, and what a queue gave up is wanted no more."""
+    """Return whether a sweep may replay this task.
+
+    It may not if the task belongs to a workflow run, which is retried as a unit, if its dependencies had not succeeded,
+    or if a full stage queue dropped it.
+    """
     return outcome.body.step is None and not _lacks(outcome) and not (outcome.body.reason or "").startswith(DROPPED)
 
 
 def _lacks(outcome: Outcome) -> bool:
-    """Whether a task ended before all had succeeded that it depends on."""
+    """Return whether a task finished before all its dependencies had succeeded."""
     return outcome.body.dependencies_left > 0
 
 

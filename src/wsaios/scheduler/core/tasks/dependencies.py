@@ -1,4 +1,4 @@
-"""What the end of a task does to those that depend on it."""
+"""Propagation of a task's outcome to the tasks that depend on it."""
 
 from functools import partial
 
@@ -13,18 +13,18 @@ _PIECE = 1000
 
 
 class Dependencies:
-    """Tells dependents, piece by piece, so that a parent of a million children costs no more memory than one of ten."""
+    """Releases or cancels the dependents of finished tasks, in chunks, so memory does not grow with their number."""
 
     def __init__(self, table: TaskTable) -> None:
         self._table = table
 
     def recover(self, parents: list[int]) -> None:
-        """Go on with releases that a dead owner left."""
+        """Resume the propagations that the previous owner left unfinished."""
         for parent in parents:
             self._table.ask(ById((parent,)), partial(self._found, parent))
 
     def release(self) -> None:
-        """Ask for the dependents of everything that ended in this step, in one question."""
+        """Fetch, in one query, the dependents of all tasks that finished in this step."""
         ended = {closed.outcome.id: State(closed.outcome.state) for closed in self._table.effects.closed}
         tellings = [self._begin(parent, ended[parent]) for parent in sorted(self._table.commit.releases)]
         if len(tellings) == 1:
@@ -81,7 +81,7 @@ class Dependencies:
     def _one(self, child: Task, parent: int, state: State) -> None:
         table = self._table
         if state != State.SUCCEEDED:
-            # It never gets all that it waits for, so it counts as waiting for this one still.
+            # Leave `dependencies_left` unchanged: a non-zero count records that a dependency never succeeded.
             table.close(child, State.CANCELLED, f"dependency {encode(parent)} is {state.word}", fence=True)
             return
         child.body.dependencies_left = max(0, child.body.dependencies_left - 1)

@@ -1,6 +1,6 @@
-"""What becomes of the engine's reports: outcomes, retries and losses.
+"""Handling of engine reports: outcomes, retries and lost workers.
 
-Those whose fence is over are counted and refused.
+Reports with a stale fence are counted and ignored.
 """
 
 from collections.abc import Sequence
@@ -53,13 +53,14 @@ _RUNNING: Final = int(State.RUNNING)
 _INTERRUPTED: Final = "its program was interrupted"
 _MOST_INTERRUPTS: Final = 3
 _MOST_DOUBLINGS: Final = 4
-_UNASKED: Final = Failure("Cancelled", "the attempt ended itself as cancelled")
+_UNASKED: Final = Failure("Cancelled", "the attempt cancelled itself")
 GIVEN_BACK: Final = "given back before it began"
+"""Stored in histories and compared there, like `_INTERRUPTED`: do not reword."""
 _NO_FAILURE: Final = Failure("Unknown", "the engine gave no reason")
 
 
 class SharedJitter:
-    """One number for all rows of a call: what was refused or failed together comes back together, as one call."""
+    """A random source that gives all rows of a call the same jitter, so that they are retried together in one call."""
 
     def __init__(self, rng: Rng) -> None:
         self._rng = rng
@@ -67,19 +68,19 @@ class SharedJitter:
         self._drawn = 0.0
 
     def of(self, reservation: Reservation | None) -> None:
-        """From now on the number is that of the call that had this seat."""
+        """Select the call that held this reservation, drawing a new number if it differs from the previous call."""
         if reservation is None or reservation is not self._reservation:
             self._reservation, self._drawn = reservation, self._rng.random()
 
     def random(self) -> float:
-        """The same until the next call."""
+        """Return the number drawn for the current call."""
         return self._drawn
 
 
 class Reports:
-    """Applies reports to tasks and slots.
+    """Applies engine reports to tasks and slots.
 
-    `sizes` are those of micro-batches whose seats a core before this one gave away in vain.
+    `sizes` holds the micro-batch sizes of attempts whose reservations a previous core freed in a commit that failed.
     """
 
     def __init__(self, table: TaskTable, rng: Rng) -> None:
@@ -89,7 +90,7 @@ class Reports:
         self.sizes: dict[AttemptRef, int] = {}
 
     def take(self, reports: Sequence[Report]) -> None:
-        """A slot is freed exactly once, an outcome counts only under the current fence."""
+        """Apply reports. A slot is freed exactly once, and an outcome counts only under the task's current fence."""
         table = self._table
         for report in reports:
             if type(report) is not Ended:
@@ -111,9 +112,10 @@ class Reports:
                 self._ended(report)
 
     def learn(self, events: Sequence[Event]) -> None:
-        """Have limits that learn hear of all that ended in a step, before any of it is taken.
+        """Feed all of a step's finished attempts to the adaptive limits, before any report is applied.
 
-        What ended together ran together: they must not believe that less and less was running.
+        Attempts that finished together ran together. Freeing their slots first would make concurrency appear to fall
+        from one report to the next.
         """
         if self._table.executor.slots.limiters.learns:
             reports = [report for event in events if type(event) is Reported for report in event.reports]
@@ -121,7 +123,7 @@ class Reports:
                 self._learn(report)
 
     def _learn(self, report: Ended) -> None:
-        """A limit that learns hears of what went well, and of what a service refused because it came too fast."""
+        """Report a success, or a service's rejection for overload, to the adaptive limits."""
         limiters, now_us = self._table.executor.slots.limiters, self._table.now_us
         if report.verdict == _SUCCEEDED:
             limiters.told((report.task, report.fence), None, now_us)
@@ -169,7 +171,7 @@ class Reports:
         task = self._holder(ref)
         if task is None:
             return
-        # Its owner lives on.
+        # The owner survived this attempt, so reset the task's crash count.
         suspect, task.body.deaths = task.body.deaths >= SUSPECT_DEATHS, 0
         failure = _storable(report.failure or _NO_FAILURE)
         options = self._options(task)
@@ -177,13 +179,13 @@ class Reports:
         self._chance.of(reservation)
         size = self.sizes.pop(AttemptRef(*ref), 1) if reservation is None else reservation.size
         if report.verdict == Verdict.FAILED:
-            # Whom it was kept apart from, it may join again in its next attempt.
+            # The next attempt may join a full-size micro-batch again.
             task.body.cap = 0
             self._failed(task, options, failure)
         elif report.verdict == Verdict.FAILED_TOGETHER:
             self._failed_together(task, options, failure, size)
         elif report.verdict == Verdict.TIMED_OUT and suspect and not task.body.flags & Flag.ONCE:
-            self._requeue(task, "its time was over while others were held back for it; tried again")
+            self._requeue(task, "timed out while running in quarantine; retrying")
         elif report.verdict == Verdict.TIMED_OUT:
             self._timed_out(task, options, failure, size)
         elif report.verdict == Verdict.RETRY_AFTER:
@@ -192,14 +194,14 @@ class Reports:
         elif report.verdict == Verdict.REFUSED and not options.at_most_once and not refusal_counts(task.fence):
             task.body.attempts -= 1
             wait_s = refused_wait_s(report.retry_after_s, task.fence, self._chance)
-            self._retry(task, wait_s, f"a service had too many calls: {failure.message}")
+            self._retry(task, wait_s, f"a service was overloaded: {failure.message}")
         elif report.verdict == Verdict.GIVEN_UP:
             self._table.close(task, State.FAILED, f"given up: {failure.message}", failure=failure)
         else:
             self._failed(task, options, failure if report.failure else _UNASKED)
 
     def _charge(self, task: Task, reservation: Reservation | None, ran_us: int | None) -> None:
-        """Feedback queues: what runs again stands where the time that it used puts it; a coroutine has its level."""
+        """Under MLFQ, update a task's sort key by the run time that it used. Coroutines already track their level."""
         table = self._table
         policy = table.executor.ordering.policy
         if (
@@ -212,7 +214,7 @@ class Reports:
     def _failed(self, task: Task, options: Effective, failure: Failure) -> None:
         reason = str(failure)
         if failure.kind == KeyboardInterrupt.__name__ and not options.at_most_once and not _often_interrupted(task):
-            # Ctrl-C hits whatever coroutine runs just then.
+            # Ctrl-C is raised in whichever coroutine happens to be running, so it does not count as a failure.
             self._requeue(task, _INTERRUPTED)
         elif exhausted(options, task.body.attempts):
             self._table.close(task, State.FAILED, reason, failure=failure)
@@ -220,17 +222,20 @@ class Reports:
             self._retry(task, backoff_s(options, task.body.attempts, self._chance), reason)
 
     def _failed_together(self, task: Task, options: Effective, failure: Failure, size: int) -> None:
-        """It may be the service and no row: once more as a whole, then in halves, each after a longer wait."""
+        """Retry a failed micro-batch once at full size, then in halves, with a growing backoff.
+
+        The cause may be the service rather than any one row.
+        """
         body = task.body
-        body.cap, how = (half(size), "in halves") if body.cap else (size, "as a whole")
+        body.cap, how = (half(size), "in halves") if body.cap else (size, "at full size")
         body.attempts -= 1
         wait_s = backoff_s(options, min(task.fence - 1, _MOST_DOUBLINGS), self._chance)
-        self._retry(task, wait_s, f"its micro-batch of {size} failed; tried again {how}: {failure}")
+        self._retry(task, wait_s, f"its micro-batch of {size} failed; retrying {how}: {failure}")
 
     def _timed_out(self, task: Task, options: Effective, failure: Failure, size: int) -> None:
         if size > 1 and not task.body.flags & Flag.ONCE:
             task.body.cap = half(size)
-            self._requeue(task, f"its micro-batch of {size} timed out; tried again in halves")
+            self._requeue(task, f"its micro-batch of {size} timed out; retrying in halves")
         elif exhausted(options, task.body.attempts):
             self._table.close(task, State.FAILED, str(failure), failure=failure, fence=True)
         else:
@@ -244,7 +249,7 @@ class Reports:
         table.executor.due.add(task)
 
     def _requeue(self, task: Task, reason: str) -> None:
-        """Back to the queue under a new fence."""
+        """Make a task ready again under a new fence, without counting the attempt."""
         table = self._table
         task.body.attempts -= 1
         task.due_us = None
@@ -265,11 +270,11 @@ class Reports:
             elif not alone:
                 size = min(len(report.held), reservation.size) if reservation is not None else len(report.held)
                 task.body.cap = half(size)
-                self._requeue(task, f"{report.reason}; tried again in halves" if size > 1 else report.reason)
+                self._requeue(task, f"{report.reason}; retrying in halves" if size > 1 else report.reason)
             else:
                 task.body.losses += 1
                 if task.body.losses >= POISON_LOSSES:
-                    reason = f"poison: {task.body.losses} workers died while they held this attempt and nothing else"
+                    reason = f"poison: {task.body.losses} workers died while running only this task"
                     reason += f"; the last time, {report.reason}"
                     failure = Failure("Poison", reason).with_output(storable(report.output))
                     table.close(task, State.FAILED, reason, failure=failure, fence=True)
@@ -277,7 +282,10 @@ class Reports:
                     self._requeue(task, report.reason)
 
     def _yielded(self, report: Yielded) -> None:
-        """It goes on running, without a slot; nothing is written. One that no longer counts is let go, to its end."""
+        """Suspend a call that yielded: its task stays running without a slot, and nothing is written.
+
+        An obsolete call is resumed instead, so that it can end.
+        """
         table, ref = self._table, (report.task, report.fence)
         if report.back:
             table.executor.yields.goes_on(ref, table.now_us)
@@ -296,13 +304,13 @@ class Reports:
             return
         history = task.body.history
         if len(history) > 1 and history[-2][3] == GIVEN_BACK:
-            # However often in a row, it is said once.
+            # Keep one history entry for consecutive returns.
             del history[-2:]
         self._requeue(task, GIVEN_BACK)
 
     def _noted(self, report: ProgressReport) -> None:
         if report.used is not None:
-            # It was used, whoever holds the task now.
+            # The usage counts even if the attempt is stale.
             reservation = self._table.executor.slots.reservation((report.task, report.fence))
             if reservation is not None:
                 reservation.spent = {unit: millionths(amount) for unit, amount in report.used.items()}
@@ -315,7 +323,7 @@ class Reports:
             self._table.commit.saved.append(Payload(task.id, 0, report.saved))
 
     def _holder(self, ref: tuple[int, int]) -> Task | None:
-        """The task that this attempt still holds; a stale report is counted and refused."""
+        """Return the task if this attempt still holds its fence. Otherwise count a stale report and return None."""
         task = self._table.tasks.get(ref[0])
         if task is None or task.state != _RUNNING or task.fence != ref[1]:
             self._table.counts["stale"] += 1
@@ -328,10 +336,10 @@ class Reports:
 
 
 def _storable(failure: Failure) -> Failure:
-    """What an engine said, whatever engine it was: nothing of it may stand in the way of the commit."""
+    """Sanitize the text of a failure, so that no engine's output can make the commit fail."""
     return Failure(storable(failure.kind), storable(failure.message), storable(failure.traceback))
 
 
 def _often_interrupted(task: Task) -> bool:
-    """Whether it must have been the handler itself."""
+    """Return whether the task was interrupted so often that its handler must be raising KeyboardInterrupt itself."""
     return sum(entry[3] == _INTERRUPTED for entry in task.body.history) >= _MOST_INTERRUPTS

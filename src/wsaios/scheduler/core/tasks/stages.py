@@ -1,4 +1,4 @@
-"""From one handler to the next: where the result of a row goes, and what happens when too many stand there."""
+"""Multi-stage tasks: passes a result to the next handler and applies the overflow policy of its queue."""
 
 from typing import Final
 
@@ -10,17 +10,17 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 
 OVERFLOW: Final = "QueueOverflow"
 DROPPED: Final = "dropped for a newer row"
-"""How the reason begins of a row that a full queue gave up."""
+"""Prefix of the reason given to a row that a full queue dropped. Code reads it back: do not reword."""
 
 
 class Stages:
-    """Hands results on in the very commit that holds the end of the handler before; a task stays one task."""
+    """Moves a task to its next handler in the commit that records the previous handler's result. Its id is kept."""
 
     def __init__(self, table: TaskTable) -> None:
         self._table = table
 
     def pass_on(self, task: Task, result: bytes) -> None:
-        """A handler succeeded, and it is not the last one."""
+        """Pass the result of a handler that is not the last to the next one."""
         table, before, handler = self._table, self._table.shards[task.shard], task.body.then[0]
         like = NewTask(handler, b"", tenant=before.tenant, priority=task.body.priority)
         like.concurrency_key = self._key(before, handler)
@@ -35,13 +35,14 @@ class Stages:
             self._drop(queue, shard, onward)
             return
         queue.lost += 1
-        reason = (
-            f"{amount(queue.taken - 1, 'row')} stand before {handler} already, and its buffer takes {queue.buffer:,}"
-        )
+        reason = f"the queue for {handler} is full: {amount(queue.taken - 1, 'row')} in a buffer of {queue.buffer:,}"
         table.close(onward, State.FAILED, reason, failure=Failure(OVERFLOW, reason))
 
     def _key(self, before: Shard, handler: str) -> str:
-        """A key that the task was given holds for all handlers; one that a handler says of itself, for that one."""
+        """Return the concurrency key for the next stage.
+
+        A key given to the task applies to all stages. A handler's default key applies only to that handler.
+        """
         handlers = self._table.executor.handlers
         own, following = (
             str(spec.calls.get("concurrency_key", "")) if spec is not None else ""
@@ -50,9 +51,9 @@ class Stages:
         return following if before.concurrency_key == own else before.concurrency_key
 
     def _drop(self, queue: Queue, shard: Shard, newest: Task) -> None:
-        """Cancel the first row of those that wait there, `newest` among them.
+        """Cancel the oldest waiting row of a queue, which may be `newest`.
 
-        One that runs does not wait: where all others do, there may be one row more than the buffer takes.
+        Running rows are never dropped. If all the others are running, the queue may exceed its buffer by one row.
         """
         window = self._table.executor.windows[shard.id]
         oldest = window.head() or newest
@@ -62,4 +63,4 @@ class Stages:
                 return
             oldest = min((newest, *again), key=lambda task: task.id)
         queue.lost += 1
-        self._table.close(oldest, State.CANCELLED, f"{DROPPED} that came to {queue.handler}")
+        self._table.close(oldest, State.CANCELLED, f"{DROPPED} in the queue for {queue.handler}")

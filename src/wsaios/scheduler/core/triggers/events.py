@@ -1,4 +1,4 @@
-"""Events: each is told once to every trigger that is there when it is emitted, and to whoever listens in the core."""
+"""Emitted events. Each is delivered once to the triggers that exist when it is emitted, and to core listeners."""
 
 from collections import deque
 from collections.abc import Sequence
@@ -18,23 +18,23 @@ from wsaios.scheduler.core.triggers.firing import Firing
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry
 
 EMITTED: Final = "\0event"
-"""The tenant of the keys of emitted events: each stands for the number of an event, where others have a task."""
+"""Reserved tenant of the idempotency keys of emitted events. Their `task` field holds the event id."""
 _LEFT: Final = "event"
-"""Facts: events that were emitted where nothing fires; the next owner that fires tells them."""
+"""Fact component for events accepted by an owner that cannot fire triggers. The next owner that can delivers them."""
 
 
 class EventListener(Protocol):
-    """Who hears events beside the triggers."""
+    """A recipient of emitted events other than a trigger."""
 
     def ready(self, event: EmittedEvent) -> bool:
-        """Whether it can hear it in this step; otherwise it is asked again with the next one."""
+        """Return whether the listener can take the event in this step. If not, it is asked again in the next."""
 
     def hear(self, event: EmittedEvent) -> None:
-        """It is told; what it does is part of the commit."""
+        """Receive the event. Any resulting changes are part of the current commit."""
 
 
 class PendingEvent:
-    """An event that is still to be told, and those who asked for it; `left`: it is a fact already."""
+    """An undelivered event and the requests that wait for it. `stored` is true if it is already stored as a fact."""
 
     __slots__ = ("client_token", "event", "left", "over", "tokens")
 
@@ -47,10 +47,10 @@ class PendingEvent:
 
 
 class Events:
-    """An event is no row of its own: what it leads to is in the commit that acknowledges it.
+    """Accepts emitted events and delivers them in arrival order.
 
-    Events are told in the order in which they came. `listeners` hear each in the step in which it is told; while one of
-    them is not ready, events wait, and nobody is told that they are durable.
+    An event has no row of its own: the commit that acknowledges it holds its consequences. `listeners` receive each
+    event in the same step as the triggers. While any listener is not ready, events wait and are not acknowledged.
     """
 
     def __init__(self, table: TaskTable, registry: TriggerRegistry, firing: Firing, *, fires: bool) -> None:
@@ -64,14 +64,14 @@ class Events:
         self._told: list[str] = []
 
     def recover(self, facts: Sequence[tuple[str, str, Any]]) -> None:
-        """Tell what was emitted while nobody could be told."""
+        """Queue the stored events that a previous owner could not deliver."""
         left = [msgspec.convert(value, EmittedEvent) for component, _, value in facts if component == _LEFT]
         for event in sorted(left, key=lambda each: each.id):
             if self._fires or not event.heard:
                 self._queue.append(PendingEvent(event, None))
 
     def emit(self, asked: Emit) -> None:
-        """Take an event in; once, where it carries a token that came before."""
+        """Accept an event, unless it is a resend of one that was already accepted under its client token."""
         if asked.again and asked.client_token:
             question = IdempotencyOf(((EMITTED, asked.client_token),), self._table.now_us)
             self._table.ask(question, partial(self._told_before, asked))
@@ -79,7 +79,7 @@ class Events:
             self._take(asked)
 
     def tell(self) -> None:
-        """Tell what waits, as far as everybody is ready to hear it."""
+        """Deliver queued events in order, stopping at the first for which a listener is not ready."""
         while self._queue:
             event = self._queue[0].event
             if not event.heard and not all(listener.ready(event) for listener in self.listeners):
@@ -89,7 +89,7 @@ class Events:
             self._tell(held)
 
     def settle(self) -> None:
-        """What was told is found by the rows of their tokens from this commit on."""
+        """Forget the tokens of delivered events. From this commit on, their idempotency rows answer resends."""
         for token in self._told:
             self._named.pop(token, None)
         self._told.clear()
@@ -112,7 +112,7 @@ class Events:
             held = PendingEvent(event, asked)
             self._queue.append(held)
             if asked.client_token:
-                # Sent again, it may have been looked up before its row was there.
+                # A resend may be looked up in the ledger before this event's idempotency row is written.
                 self._named[asked.client_token] = held
             self.tell()
 
@@ -141,7 +141,7 @@ class Events:
         self._reply(held)
 
     def _keep(self, held: PendingEvent) -> None:
-        """What triggers have not heard of stays a fact until they have."""
+        """Store the event as a fact if triggers cannot fire here, and delete that fact once they have received it."""
         event, facts = held.event, self._table.commit.facts
         if not self._fires:
             left = msgspec.structs.replace(event, heard=event.heard or bool(self.listeners))

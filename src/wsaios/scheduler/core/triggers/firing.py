@@ -1,4 +1,4 @@
-"""One firing after the other of each trigger, as its overlap policy says, and the end of what they started."""
+"""Trigger firing: applies each trigger's overlap policy and tracks when the work that it started finishes."""
 
 from functools import partial
 from typing import Final
@@ -20,7 +20,7 @@ _RUN: Final = "run"
 
 
 class Firing:
-    """Fires triggers. What was started last is live until its end is part of the commit that is being made."""
+    """Fires triggers. The work that a trigger started last is `live` until its outcome is in the current commit."""
 
     def __init__(self, table: TaskTable, registry: TriggerRegistry, starting: Launcher, control: TaskControl) -> None:
         self._table = table
@@ -35,7 +35,7 @@ class Firing:
         self._places = 0
 
     def recover(self) -> None:
-        """Wait again for the end of what was started, and end again what was told to end."""
+        """Resume tracking the work that triggers started, and repeat the cancellations that had not completed."""
         for known in self._registry:
             standing, name = known.standing, known.spec.name
             if known.waiting:
@@ -48,22 +48,23 @@ class Firing:
             for number in standing.leaving:
                 self._tasks[number] = name
                 self._control.act(Act(None, "cancel", Scope("task", number), _replaced(name)))
-            # Where nothing fires the end of what runs may be heard, but nothing can follow it.
+            # An owner that cannot fire triggers may have recorded a completion without starting the next firing.
             self.next(known)
         doubtful = tuple(sorted(self._tasks.keys() - self._table.tasks.keys()))
         if doubtful:
-            # Whoever ended one has said so here as well; but a trigger that waits for nothing would wait for ever.
+            # The owner that finished a task also updates its trigger, but verify that: a trigger that waits for a
+            # finished task would wait forever.
             self._table.ask(ById(doubtful), partial(self._check, doubtful))
 
     def watch(self) -> None:
-        """Only hear of ends: nothing fires here."""
+        """Track the completion of started work without firing anything."""
         for known in self._registry:
             if known.standing.live:
                 self._await(known)
             self._tasks.update(dict.fromkeys(known.standing.leaving, known.spec.name))
 
     def fire(self, known: RegisteredTrigger, moment: Occurrence) -> None:
-        """Start what the trigger starts, or do with this firing what its overlap policy says."""
+        """Start the trigger's target, or queue or skip the firing according to the overlap policy."""
         standing, overlap = known.standing, known.spec.overlap
         self._registry.touch(known)
         held_back = overlap == "skip" and (standing.live or known.waiting)
@@ -75,24 +76,24 @@ class Firing:
             self._start(known, moment)
 
     def check_room(self, known: RegisteredTrigger) -> None:
-        """Refuse an event that would have to wait where too many do.
+        """Reject an event if the trigger's queue of pending firings is full.
 
         Raises:
-            NotPossible: names the trigger.
+            NotPossible: The queue is full. The message names the trigger.
         """
         if len(known.waiting) >= MOST_WAITING and not known.standing.paused:
-            hint = f"{MOST_WAITING} firings of it wait already; emit again later, or pause or remove it"
-            raise NotPossible("hand the event to", f"trigger {known.spec.name!r}", "full", hint)
+            hint = f"{MOST_WAITING} firings are already queued; emit again later, or pause or remove the trigger"
+            raise NotPossible("deliver the event to", f"trigger {known.spec.name!r}", "full", hint)
 
     def forget(self, known: RegisteredTrigger) -> None:
-        """The trigger is removed; what it started goes on by itself."""
+        """Stop tracking a removed trigger. The work that it started continues."""
         name = known.spec.name
         for told in (self._tasks, self._batches, self._runs):
             for number in [number for number, whose in told.items() if whose == name]:
                 del told[number]
 
     def hear(self) -> bool:
-        """Take up what ended since the last time; whether something that waited started."""
+        """Process the work that finished since the last call. Return whether a queued firing started as a result."""
         effects, started = self._table.effects, False
         if effects is not self._effects:
             self._effects, self._heard, self._runs_heard = effects, 0, 0
@@ -114,14 +115,14 @@ class Firing:
         return started
 
     def next(self, known: RegisteredTrigger) -> bool:
-        """Start what waited longest, and what waits behind it, as far as nothing keeps it back; whether it did."""
+        """Start the trigger's queued firings, oldest first, while nothing blocks them. Return whether any started."""
         before = len(known.waiting)
         while known.waiting and self._free(known):
             self._start(known, self._registry.pop(known).moment)
         return len(known.waiting) < before
 
     def _free(self, known: RegisteredTrigger) -> bool:
-        """Whether what waits may start."""
+        """Return whether a queued firing of the trigger may start."""
         if known.standing.paused or known.armed is None or not self._starting.ready(known.armed.ready):
             return False
         return not known.standing.live or known.spec.overlap in {"allow", "cancel_running"}
@@ -137,7 +138,7 @@ class Firing:
         return self.next(known)
 
     def _wait(self, known: RegisteredTrigger, moment: Occurrence) -> None:
-        # An event that came this far is acknowledged, or will be.
+        # Never drop the firing of an event: by this point the event is acknowledged, or will be.
         if len(known.waiting) >= MOST_WAITING and moment.event is None:
             known.standing.skipped += 1
             return
@@ -162,7 +163,7 @@ class Firing:
         self._registry.touch(known)
         self._await(known)
         if fault:
-            self._table.warn("a trigger started what cannot run", trigger=known.spec.name, id=started, reason=fault)
+            self._table.warn("a trigger's target cannot run", trigger=known.spec.name, id=started, reason=fault)
 
     def _check(self, doubtful: tuple[int, ...], answer: Answer) -> None:
         there = {task.id for task in self._table.adopt(answer.tasks)}
@@ -171,33 +172,33 @@ class Firing:
                 self._over(name, number, encode(number))
 
     def _await(self, known: RegisteredTrigger) -> None:
-        """Look for the end of what was started last."""
+        """Track the completion of the work that the trigger started last."""
         last, name = known.standing.last, known.spec.name
         told, number = self._place(last)
         told[number] = name
 
     def _leave(self, last: str) -> None:
-        """Look no more for the end of what is no longer the last."""
+        """Stop tracking work that is no longer the trigger's latest."""
         told, number = self._place(last)
         told.pop(number, None)
 
     def _place(self, last: str) -> tuple[dict[int, str], int]:
-        """Where the end of what was started is looked for, and its number."""
+        """Return the tracking map (runs, batches or tasks) for an encoded id, and the numeric id."""
         if last.startswith(_RUN):
             return self._runs, decode(last, _RUN)
         return (self._batches, decode(last, _BATCH)) if last.startswith(_BATCH) else (self._tasks, decode(last))
 
     def _replace(self, known: RegisteredTrigger) -> None:
-        """End what was started last."""
+        """Cancel the work that the trigger started last."""
         standing, reason = known.standing, _replaced(known.spec.name)
         standing.live = False
         if standing.last.startswith(_RUN):
-            # That it is to end is in its row with this commit.
+            # This commit records the cancellation in the run's row, so the trigger need not remember it.
             self._leave(standing.last)
             self._starting.runs.end(decode(standing.last, _RUN), reason)
             return
         if standing.last.startswith(_BATCH):
-            # A sweep is a fact until it is done, so it need not be remembered here.
+            # A sweep is stored as a fact until it completes, so the trigger need not remember it.
             self._leave(standing.last)
             self._control.act(Act(None, "cancel", Scope("batch", decode(standing.last, _BATCH)), reason))
             return
@@ -206,9 +207,9 @@ class Firing:
         if number in self._table.ended_now:
             self._leave(standing.last)
         else:
-            # It is not in memory, and its end comes with a later commit.
+            # The task is not in memory, so a later commit cancels it.
             standing.leaving.append(number)
 
 
 def _replaced(name: str) -> str:
-    return f"trigger {name} started another one in its place"
+    return f"replaced by a newer firing of trigger {name}"

@@ -1,4 +1,4 @@
-"""What a firing starts: a normal submission, in the commit that decides it."""
+"""Submission of a trigger's target, as an ordinary task, batch or run, in the commit that records the firing."""
 
 from wsaios.kernel.errors import (
     ExpressionFailed,
@@ -27,7 +27,7 @@ from wsaios.scheduler.core.workflows.runs import Runs
 
 
 class Launcher:
-    """Submits tasks, batches and runs under the key of their firing, so that who looks for it finds them."""
+    """Submits tasks, batches and runs under the key of their firing, so that they can be looked up by that key."""
 
     def __init__(self, table: TaskTable, intake: Admission, batches: Batches, runs: Runs, plans: PlanCache) -> None:
         self._table = table
@@ -37,14 +37,14 @@ class Launcher:
         self.plans = plans
 
     def ready(self, ready: PreparedTarget) -> bool:
-        """Whether it can be started in this step."""
+        """Return whether the target can be started in this step."""
         return not isinstance(ready.start, StartWorkflow) or self.plans.ready(ready.start.workflow)
 
     def start(self, ready: PreparedTarget, moment: Occurrence, name: str) -> tuple[str, str]:
-        """Start it; returns its id, and why it could only be started to fail (else nothing).
+        """Start the target. Return its encoded id and an error message, which is empty on success.
 
-        What cannot be submitted is a task or a run that has failed and says why: nobody waits here who could be told.
-        No id: there is nothing that could be started.
+        No caller is waiting for an error, so an invalid submission is stored as a failed task or run that gives the
+        reason. The id is empty if there is nothing to start.
         """
         if isinstance(ready.start, StartWorkflow):
             return self._run(ready, ready.start, moment, name)

@@ -1,4 +1,4 @@
-"""The workflows that triggers start, in memory, so that a firing and the run that it begins are one commit."""
+"""A cache of the workflows that triggers start, so that a firing and its run can share one commit."""
 
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -16,10 +16,10 @@ _GONE: Final = "its definition is not in this ledger; publish it again"
 
 
 class PlanCache:
-    """Every version of them that new runs get. What is not here yet is asked from the ledger, once.
+    """Holds the compiled versions to which triggers' new runs are routed. Each is fetched from the ledger once.
 
-    `changed` is called when one of them has come, or what a name stands for is another one. Why there is none stands
-    in its place, until something is published under that name.
+    `changed` is called when a version has been loaded or a name's route changes. For a version that cannot be loaded,
+    the cache holds the reason until something is published under that name.
     """
 
     def __init__(self, table: TaskTable, catalog: Catalog, rng: Rng) -> None:
@@ -33,7 +33,7 @@ class PlanCache:
         catalog.changed = self._published
 
     def want(self, names: Iterable[str]) -> None:
-        """Have these at hand, and no others."""
+        """Cache the routed versions of exactly these workflows, fetching the missing ones."""
         self._names = frozenset(names)
         wanted = {version for name in self._names for version in self._catalog.shares(name)}
         self._compiled_workflows = {
@@ -44,11 +44,11 @@ class PlanCache:
             self._table.ask(DefinitionOf(version), partial(self._found, version))
 
     def ready(self, name: str) -> bool:
-        """Whether it is known what a run of it would be; also where there can be none."""
+        """Return whether every routed version of a workflow is either loaded or known to be unavailable."""
         return self._catalog.shares(name).keys() <= self._compiled_workflows.keys()
 
     def flaw(self, name: str) -> str:
-        """Why no run of it could begin now; else nothing. Where versions share new runs, one of them is enough."""
+        """Return why no run of a workflow can start, or an empty string. One usable version on its route is enough."""
         shares = self._catalog.shares(name)
         found = [self._compiled_workflows.get(version) for version in shares]
         if not shares:
@@ -57,10 +57,10 @@ class PlanCache:
         return str(UnknownWorkflow(name, flaws[0])) if len(flaws) == len(found) else ""
 
     def choose(self, name: str) -> CompiledWorkflow:
-        """What a new run of it gets, by its route.
+        """Pick the version for a new run at random, weighted by the workflow's route.
 
         Raises:
-            UnknownWorkflow: nothing was published under this name, or the ledger has it no more, or not readable.
+            UnknownWorkflow: The name was never published, or the chosen definition is missing or unreadable.
         """
         shares = self._catalog.shares(name)
         compiled: CompiledWorkflow | str | None = None
@@ -94,9 +94,7 @@ class PlanCache:
     def _read(self, version: str, content: bytes) -> CompiledWorkflow | str:
         try:
             return CompiledWorkflow(plan_of(content))
-        except Exception as error:  # noqa: BLE001  # one that cannot be read must not end the scheduler
+        except Exception as error:  # noqa: BLE001  # a bad definition must not crash the scheduler
             why = f"{type(error).__name__}: {error}"
-            self._table.warn(
-                "the definition of a workflow that a trigger starts cannot be read", version=version, reason=why
-            )
+            self._table.warn("cannot read the definition of a trigger's workflow", version=version, reason=why)
             return f"its definition cannot be read ({why}); publish another version of it"

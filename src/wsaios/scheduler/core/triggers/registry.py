@@ -1,4 +1,4 @@
-"""Every trigger of a ledger, with what has become of it: facts, written with the commit that changes them."""
+"""The triggers of a ledger and their state, stored as facts in the commit that changes them."""
 
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
@@ -29,7 +29,14 @@ _WAITING: Final = "trigger_waiting"
 
 
 class RegisteredTrigger:
-    """One trigger. `due_us` is when it fires next by the clock; `armed` None: it cannot fire here, `fault` says why."""
+    """A trigger in memory.
+
+    Attributes:
+        due_us: Its next scheduled firing time.
+        compiled: Its compiled form, or None if it cannot fire in this scheduler.
+        fault: Why it cannot fire.
+        waiting: Its queued firings, oldest first.
+    """
 
     __slots__ = ("armed", "due_us", "fault", "spec", "standing", "waiting")
 
@@ -43,10 +50,10 @@ class RegisteredTrigger:
 
 
 class TriggerRegistry:
-    """Triggers by name, in the order in which they were declared."""
+    """The triggers by name, in declaration order."""
 
     def __init__(self, table: TaskTable, languages: TriggerParsers | None) -> None:
-        """`languages` None: nothing fires here."""
+        """Create an empty registry. If `parsers` is None, triggers are stored but never fire."""
         self._table = table
         self._languages = languages
         self._known: dict[str, RegisteredTrigger] = {}
@@ -60,14 +67,14 @@ class TriggerRegistry:
         return iter(list(self._known.values()))
 
     def get(self, name: str) -> RegisteredTrigger | None:
-        """The trigger of that name, if there is one."""
+        """Return the trigger with this name, or None."""
         return self._known.get(name)
 
     def named(self, name: str) -> RegisteredTrigger:
-        """The trigger of that name.
+        """Return the trigger with this name.
 
         Raises:
-            UnknownTrigger: there is none.
+            UnknownTrigger: No trigger has this name.
         """
         found = self._known.get(name)
         if found is None:
@@ -75,7 +82,7 @@ class TriggerRegistry:
         return found
 
     def event_listener(self, event: str) -> list[RegisteredTrigger]:
-        """Those that fire at events of that name, and can."""
+        """Return the compiled triggers that fire on events with this name."""
         if self._event_listener is None:
             self._event_listener = {}
             for known in self._known.values():
@@ -84,12 +91,12 @@ class TriggerRegistry:
         return self._event_listener.get(event, [])
 
     def changing(self) -> list[tuple[RegisteredTrigger, str]]:
-        """Those that fire at changes of the state, and can, each with its key."""
+        """Return the compiled triggers that fire on state changes, each with its key pattern."""
         found = [known for known in self._known.values() if known.armed is not None]
         return [(known, known.spec.when.key) for known in found if isinstance(known.spec.when, OnChange)]
 
     def passes(self, known: RegisteredTrigger, context: Mapping[str, JsonValue]) -> bool:
-        """Whether the condition of a trigger holds; one that has no value over this context does not."""
+        """Return whether the trigger's `where` condition holds. An evaluation error is recorded and counts as false."""
         if known.armed is None or known.armed.where is None:
             return known.armed is not None
         try:
@@ -101,7 +108,7 @@ class TriggerRegistry:
             return False
 
     def load(self, facts: Sequence[tuple[str, str, Any]]) -> None:
-        """Take over what is stored."""
+        """Load the stored triggers and their queued firings."""
         specs = {key: value for component, key, value in facts if component == SPECS}
         found: list[RegisteredTrigger] = []
         for component, name, value in facts:
@@ -113,7 +120,7 @@ class TriggerRegistry:
                         )
                     )
                 except msgspec.ValidationError as error:
-                    # A newer version may know more kinds of them; it finds this one as it was.
+                    # A newer version may have written a kind of trigger that is unknown here. Leave it unchanged.
                     self._table.warn("a trigger cannot be read", trigger=name, reason=str(error))
         for known in sorted(found, key=lambda each: (each.standing.since_us, each.spec.name)):
             self._known[known.spec.name] = self._arm(known)
@@ -123,7 +130,7 @@ class TriggerRegistry:
                 self._known[each.trigger].waiting.append(each)
 
     def put(self, spec: TriggerSpec) -> RegisteredTrigger:
-        """Declare a trigger; one of that name goes on from where it stands, with other times from now on."""
+        """Add or update a trigger. An existing one keeps its state, and a new schedule applies from now on."""
         found, now_us = self._known.get(spec.name), self._table.now_us
         if found is not None and found.spec == spec:
             return found
@@ -140,36 +147,39 @@ class TriggerRegistry:
         return known
 
     def remove(self, name: str) -> None:
-        """Forget a trigger, and what waits in it; what it started goes on."""
+        """Delete a trigger and its queued firings. The work that it started continues."""
         known, self._event_listener = self._known.pop(name), None
         self._dirty.pop(name, None)
         gone = [(SPECS, name), (_STANDINGS, name), *((_WAITING, each.moment.key) for each in known.waiting)]
         self._table.commit.facts.extend((component, key, None) for component, key in gone)
 
     def touch(self, known: RegisteredTrigger) -> None:
-        """Write its standing with the commit that is being made."""
+        """Mark the trigger's state to be written with the current commit."""
         self._dirty[known.spec.name] = None
 
     def push(self, known: RegisteredTrigger, waiting: PendingFiring) -> None:
-        """A firing waits."""
+        """Queue a firing and store it."""
         known.waiting.append(waiting)
         self._table.commit.facts.append((_WAITING, waiting.moment.key, msgspec.to_builtins(waiting)))
 
     def pop(self, known: RegisteredTrigger) -> PendingFiring:
-        """The firing that waited longest waits no more."""
+        """Remove and return the trigger's oldest queued firing."""
         waiting = known.waiting.popleft()
         self._table.commit.facts.append((_WAITING, waiting.moment.key, None))
         return waiting
 
     def write(self) -> None:
-        """Put what was touched into the commit."""
+        """Add the state of every changed trigger to the commit."""
         for name in self._dirty:
             standing = msgspec.to_builtins(self._known[name].standing)
             self._table.commit.facts.append((_STANDINGS, name, standing))
         self._dirty.clear()
 
     def _renew(self, before: RegisteredTrigger, known: RegisteredTrigger) -> None:
-        """Times of before are made up for only where one was owed, and events of before are not heard."""
+        """Adjust a trigger's state after its `when` has changed.
+
+        Past times are caught up only if a firing was already due. A trigger that changes kind ignores earlier events.
+        """
         when, standing, now_us = known.spec.when, known.standing, self._table.now_us
         if when == before.spec.when:
             return
@@ -188,13 +198,13 @@ class TriggerRegistry:
         try:
             known.armed = armed(known.spec, self._languages)
         except WsaiosError as error:
-            known.fault = f"cannot fire here: {error}"
+            known.fault = f"cannot fire in this scheduler: {error}"
             self._table.warn("a trigger cannot fire", trigger=known.spec.name, reason=str(error))
         return known
 
 
 def view(known: RegisteredTrigger) -> TriggerView:
-    """A trigger as people see it."""
+    """Return the public view of a trigger."""
     spec, standing = known.spec, known.standing
     over = isinstance(spec.when, OnTime) and standing.through_us >= spec.when.at_us
     state = "paused" if standing.paused else "broken" if known.fault else "done" if over else "active"

@@ -1,6 +1,6 @@
-"""Triggers in the core: what is due by the clock, what was emitted, what changed.
+"""The core's entry point for triggers that fire on a schedule, an emitted event or a state change.
 
-Each firing is in one commit with what it starts.
+Each firing is committed together with the work that it starts.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -26,12 +26,15 @@ Facts = Sequence[tuple[str, str, Any]]
 
 
 class TriggerManager:
-    """All triggers of a ledger. Where nothing fires they can be declared and removed, and ends are heard."""
+    """Manages all triggers of a ledger.
+
+    An owner that cannot fire triggers can still declare and remove them, and records when their work finishes.
+    """
 
     def __init__(
         self, table: TaskTable, starting: Launcher, control: TaskControl, components: CoreComponents | None
     ) -> None:
-        """`components` None, or without languages: nothing fires here."""
+        """Create the manager. Triggers fire only if `components` is given and has parsers for their expressions."""
         languages = components.languages if components is not None else None
         self._table = table
         self._snapshot: Callable[[], Tree] = components.component_set.state.snapshot if components is not None else dict
@@ -46,9 +49,9 @@ class TriggerManager:
         self._stirred = False
 
     def recover(self, facts: Facts, declared: Iterable[TriggerSpec] = ()) -> None:
-        """Go on from what the ledger says; where nothing fires, `load` it only.
+        """Load the stored triggers and, if this owner can fire them, resume them.
 
-        Those that are `declared` otherwise now are changed before anything fires.
+        Stored triggers that differ from those in `declared` are updated before anything fires.
         """
         self.load(facts)
         for spec in declared:
@@ -65,16 +68,16 @@ class TriggerManager:
             self._schedule(known)
 
     def load(self, facts: Facts) -> None:
-        """Know what is stored."""
+        """Load the stored triggers without firing them."""
         self._registry.load(facts)
         self._firing.watch()
 
     def put(self, event: PutTrigger) -> None:
-        """Declare a trigger. What was due by its times of before is decided first."""
+        """Add or update a trigger, after processing the firings that were due under its previous schedule."""
         self._due()
         known = self._registry.put(event.spec)
         if self._state is None and self._registry.changing():
-            # Whatever was said before now is no change that it could have seen.
+            # Start from the current state, so that earlier writes do not count as changes.
             self._state = self._snapshot()
         self._want()
         self._schedule(known)
@@ -101,7 +104,7 @@ class TriggerManager:
         self._table.reply(event.token, view(known))
 
     def ask(self, event: QueryTriggers) -> None:
-        """Tell what there is."""
+        """Reply with the view of the named trigger, or of all triggers."""
         try:
             found = [self._registry.named(event.name)] if event.name else list(self._registry)
         except UnknownTrigger as error:
@@ -110,7 +113,7 @@ class TriggerManager:
         self._table.reply(event.token, [view(known) for known in found])
 
     def run(self, facts: Facts) -> None:
-        """Fire what is due and what `facts` changed, and go on where something ended."""
+        """Process finished work, then fire the triggers that match the changed `facts` or are due."""
         self._stirred = False
         if not len(self._registry):
             self._state = None
@@ -121,14 +124,14 @@ class TriggerManager:
             self._due()
 
     def settle(self) -> None:
-        """The commit is about to be closed: what ended since is part of it, and how every trigger stands."""
+        """Process any remaining completions and add the triggers' state to the commit, just before it is closed."""
         if len(self._registry):
             self._hear()
         self._registry.write()
         self.events.settle()
 
     def next_us(self) -> int | None:
-        """When to step for the next firing."""
+        """Return when the triggers next need a core step, or None."""
         if self._stirred:
             return self._table.now_us
         times = self._times
@@ -137,19 +140,19 @@ class TriggerManager:
         return times[0][0] if times else None
 
     def _want(self) -> None:
-        """Have the workflows of all triggers at hand."""
+        """Cache the workflows that the triggers start."""
         starts = [known.spec.start for known in self._registry if self._fires]
         self._plans.want(start.workflow for start in starts if isinstance(start, StartWorkflow))
         self._look()
 
     def _look(self) -> None:
-        """Which triggers have no workflow that they could start."""
+        """Update the fault of each workflow trigger according to whether its workflow can start."""
         for known in self._registry:
             if isinstance(known.spec.start, StartWorkflow) and known.armed is not None:
                 known.fault = self._plans.flaw(known.spec.start.workflow)
 
     def _workflows(self) -> None:
-        """A workflow is at hand, or is another one: what waits for it starts."""
+        """Start the queued firings that a newly loaded or rerouted workflow unblocks."""
         self._look()
         for known in self._registry:
             self._stirred = self._firing.next(known) or self._stirred
@@ -163,7 +166,7 @@ class TriggerManager:
         return known is not None and known.due_us == at_us
 
     def _schedule(self, known: RegisteredTrigger) -> None:
-        """Find out when a trigger fires next by the clock."""
+        """Compute and schedule a trigger's next firing time."""
         when, standing, at_us = known.spec.when, known.standing, None
         if known.armed is not None and not standing.paused:
             if known.armed.cron is not None:
@@ -197,7 +200,7 @@ class TriggerManager:
             self._firing.fire(known, Occurrence(at_us, f"{known.spec.name}@{at_us}"))
 
     def _switch(self, known: RegisteredTrigger, *, paused: bool) -> None:
-        """What is paused fires not; times that passed meanwhile are over, but a single time is not."""
+        """Pause or resume a trigger. Cron times missed during the pause are skipped; a one-time trigger still fires."""
         standing, when = known.standing, known.spec.when
         if standing.paused and not paused and not isinstance(when, OnTime):
             standing.through_us = first_through_us(when, self._table.now_us)
@@ -208,7 +211,7 @@ class TriggerManager:
 
     def _fire_now(self, event: ActOnTrigger, known: RegisteredTrigger) -> None:
         if known.armed is None or known.standing.paused:
-            state = "paused" if known.standing.paused else "here where nothing fires"
+            state = "paused" if known.standing.paused else "inactive in this process"
             hint = "resume it first" if known.standing.paused else "start a scheduler"
             self._table.reply(event.token, error=NotPossible("fire", f"trigger {event.name!r}", state, hint))
             return

@@ -1,4 +1,4 @@
-"""Workflows that were published by name: their versions, and which of them a new run gets."""
+"""Published workflows: the versions under each name, and the routing of new runs between them."""
 
 from collections.abc import Callable, Sequence
 from typing import Any, Final
@@ -11,12 +11,15 @@ from wsaios.ports.events import Publish, Route
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 WORKFLOW: Final = "workflow"
-"""The component whose facts these are: by name, a `Published`. The ledger keeps the definitions of such names."""
+"""Fact component that maps a workflow name to its `Published` record. The ledger keeps those names' definitions."""
 ALL: Final = 100
 
 
 class Catalog:
-    """Facts alone: whoever owns the ledger, or visits it, may change them. `changed` is told of each name that did."""
+    """Publishes workflow versions and sets their routes.
+
+    Its only state is facts, so a temporary owner can change it too. `changed` is called with each name that changes.
+    """
 
     def __init__(self, table: TaskTable, facts: Sequence[tuple[str, str, Any]]) -> None:
         self._table = table
@@ -28,7 +31,7 @@ class Catalog:
         self.changed: Callable[[str], None] = lambda _: None
 
     def shares(self, name: str) -> dict[str, int]:
-        """How many of a hundred new runs get which version; none: nothing was published under this name."""
+        """Return the percentage of new runs that each version gets. Empty if the name was never published."""
         known = self._names.get(name)
         if known is None:
             return {}
@@ -36,7 +39,7 @@ class Catalog:
         return {each.version: share for each, share in found.items() if each is not None}
 
     def publish(self, event: Publish) -> None:
-        """A definition gets the next number of its name, or keeps the one that it has, and all new runs."""
+        """Publish a definition and route all new runs to it. A definition published before keeps its version number."""
         table, stored = self._table, event.definition
         stored.created_us = table.now_us
         known = self._names.setdefault(stored.name, Published(stored.name))
@@ -51,7 +54,7 @@ class Catalog:
         table.reply(event.token, number)
 
     def route(self, event: Route) -> None:
-        """Share new runs between versions."""
+        """Split new runs between versions by percentage."""
         known = self._names.get(event.name)
         if known is None:
             self._table.reply(event.token, error=UnknownWorkflow(event.name))
@@ -59,10 +62,10 @@ class Catalog:
         missing = [number for number in event.shares if known.numbered(number) is None]
         if missing:
             there = ", ".join(f"v{each.number}" for each in known.versions)
-            reason = f"it has no version {missing[0]}; there are {there}"
+            reason = f"it has no version {missing[0]}; available versions: {there}"
             self._table.reply(event.token, error=UnknownWorkflow(event.name, reason))
         elif sum(event.shares.values()) != ALL or min(event.shares.values()) < 0:
-            reason = f"must be shares of a hundred that add up to it, not {sum(event.shares.values())}"
+            reason = f"must be non-negative percentages that add up to 100; the total is {sum(event.shares.values())}"
             self._table.reply(event.token, error=InvalidInput("route", reason))
         else:
             known.route = {number: share for number, share in event.shares.items() if share}

@@ -1,4 +1,4 @@
-"""Emitted events reach the steps that wait for them: all of them in one step, with whatever else the event leads to."""
+"""Delivery of emitted events to waiting workflow steps, in one commit with the event's other consequences."""
 
 from collections.abc import Callable
 
@@ -9,21 +9,22 @@ from wsaios.scheduler.core.workflows.event_waits import EventWaits, Place
 
 
 class RunEventListener:
-    """Listens to events for the steps of runs.
+    """The event listener that serves workflow runs.
 
-    Who waits is known once every run is in memory, and filters may take several steps: so long an event waits to be
-    told, unacknowledged or as the fact that it is, and its commit has all that it leads to.
+    The recipients of an event are known only once all runs are loaded and their filters are evaluated, which may take
+    several core steps. Until then the event waits, either unacknowledged or stored as a fact, so that a single commit
+    holds all its consequences.
     """
 
     def __init__(self, waits: EventWaits, loading: Callable[[], bool]) -> None:
-        """`loading` says whether some runs are not in memory yet."""
+        """Create the listener. `loading` returns whether some runs are not in memory yet."""
         self._waits = waits
         self._loading = loading
         self._takers: list[Place] | None = None
         self._event: EmittedEvent | None = None
 
     def ready(self, event: EmittedEvent) -> bool:
-        """Whether it can be told in this step."""
+        """Return whether the event can be delivered in this core step, starting the search for recipients if needed."""
         if self._loading():
             return False
         if self._event is not event:
@@ -32,7 +33,7 @@ class RunEventListener:
         return self._takers is not None
 
     def hear(self, event: EmittedEvent) -> None:
-        """Tell it to those that took it when it was `ready`."""
+        """Deliver the event to the steps that `ready` found."""
         if self._takers:
             self._waits.tell(self._takers, msgspec.json.encode(event.data).decode())
         self._event = None

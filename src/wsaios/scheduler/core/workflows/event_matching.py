@@ -1,4 +1,4 @@
-"""Searches among steps and events: a little in each step of the core, so that dear filters hold up nobody else."""
+"""Incremental matching of events to workflow steps, so that expensive filters do not delay other work."""
 
 from collections import deque
 from collections.abc import Generator
@@ -9,16 +9,16 @@ from wsaios.ports.ledger import Answer, Query
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 ROOM: Final = 200_000
-"""What one step of the core has for filters, and as much for steps that begin, in steps of expressions: some 10 ms."""
+"""Budget per core step for filters, and again for starting workflow steps, in expression cost units: about 10 ms."""
 Pause = Query | None
 Search = Generator[Pause, Answer, None]
 
 
 class EventMatcher:
-    """Carries searches on, each line in turn; those of one line follow each other.
+    """Runs searches within a budget per core step: round-robin between queues, and in order within a queue.
 
-    A search yields wherever it may be interrupted, or a question to the ledger, with whose answer it goes on. It says
-    what it has `spent`. Its line is the number of a run, or 0 for whatever concerns all of them.
+    A search is a generator. It yields None where it may be interrupted, or a ledger query whose answer is sent back to
+    it, and it reports its cost through `spent`. A queue's id is a run id, or 0 for searches over all runs.
     """
 
     def __init__(self, table: TaskTable) -> None:
@@ -28,10 +28,10 @@ class EventMatcher:
         self._answers: dict[int, Answer] = {}
         self._room = ROOM
         self.suspended = False
-        """Whether it should no longer ask for steps of its own, for the scheduler stops."""
+        """Whether to stop requesting core steps, because the scheduler is shutting down."""
 
     def add(self, line: int, search: Search) -> None:
-        """Begin a search behind the others of its line: at once, as far as this step has room."""
+        """Append a search to a queue. If it is the first, run it now as far as the budget allows."""
         waiting = self._lines.setdefault(line, deque())
         waiting.append(search)
         if len(waiting) == 1:
@@ -39,19 +39,19 @@ class EventMatcher:
             self._go_on()
 
     def busy(self, line: int) -> bool:
-        """Whether a line has searches that are not over."""
+        """Return whether a queue has unfinished searches."""
         return line in self._lines
 
     def more(self) -> bool:
-        """Whether some search could go on at once."""
+        """Return whether a search could continue immediately."""
         return bool(self._turns) and not self.suspended
 
     def spent(self, steps: int) -> None:
-        """So much was used of what this step has."""
+        """Charge expression cost units to the current core step's budget."""
         self._room -= steps
 
     def run(self) -> None:
-        """Go on with what a new step of the core has."""
+        """Reset the budget for a new core step and continue the searches."""
         self._room = ROOM
         if self._turns:
             self._go_on()
@@ -63,7 +63,7 @@ class EventMatcher:
                 self._turns.append(line)
 
     def _advance(self, line: int, searches: deque[Search]) -> bool:
-        """Carry on the first searches of a line; returns whether it wants another turn."""
+        """Run a queue's searches in order. Return True if it ran out of budget and needs another turn."""
         answer = self._answers.pop(line, None)
         while self._room > 0:
             try:

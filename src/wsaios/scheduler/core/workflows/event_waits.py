@@ -1,4 +1,4 @@
-"""Steps that wait for an event: who waits for which, until when, and what becomes of an event that comes."""
+"""Workflow steps that wait for an event: their timeouts, and the matching, delivery and buffering of events."""
 
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Sequence
@@ -24,23 +24,23 @@ _AT_ONCE: Final = 1000
 EARLY_EVENTS: Final = 1000
 EARLY_BYTES: Final = 4 << 20
 SIGNALLED: Final = "\0signal"
-"""The tenant of the keys of events that clients sent: each stands for how many took it, where others have a task."""
+"""Reserved tenant of the idempotency keys of signals. Their `task` field holds the number of recipients."""
 _NAMED: Final = 5
 _PIECE: Final = 100
-"""For so many steps the results that their filters read are asked for at once."""
+"""Number of workflow steps whose filter inputs are fetched in one query."""
 _EACH: Final = 500
-"""What a filter costs beside its expression and what that reads, in steps of expressions."""
+"""Fixed cost of evaluating a filter, excluding its expression and inputs, in expression cost units."""
 Place = tuple[int, int]
-"""A run, and the number of a step."""
+"""A run id and a step number."""
 
 
 class EventWaits:
-    """Tells events to the steps that wait for them; what is sent to a run before one does is kept with the run."""
+    """Delivers events to waiting steps. An event sent to a run before a step waits for it is buffered with the run."""
 
     def __init__(
         self, table: TaskTable, steps: Steps, live_runs: dict[int, LiveRun], absent: Callable[[Signal], None]
     ) -> None:
-        """`absent` answers an event for a run that is not among the `live_runs`."""
+        """Create an empty index of waits. `absent` handles a signal for a run that is not in `live_runs`."""
         self._table = table
         self._steps = steps
         self._live_runs = live_runs
@@ -54,9 +54,9 @@ class EventWaits:
         self._told: dict[str, int] = {}
 
     def add(self, live_run: LiveRun, number: int, since_us: int | None = None) -> None:
-        """A step waits from now on, or since then."""
+        """Register a step as waiting since `since_us` (default: now), and schedule its timeout."""
         wait_for = live_run.plan.steps[number].wait_for
-        assert wait_for is not None  # such steps alone come here
+        assert wait_for is not None  # only steps with wait_for are added
         place = (live_run.run.id, number)
         since_us = self._table.now_us if since_us is None else since_us
         self._by_event.setdefault(wait_for.event, {})[place] = since_us
@@ -65,12 +65,12 @@ class EventWaits:
             heappush(self._times, (until_us, *place))
 
     def begin(self, live_run: LiveRun, number: int) -> None:
-        """A step waits from now on; it takes the first event that is kept for it."""
+        """Start a step's wait, and deliver the first matching buffered event to it."""
         self.add(live_run, number)
         self.look(live_run, number)
 
     def look(self, live_run: LiveRun, number: int) -> None:
-        """Give a step that waits the first event that is kept for it and that its filter takes."""
+        """Deliver to a waiting step the first buffered event that its filter accepts."""
         if live_run.early or self.matcher.busy(live_run.run.id):
             self.matcher.add(live_run.run.id, self._look(live_run, number))
 
@@ -90,7 +90,7 @@ class EventWaits:
                 return
 
     def next_us(self) -> int | None:
-        """When somebody has waited long enough."""
+        """Return when the next wait times out, or None."""
         if len(self._times) > 2 * len(self._until) + _AT_ONCE:
             self._times = sorted((until_us, *place) for place, until_us in self._until.items())
         while self._times and not self._holds(*self._times[0]):
@@ -98,7 +98,7 @@ class EventWaits:
         return self._times[0][0] if self._times else None
 
     def run(self) -> None:
-        """End what has waited long enough; not what may be told an event that came then and is not told yet."""
+        """Fail the steps whose wait has timed out, except those that may match a timely event still being processed."""
         table, aside = self._table, self._aside
         self._aside = []
         for each in aside:
@@ -114,16 +114,17 @@ class EventWaits:
                 continue
             live_run = self._live_runs[run]
             wait_for = live_run.plan.steps[number].wait_for
-            assert wait_for is not None  # it waits
+            assert wait_for is not None  # the step is waiting
             self._leave(live_run, number)
             why = f"no event {wait_for.event!r} came within {wait_for.timeout_s:g} s"
             self._steps.put(live_run, number, StepState.FAILED, failure=Failure("TimedOut", why))
             self._steps.over(live_run, number, StepState.FAILED, why)
 
     def signal(self, event: Signal) -> None:
-        """Tell an event to those who wait for it, once what came before it for the same run is told.
+        """Deliver a signal to the steps that wait for it, after earlier signals for the same run.
 
-        What is sent to one run is taken by one step, the one that has waited longest, or kept for the first that will.
+        A signal addressed to a run goes to one step, the one that has waited longest. If none is waiting yet, it is
+        buffered for the first that does.
         """
         now_us = self._table.now_us
         if event.run:
@@ -133,7 +134,7 @@ class EventWaits:
 
     def _signal(self, event: Signal, came_us: int) -> Search:
         if event.again:
-            # In its turn: the first one may have waited for its own.
+            # Check for a duplicate only now, because the original may have been queued ahead of this one.
             answer = yield IdempotencyOf(((SIGNALLED, event.client_token),), self._table.now_us)
             took = answer.keys[0].task if answer.keys else self._told.get(event.client_token)
             if took is not None:
@@ -154,7 +155,7 @@ class EventWaits:
             try:
                 takes = yield from self._chosen([place], data, {}, strict=True)
             except (StepRefused, ExpressionFailed) as error:
-                self._table.reply(event.token, error=InvalidInput("event", f"its filter fails: {error}"))
+                self._table.reply(event.token, error=InvalidInput("event", f"the step's filter failed: {error}"))
                 return
             live_run = self._waiting(place)
             if takes and live_run is not None:
@@ -167,7 +168,7 @@ class EventWaits:
             self._keep(event, self._live_runs[event.run], places)
 
     def hear(self, event: EmittedEvent, found: Callable[[list[Place]], None]) -> None:
-        """`found` is told which steps take an event, of those that waited for it when it was emitted."""
+        """Call `found` with the steps that were waiting when the event was emitted and whose filters accept it."""
         self._for_all(self._hear(event, found), event.at_us)
 
     def _hear(self, event: EmittedEvent, found: Callable[[list[Place]], None]) -> Search:
@@ -180,7 +181,7 @@ class EventWaits:
         found((yield from self._takers(places, event.data)))
 
     def _for_all(self, search: Search, came_us: int) -> None:
-        """Search the steps of all runs; until that is over, none that waited at that time ends for lack of an event."""
+        """Queue a search over all runs. Until it completes, waits that expire after `came_us` do not time out."""
 
         def whole() -> Search:
             yield from search
@@ -190,30 +191,32 @@ class EventWaits:
         self.matcher.add(0, whole())
 
     def tell(self, places: Iterable[Place], data: str) -> None:
-        """Tell an event to these steps, as far as they still wait."""
+        """Deliver an event to those of the steps that are still waiting."""
         for place in places:
             live_run = self._waiting(place)
             if live_run is not None:
                 self._tell(live_run, place[1], data)
 
     def _takers(self, places: Sequence[Place], data: Any) -> Generator[Pause, Answer, list[Place]]:
-        """Those that wait and whose filter takes an event."""
+        """Return the steps that are still waiting and whose filters accept the event."""
         takers: list[Place] = []
         for first in range(0, len(places), _PIECE):
             takers += yield from self._chosen(places[first : first + _PIECE], data, {})
         return takers
 
     def settle(self) -> None:
-        """What was said to clients is found by the rows of their tokens from this commit on."""
+        """Forget the cached replies to signals. From this commit on, their idempotency rows answer resends."""
         self._told.clear()
 
     def _chosen(
         self, places: Sequence[Place], data: Any, told: dict[int, bytes], *, strict: bool = False
     ) -> Generator[Pause, Answer, list[Place]]:
-        """The same for a few; `told` are results that were asked for, and becomes more.
+        """Return the steps of one chunk whose filters accept the event. Fetched task results are added to `fetched`.
+
+        Without `strict`, a filter that fails is logged and rejects the event.
 
         Raises:
-            Refused, ExpressionFailed: with `strict`, a filter has no value; otherwise it takes nothing.
+            StepRefused, ExpressionFailed: `strict` is set and a filter cannot be evaluated.
         """
         takes: list[Place] = []
         while places:
@@ -229,7 +232,7 @@ class EventWaits:
                         raise
                     live_run = self._live_runs[place[0]]
                     step = f"{live_run.id_of(place[1])!r} of {live_run.name}"
-                    self._table.warn("the filter of a step has no value over an event", step=step, reason=str(error))
+                    self._table.warn("a step's filter failed on an event", step=step, reason=str(error))
                     asked = False
                 if isinstance(asked, list):
                     wanting.append(place)
@@ -245,15 +248,15 @@ class EventWaits:
         return takes
 
     def _keep(self, event: Signal, live_run: LiveRun, refused: list[Place]) -> None:
-        """Keep an event that nobody takes now, if a step of its run may take it later."""
+        """Buffer an event that no step accepts now, if a step of its run may accept it later. Otherwise reject it."""
         hint, now = "", {number for _, number in refused}
-        # Who has begun to wait since then looks at what is kept when it has its turn.
+        # A step that started waiting in the meantime checks the buffer when its own search runs.
         if now.issuperset(self._among(live_run, event, StepState.PENDING, StepState.WAITING)):
-            hint = "the filter of the step refuses it"
+            hint = "the step's filter rejects the event"
         elif len(live_run.early) >= EARLY_EVENTS:
-            hint = f"{len(live_run.early):,} events are kept for its steps, and no more until they take some"
+            hint = f"its buffer is full at {len(live_run.early):,} events; send more after its steps consume some"
         elif len(event.data.encode()) + sum(len(each.data.encode()) for each in live_run.early.values()) > EARLY_BYTES:
-            hint = f"{EARLY_BYTES >> 20} MiB of events are kept for its steps at most; send it when the step waits"
+            hint = f"it can buffer at most {EARLY_BYTES >> 20} MiB of events; send this one when the step is waiting"
         if hint:
             state = RunState(live_run.run.state).word
             self._table.reply(event.token, error=NotPossible("signal", live_run.name, state, hint))
@@ -271,20 +274,23 @@ class EventWaits:
         table.reply(event.token, took)
 
     def _meant(self, event: Signal, came_us: int) -> list[Place] | None:
-        """Who waits for it in its run, the longest first; None: it was refused, for nobody ever will."""
+        """Return the run's steps that wait for a signal, longest wait first.
+
+        If no step will ever wait for it, reply with an error and return None.
+        """
         live_run = self._live_runs[event.run]
         if event.step and event.step not in live_run.plan.index:
             known = ", ".join(step.id for step in live_run.plan.steps if step.wait_for is not None) or "none"
-            reason = f"{live_run.name} has no step {event.step!r}; those that wait for events: {known}"
+            reason = f"{live_run.name} has no step {event.step!r}; steps that wait for events: {known}"
             self._table.reply(event.token, error=InvalidInput("step", reason))
             return None
         waiting = [(event.run, number) for number in self._among(live_run, event, StepState.WAITING)]
         now = [place for place in waiting if self._in_time(place, came_us)]
         if not now and not self._among(live_run, event, StepState.PENDING):
             what = f"step {event.step!r}" if event.step else f"event {event.event!r}"
-            hint = f"nothing of it will wait for {what}; {_awaited(live_run)}"
+            hint = f"it will not wait for {what}; {_awaited(live_run)}"
             if waiting:
-                hint = f"the time to wait for {what} is over"
+                hint = f"the wait for {what} has timed out"
             state = RunState(live_run.run.state).word
             self._table.reply(event.token, error=NotPossible("signal", live_run.name, state, hint))
             return None
@@ -292,7 +298,7 @@ class EventWaits:
         return sorted(now, key=lambda place: since.get(place, 0))
 
     def _among(self, live_run: LiveRun, event: Signal, *among: StepState) -> list[int]:
-        """The steps in one of these states that an event is meant for; in a run that cannot go on there are none."""
+        """Return the steps that a signal addresses and that are in one of these states. A stopping run has none."""
         if live_run.stopping:
             return []
         numbers = [live_run.plan.index[event.step]] if event.step else live_run.compiled.hearers(event.event)
@@ -300,21 +306,21 @@ class EventWaits:
         return [number for number in numbers if states[number] in among and steps[number].wait_for is not None]
 
     def _in_time(self, place: Place, came_us: int) -> bool:
-        """Whether a step had not waited long enough when an event came; it may have been over while nobody ran."""
+        """Return whether an event arrived before the step's timeout, which may have passed while no scheduler ran."""
         return came_us <= self._until.get(place, came_us)
 
     def _holds(self, until_us: int, run: int, number: int) -> bool:
-        """Whether a step waits until then: it may have gone on, and may wait again in another try of its run."""
+        """Return whether a timer entry is current. The step may have moved on, or be waiting again after a retry."""
         return self._until.get((run, number)) == until_us and self._waiting((run, number)) is not None
 
     def _waiting(self, place: Any) -> LiveRun | None:
-        """The course of a step, if the step waits."""
+        """Return the step's run if the step is waiting, otherwise None."""
         run, number = place
         live_run = self._live_runs.get(run)
         return live_run if live_run is not None and live_run.states[number] == StepState.WAITING else None
 
     def _takes(self, place: Place, data: Any, told: Told) -> bool | list[int]:
-        """Whether a step takes an event, or which results must be asked for first."""
+        """Return whether a step's filter accepts an event, or the ids of the task results to fetch first."""
         live_run, steps = self._live_runs[place[0]], self._steps
         try:
             prepared = live_run.compiled.prepared(place[1], steps.language)
@@ -355,19 +361,19 @@ class EventWaits:
                     del self._by_event[wait_for.event]
 
     def forget(self, live_run: LiveRun) -> None:
-        """A run ended: none of its steps waits any more."""
+        """Remove all waits of a finished run."""
         for number, step in enumerate(live_run.plan.steps):
             if step.wait_for is not None:
                 self._leave(live_run, number)
 
 
 def _meant_for(event: str, name: str, step: Step) -> bool:
-    """Whether a step waits for this: for whatever comes for the step of that name, or for the event."""
+    """Return whether a signal addresses this step: by step id if `name` is given, otherwise by event name."""
     return step.wait_for is not None and (step.id == name if name else step.wait_for.event == event)
 
 
 def _awaited(live_run: LiveRun) -> str:
-    """What a run still waits for, or will."""
+    """Describe, for an error message, the events that a run waits for now or will wait for."""
     open_ = () if live_run.stopping else (StepState.WAITING, StepState.PENDING)
     steps = [step for number, step in enumerate(live_run.plan.steps) if live_run.states[number] in open_]
     names = [f"{step.wait_for.event!r} (step {step.id!r})" for step in steps if step.wait_for is not None]

@@ -1,4 +1,4 @@
-"""One run of a workflow in memory: where its steps stand, and the results that others will read."""
+"""The in-memory state of a workflow run: its step states, and the results that later steps read."""
 
 from collections import OrderedDict, deque
 from collections.abc import Iterator
@@ -22,7 +22,7 @@ AS_ENDED: Final = {
     int(State.EXPIRED): StepState.FAILED,
     int(State.CANCELLED): StepState.CANCELLED,
 }
-"""What the end of a task makes of its step."""
+"""The step state that corresponds to each terminal task state."""
 _READ_AS: Final = {
     int(StepState.SUCCEEDED): "succeeded",
     int(StepState.FAILED): "failed",
@@ -35,14 +35,14 @@ _MEMORY: Final = 32 << 20
 
 
 class ResultCache:
-    """Small results by task, the latest up to a number of bytes; what is not here is asked from the ledger."""
+    """A cache of the most recent small task results, bounded in bytes. Other results are read from the ledger."""
 
     def __init__(self, size_bytes: int = _MEMORY) -> None:
         self._room = size_bytes
         self._kept: OrderedDict[int, bytes] = OrderedDict()
 
     def keep(self, task: int, result: bytes) -> None:
-        """Remember a result, if it is small."""
+        """Cache a result if it is small, evicting the oldest entries to make room."""
         if len(result) > _LARGE:
             return
         self._kept[task] = result
@@ -52,11 +52,11 @@ class ResultCache:
             self._room += len(gone) + _EACH
 
     def get(self, task: int) -> bytes | None:
-        """The result, if it is here."""
+        """Return a task's cached result, or None."""
         return self._kept.get(task)
 
     def drop(self, tasks: Iterator[int]) -> None:
-        """Forget results."""
+        """Evict the results of these tasks."""
         for task in tasks:
             gone = self._kept.pop(task, None)
             if gone is not None:
@@ -67,18 +67,18 @@ _EACH: Final = 200
 
 
 class CompiledWorkflow:
-    """What the runs of one version share: the plan, and its steps made ready when they are first needed."""
+    """The data shared by all runs of one workflow version: its plan and its lazily compiled steps."""
 
     def __init__(self, plan: WorkflowPlan) -> None:
         self.plan = plan
         self.users = 0
         self._prepared: dict[int, PreparedStep] = {}
         self.payloads: dict[int, bytes] = {}
-        """Arguments, as JSON, that are the same in every run."""
+        """JSON-encoded arguments of the steps whose arguments are the same in every run."""
         self._hearers: dict[str, list[int]] = {}
 
     def hearers(self, event: str) -> list[int]:
-        """The steps that wait for an event of this name when they have their turn."""
+        """Return the numbers of the steps whose `wait_for` names this event."""
         if not self._hearers:
             for number, step in enumerate(self.plan.steps):
                 if step.wait_for is not None:
@@ -86,26 +86,26 @@ class CompiledWorkflow:
         return self._hearers.get(event, [])
 
     def prepared(self, number: int, language: Expressions) -> PreparedStep:
-        """One step, ready to run."""
+        """Return a compiled step, compiling it on first use."""
         found = self._prepared.get(number)
         if found is None:
             found = self._prepared[number] = PreparedStep(self.plan.steps[number], language)
         return found
 
     def plain(self, number: int) -> bool:
-        """Whether nothing must be computed for a step, as for most of large workflows."""
+        """Return whether a step needs no evaluation, which is true of most steps in large workflows."""
         step = self.plan.steps[number]
         if step.when or step.foreach or step.wait_for is not None or step.http is not None:
             return False
         return not step.args or b"${" not in _encode(step.args)
 
     def output(self, language: Expressions) -> Output:
-        """What a run gives back."""
+        """Compile the workflow's output expression."""
         return Output(self.plan.definition.output, language)
 
 
 class FanOut:
-    """A step that runs for each element of a list; `todo` are the places that have no task yet."""
+    """The progress of a `foreach` step. `todo` holds the indexes of the items that have no task yet."""
 
     __slots__ = ("bad", "context", "done", "event", "items", "live", "queued", "tasks", "todo")
 
@@ -122,12 +122,18 @@ class FanOut:
 
 
 class LiveRun:
-    """A run that has not ended. Steps are known by their number.
+    """An unfinished workflow run. Steps are identified by their number in the plan.
 
-    `left` counts the parents of a step that have not ended, `tasks` names the task of a step without a list, `data` the
-    results of steps without a task, as JSON, `events` what came for steps that wait, `early` what came before any did;
-    `sizes` are the bytes of results. `heights` are how long the way from each step to the end takes, µs, known when the
-    first one begins. `open` counts its live tasks; `over`: nothing is left but to say how it ended.
+    Attributes:
+        left: For each step, the number of its dependencies that have not finished.
+        tasks: The task id of each step without `foreach`.
+        data: The JSON results of steps that have no task.
+        events: The events delivered to waiting steps.
+        early: The events that arrived before any step waited for them.
+        sizes: The size of each step's results, in bytes.
+        heights: The longest path from each step to the end, in µs. Computed when the first task is created.
+        open: The number of unfinished tasks.
+        over: Whether only the run's outcome remains to be recorded.
     """
 
     def __init__(self, run: Run, compiled: CompiledWorkflow) -> None:
@@ -152,25 +158,25 @@ class LiveRun:
 
     @property
     def failure(self) -> Failure | None:
-        """Known as soon as the run cannot succeed any more: from then on nothing of it begins."""
+        """The run's failure, set as soon as it can no longer succeed. No step starts after that."""
         return self.run.failure
 
     @property
     def stopping(self) -> bool:
-        """Whether nothing of it may begin any more."""
+        """Whether the run is failing or being cancelled, so that no more steps may start."""
         return self.run.stopping
 
     @property
     def paused(self) -> bool:
-        """Whether nothing of it may begin for now."""
+        """Whether the run is paused."""
         return self.run.state == RunState.PAUSED
 
     def id_of(self, number: int) -> str:
-        """A step as people call it."""
+        """Return the id that a step has in the workflow definition."""
         return self.plan.steps[number].id
 
     def context(self, steps: dict[str, Any]) -> dict[str, Any]:
-        """What expressions read: input, run, and these steps."""
+        """Return the context for expressions: `input`, `run` and the given `steps`."""
         if self._context is None:
             run = self.run
             about = {"id": self.name, "workflow": run.name, "version": run.version, "tenant": run.tenant}
@@ -178,25 +184,25 @@ class LiveRun:
         return {**self._context, "steps": steps}
 
     def live_tasks(self) -> list[int]:
-        """The tasks of it that have not ended."""
+        """Return the sorted ids of the run's unfinished tasks."""
         alone = [task for number, task in self.tasks.items() if self.states[number] == StepState.TASK]
         return sorted([*alone, *(task for fan_out in self.fan_outs.values() for task in fan_out.live.values())])
 
     def all_tasks(self) -> Iterator[int]:
-        """The tasks that it had."""
+        """Yield the ids of all the run's tasks."""
         yield from self.tasks.values()
         for fan_out in self.fan_outs.values():
             yield from fan_out.tasks.values()
 
     def size_of(self, reads: frozenset[str]) -> int:
-        """How many bytes the results of these steps have."""
+        """Return the total size in bytes of these steps' results."""
         index = self.plan.index
         return sum(self.sizes.get(index[name], 0) for name in reads)
 
     def read(
         self, reads: frozenset[str], memory: ResultCache, told: dict[int, bytes] | None
     ) -> tuple[dict[str, Any], list[int]]:
-        """Steps as expressions see them, and the tasks whose results must be asked for first."""
+        """Return these steps as expressions see them, and the ids of the task results that must be fetched first."""
         found: dict[str, Any] = {}
         missing: list[int] = []
 

@@ -1,4 +1,4 @@
-"""A run as the ledger has it: counters rebuilt from its rows, and what is done again when it is tried once more."""
+"""Rebuilding a workflow run from its stored rows, and choosing the steps that a retry repeats."""
 
 from collections import deque
 from collections.abc import Iterable
@@ -15,14 +15,14 @@ _BAD = {StepState.FAILED, StepState.CANCELLED}
 
 
 def state_of(row: StepRow) -> StepState:
-    """Where a row says that its step is, or its item."""
+    """Return the state of the step or `foreach` item that a row describes."""
     if row.state == StepState.TASK and row.ended:
         return AS_ENDED[row.ended]
     return StepState(row.state)
 
 
 def recalled(live_run: LiveRun, rows: Iterable[StepRow]) -> list[tuple[int, int]]:
-    """Bring a new course to where its rows say that it was, in O(V + E); returns who waits for an event, since when."""
+    """Restore a new `LiveRun` from its rows, in O(V + E). Return (step number, since µs) for each waiting step."""
     items: list[StepRow] = []
     waiting: list[tuple[int, int]] = []
     for row in rows:
@@ -60,7 +60,7 @@ def _recall_items(live_run: LiveRun, rows: list[StepRow]) -> None:
     for row in rows:
         fan_out, state = live_run.fan_outs.get(row.number), state_of(row)
         if fan_out is None:
-            # The step as a whole has ended otherwise: its items mean nothing any more.
+            # The step finished without a fan-out, so its item rows are obsolete.
             continue
         begun.setdefault(row.number, set()).add(row.item)
         if state == StepState.TASK:
@@ -80,7 +80,7 @@ def _recall_items(live_run: LiveRun, rows: list[StepRow]) -> None:
 
 
 def _count(live_run: LiveRun) -> None:
-    """What the ends of steps mean to others and to the run."""
+    """Recompute the dependency counters and the run's failure from the states of its steps."""
     steps, left = live_run.plan.steps, live_run.left
     for number, state in enumerate(live_run.states):
         if state < ENDED:
@@ -93,12 +93,12 @@ def _count(live_run: LiveRun) -> None:
         failed = state in _BAD or (fan_out is not None and fan_out.bad)
         if failed and steps[number].on_failure == "fail" and live_run.failure is None:
             word = StepState(state).word if state in _BAD else StepState.FAILED.word
-            # Only where it was left by a version that said so no sooner than at its end.
+            # Needed only for runs stored by a version that recorded the failure when the run finished.
             live_run.run.failure = Failure("StepFailed", f"step {steps[number].id!r} {word}")
 
 
 def ready_again(live_run: LiveRun) -> list[int]:
-    """The steps that can go on at once."""
+    """Return the steps that can proceed immediately."""
     found = []
     for number, state in enumerate(live_run.states):
         fan_out = live_run.fan_outs.get(number)
@@ -112,7 +112,7 @@ def ready_again(live_run: LiveRun) -> list[int]:
 
 
 def waiting_at_once(run: Run, plan: WorkflowPlan) -> list[StepRow]:
-    """Rows of the steps that wait for an event from the beginning of a run, whoever carries it on."""
+    """Return rows for the steps that wait for an event from the start of a run, even before a scheduler loads it."""
     return [
         StepRow(run.id, number, WHOLE, 0, StepState.WAITING, run.created_us)
         for number, step in enumerate(plan.steps)
@@ -123,11 +123,11 @@ def waiting_at_once(run: Run, plan: WorkflowPlan) -> list[StepRow]:
 def done_again(
     plan: WorkflowPlan, rows: list[StepRow], start: int | None, *, tolerated: bool
 ) -> tuple[list[StepRow], list[StepRow]]:
-    """Rows of a run that is tried once more: those that stay, and those that go.
+    """Split the rows of a run that is being retried into those to keep and those to delete.
 
-    What failed or was cancelled is done again, with all that comes after it; where some of that has succeeded, only
-    with `tolerated`. `start`: that step too. Of a list, the items that succeeded stay. An event that came for a step is
-    not waited for again.
+    Failed and cancelled steps run again, with all their descendants. If a descendant has succeeded, they run again only
+    with `tolerated`. Step `start` and its descendants run again too. A failed `foreach` step keeps the items that
+    succeeded, and a failed step that received its event does not wait for it again.
     """
     failed = {row.number for row in rows if state_of(row) in _BAD}
     if not tolerated:
@@ -147,7 +147,7 @@ def done_again(
 
 
 def _reached(links: Links, roots: Iterable[int]) -> set[int]:
-    """All steps that links lead to from one of these, directly or by others."""
+    """Return all steps reachable from `roots` over one or more links."""
     found: set[int] = set()
     waiting = list(roots)
     while waiting:

@@ -1,4 +1,4 @@
-"""Runs of workflows: begun, carried on, ended; paused, cancelled and tried again; found again after a crash."""
+"""The life cycle of workflow runs: start, progress, completion, pause, cancel, retry and crash recovery."""
 
 from collections import deque
 from collections.abc import Sequence
@@ -39,14 +39,13 @@ _ALL: Final = 1 << 40
 
 
 class Runs:
-    """Every run that has not ended is here, with counters that are rebuilt from the ledger after a crash."""
+    """Manages all unfinished workflow runs. After a crash, their counters are rebuilt from the ledger."""
 
     def __init__(self, table: TaskTable, intake: Admission, control: TaskControl, *, serves: bool) -> None:
-        """`serves` False: runs are only taken in; the next owner carries them on.
+        """Create the manager. With `serves=False` it only accepts runs, and the next owner executes them.
 
-        `event_listener` listens to events for their steps, `matcher` evaluates the filters of these.
-        `some_held`: of the runs
-        that a dead owner left, some do not go on, and may not have told their tasks yet.
+        `event_listener` receives emitted events for waiting steps, and `matcher` evaluates their filters. `some_held`
+        is true while some recovered runs are paused or stopping and may not have applied that to their tasks.
         """
         self._table = table
         self._control = control
@@ -71,18 +70,18 @@ class Runs:
         self._heard = 0
 
     def speak(self, language: Expressions) -> None:
-        """Compute expressions in this language."""
+        """Set the language in which expressions are evaluated."""
         self._steps.language = language
 
     def recover(self, runs: Sequence[Run]) -> None:
-        """Go on with runs that a dead owner left; they are loaded piece by piece."""
+        """Queue the previous owner's unfinished runs for loading, a few per step."""
         self._loading.extend(runs)
         self._left = {run.id: run for run in runs}
         self.some_held = any(run.stopping or run.state == RunState.PAUSED for run in runs)
         self._later.update((run.id, []) for run in runs)
 
     def start(self, event: StartRun) -> None:
-        """Begin a run, unless its key stands for one already."""
+        """Start a run, unless its idempotency key or client token already identifies one."""
         new = event.run
         pairs = [(RUN + new.tenant, new.idempotency_key)] if new.idempotency_key else []
         sent = [(CLIENT, event.client_token)] if event.client_token else []
@@ -93,25 +92,25 @@ class Runs:
             self._begin(event, pairs, sent)
 
     def begin(self, new: NewRun, client_token: str, compiled: CompiledWorkflow) -> int:
-        """Begin a run of a version that the ledger has, for whoever decides that in the core; returns its id."""
+        """Start a run of an already stored version from inside the core, as triggers do, and return its id."""
         self._table.effects.begun.append(compiled.plan.version)
         return self._born(
             new, [], [(CLIENT, client_token)], self._compiled_workflows.get(compiled.plan.version) or compiled
         )
 
     def refuse(self, new: NewRun, failure: Failure) -> int:
-        """Keep a run that cannot begin as one that failed; returns its id."""
+        """Record a run that cannot start as failed, and return its id."""
         number = self._next()
         run = self._made(new, number)
         self._close(run, RunState.FAILED, failure)
         return number
 
     def lives(self, number: int) -> bool:
-        """Whether a run has not ended."""
+        """Return whether a run is unfinished."""
         return number in self._live_runs or number in self._left
 
     def end(self, number: int, reason: str) -> None:
-        """Cancel a run that lives, with the commit that is being made."""
+        """Cancel an unfinished run in the current commit."""
         run, live_run = self._left.get(number), self._live_runs.get(number)
         if run is not None:
             if number in self._parked and run.state != RunState.CANCELLING:
@@ -122,7 +121,7 @@ class Runs:
             self._cancel(Act(None, "cancel", Scope("run", number), reason), live_run)
 
     def act(self, event: Act) -> None:
-        """Cancel, pause or resume a run, or try it once more."""
+        """Cancel, pause, resume or retry a run."""
         number = event.scope.number
         live_run = self._live_runs.get(number)
         if not self._serves:
@@ -142,17 +141,17 @@ class Runs:
             self._switch(event, live_run)
 
     def signal(self, event: Signal) -> None:
-        """An event came."""
+        """Deliver a signal, or defer it until the runs that it may concern are loaded."""
         if event.run in self._later:
             self._later[event.run].append(event)
         elif not event.run and self._later:
-            # Who waits for it may not be loaded yet.
+            # A run that waits for it may not be loaded yet.
             self._unheard.append(event)
         else:
             self._waits.signal(event)
 
     def run(self) -> None:
-        """Carry on whatever ended in this step of the core, or is due, or was loaded."""
+        """Load recovered runs, process finished tasks and timeouts, and start the steps that are ready."""
         self._keys.clear()
         if not self._serves:
             return
@@ -171,11 +170,11 @@ class Runs:
             self._heard = len(table.effects.closed)
             return
         if not self._later:
-            # What came in time is told first.
+            # Apply timeouts only after loading, so that events which arrived in time are delivered first.
             self._waits.run()
         self._hear_ends()
         self._steps.run()
-        # A step that could not begin has ended others.
+        # A step that failed to start may have cancelled other tasks.
         self._hear_ends()
 
     def _hear_ends(self) -> None:
@@ -189,7 +188,7 @@ class Runs:
                 self._steps.ended(live_run, each.outcome, each.result)
 
     def _lead_on(self) -> None:
-        """Works that wait again, or go on with another handler, heed what became of their run meanwhile."""
+        """Cancel or pause requeued tasks, and tasks at a new stage, if their run is now stopping or paused."""
         onward, self._table.onward = self._table.onward, []
         for task in onward:
             number = task.body.step[0] if task.body.step is not None else 0
@@ -198,18 +197,18 @@ class Runs:
             if run is None or task.id in self._table.ended_now:
                 continue
             if run.stopping:
-                self._control.cancel(task, f"{encode(number, 'run')} does not go on")
+                self._control.cancel(task, f"{encode(number, 'run')} is stopping")
             elif run.state == RunState.PAUSED:
                 self._pause(task, _paused(run))
 
     def next_us(self) -> int | None:
-        """When there is something to do without an event."""
+        """Return when the runs next need a core step if no event arrives, or None."""
         if self._steps.more() or self._loading or self.matcher.more():
             return self._table.now_us
         return self._waits.next_us()
 
     def settle(self) -> None:
-        """Put all that changed into the commit."""
+        """Add all changed definitions, runs and step rows to the commit."""
         commit, rows = self._table.commit, self._steps.rows
         self._waits.settle()
         if self._definitions:
@@ -274,7 +273,7 @@ class Runs:
         return made
 
     def _open(self, run: Run, compiled: CompiledWorkflow, rows: list[StepRow]) -> None:
-        """Have a run in memory, as its rows say, and let it go on."""
+        """Build a run's in-memory state from its rows and continue it."""
         live_run = LiveRun(run, compiled)
         self._go_on(live_run, recalled(live_run, rows) if rows else [])
 
@@ -291,7 +290,7 @@ class Runs:
         else:
             for number in ready_again(live_run):
                 self._steps.offer(live_run, number)
-            # A pause or its end is one commit, and what it does to the tasks may have been the next one.
+            # A crash may have come between the commit of a pause or resume and the commit that applies it to the tasks.
             switch = self._pause if live_run.paused else self._resume
             self._steps.each_task(live_run.live_tasks(), partial(switch, reason=_paused(live_run.run)))
             for number, _ in waiting:
@@ -299,15 +298,18 @@ class Runs:
         self._steps.look(live_run)
 
     def _load(self) -> None:
-        """Ask for some of the runs that a dead owner left."""
+        """Query the next few recovered runs."""
         for _ in range(min(_LOADED, len(self._loading))):
             run = self._loading.popleft()
             self._fetch(run, partial(self._loaded, run))
 
     def _fetch(self, run: Run, then: Any) -> None:
-        """`then(sheet, rows)` once both are known; without a definition it is told why there is none."""
+        """Fetch a run's definition and step rows, then call `then(compiled, rows)`.
+
+        If the definition is missing or unreadable, `compiled` is a string that gives the reason.
+        """
         version, compiled_workflows = run.version, self._compiled_workflows
-        # Held until the answer: by then the last other run of this version may have ended.
+        # Keep a reference until the answer arrives: the last other run of this version may finish before then.
         found: CompiledWorkflow | str = compiled_workflows.get(version) or "its definition is not in the ledger"
 
         def defined(answer: Answer) -> None:
@@ -315,7 +317,7 @@ class Runs:
             if version not in compiled_workflows and answer.definitions:
                 try:
                     found = CompiledWorkflow(plan_of(answer.definitions[0].content))
-                except Exception as error:  # noqa: BLE001  # one that cannot be read must not end the scheduler
+                except Exception as error:  # noqa: BLE001  # a bad definition must not crash the scheduler
                     found = f"its definition cannot be read: {type(error).__name__}: {error}"
 
         def told(answer: Answer) -> None:
@@ -331,7 +333,7 @@ class Runs:
         else:
             try:
                 self._open(run, compiled, rows)
-            except Exception as error:  # noqa: BLE001  # the other runs must go on
+            except Exception as error:  # noqa: BLE001  # the other runs must continue
                 self._park(run, rows, f"its steps cannot be read: {type(error).__name__}: {error}")
             else:
                 del self._left[run.id]
@@ -340,7 +342,7 @@ class Runs:
             self._take_up(event)
 
     def _park(self, run: Run, rows: list[StepRow], why: str) -> None:
-        """It stays where it is, for an owner that can go on with it, or until it is cancelled."""
+        """Leave an unreadable run unchanged until it is cancelled or a later owner can read it."""
         live_run = self._live_runs.get(run.id)
         if live_run is not None:
             live_run.over = True
@@ -349,10 +351,10 @@ class Runs:
         if run.state == RunState.CANCELLING:
             self._give_up(run, rows, "")
         else:
-            self._table.warn("a run cannot go on, and stays where it is", run=encode(run.id, "run"), reason=why)
+            self._table.warn("a run cannot continue and is left unchanged", run=encode(run.id, "run"), reason=why)
 
     def _give_up(self, run: Run, rows: list[StepRow], reason: str) -> None:
-        """Cancel a run that cannot be read: its rows name its tasks all the same."""
+        """Cancel an unreadable run, using its rows to find its tasks."""
 
         def met(answer: Answer) -> None:
             for task in self._table.adopt(answer.tasks):
@@ -377,7 +379,7 @@ class Runs:
         )
 
     def _learned(self, event: Act | Signal, answer: Answer) -> None:
-        """A run that is not in memory has ended, or there is none."""
+        """Continue a request for a run that was not in memory, using the ledger's answer."""
         number = event.scope.number if isinstance(event, Act) else event.run
         if number in self._live_runs or number in self._later:
             self._take_up(event)
@@ -393,7 +395,7 @@ class Runs:
         later = self._later.pop(run.id, [])
         try:
             kept, gone = self._again(event, run, compiled, rows)
-            assert not isinstance(compiled, str)  # it was looked at
+            assert not isinstance(compiled, str)  # checked by the call above
             alive = replace(
                 run, state=int(RunState.RUNNING), ended_us=0, tries=run.tries + 1, failure=None, output=None
             )
@@ -401,7 +403,7 @@ class Runs:
             waiting = recalled(live_run, kept)
         except WsaiosError as error:
             self._table.reply(event.token, error=error)
-        except Exception as error:  # noqa: BLE001  # the other runs must go on
+        except Exception as error:  # noqa: BLE001  # the other runs must continue
             why = f"its steps cannot be read: {type(error).__name__}: {error}"
             self._refuse(event, run, why)
         else:
@@ -417,12 +419,12 @@ class Runs:
     def _again(
         self, event: Act, run: Run, compiled: CompiledWorkflow | str, rows: list[StepRow]
     ) -> tuple[list[StepRow], list[StepRow]]:
-        """The rows of a run that is tried once more: those that stay, and those that go."""
+        """Validate a retry, and return the run's rows to keep and its rows to delete."""
         name, word = encode(run.id, "run"), RunState(run.state).word
         if isinstance(compiled, str):
             raise NotPossible("retry", name, word, compiled)
         if not rows and run.state == RunState.FAILED:
-            raise NotPossible("retry", name, word, "it never began; begin another one")
+            raise NotPossible("retry", name, word, "it never started; start a new run")
         start = self._start_of(event, run, compiled)
         kept, gone = done_again(compiled.plan, rows, start, tolerated=start is None and run.state == RunState.SUCCEEDED)
         if not gone and run.state == RunState.SUCCEEDED:
@@ -445,7 +447,7 @@ class Runs:
 
     def _cancel(self, event: Act, live_run: LiveRun) -> None:
         if live_run.run.state == RunState.CANCELLING:
-            self._refuse(event, live_run.run, "it is being cancelled already")
+            self._refuse(event, live_run.run, "it is already being cancelled")
             return
         self._turn(live_run, RunState.CANCELLING)
         live_run.held.clear()
@@ -454,7 +456,7 @@ class Runs:
         self._table.reply(event.token, live_run.run.state)
 
     def _switch(self, event: Act, live_run: LiveRun) -> None:
-        """Pause or resume: what runs goes on, and what has not begun waits."""
+        """Pause or resume a run. A pause lets running tasks continue and holds back the rest."""
         paused, reason = event.verb == "pause", _paused(live_run.run)
         if live_run.run.state != (RunState.RUNNING if paused else RunState.PAUSED):
             self._refuse(event, live_run.run, "")
@@ -482,7 +484,7 @@ class Runs:
         self._touched[live_run.run.id] = live_run.run
 
     def _finish(self, live_run: LiveRun, told: Told = None) -> None:
-        """Nothing is left to do: say how the run ended."""
+        """Record the outcome of a run that has no work left."""
         run = live_run.run
         if run.state == RunState.CANCELLING:
             self._end(live_run, RunState.CANCELLED, None)
@@ -501,11 +503,11 @@ class Runs:
                 self._table.ask(ResultsOf(tuple(sorted(set(missing)))), partial(self._told, live_run, missing, told))
                 return
             text = msgspec.json.encode(output.value(context))
-        except Exception as error:  # noqa: BLE001  # a fault of one expression must not end the scheduler
+        except Exception as error:  # noqa: BLE001  # a failing expression must not crash the scheduler
             self._end(live_run, RunState.FAILED, Failure("OutputFailed", f"output: {error}"))
             return
         if len(text) > OUTPUT_BYTES:
-            why = f"output: it has {len(text):,} bytes; {OUTPUT_BYTES >> 20} MiB are the most"
+            why = f"output: it has {len(text):,} bytes, but the limit is {OUTPUT_BYTES >> 20} MiB"
             self._end(live_run, RunState.FAILED, Failure("OutputFailed", why))
             return
         live_run.run.output = text.decode()
@@ -518,7 +520,7 @@ class Runs:
     def _end(self, live_run: LiveRun, state: RunState, failure: Failure | None) -> None:
         live_run.over = True
         if state == RunState.SUCCEEDED:
-            # Otherwise the run may be tried once more.
+            # A failed or cancelled run keeps its buffered events, because it may be retried.
             for item in live_run.early:
                 self._steps.remove((live_run.run.id, EARLY, item))
         self._close(live_run.run, state, failure)
@@ -542,6 +544,7 @@ class Runs:
 
 
 def _paused(run: Run) -> str:
+    """Return the reason given to the tasks of a paused run. Resuming compares it with stored ones: do not reword."""
     return f"{encode(run.id, 'run')} is paused"
 
 

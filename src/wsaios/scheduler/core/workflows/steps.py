@@ -1,4 +1,4 @@
-"""Steps of runs: they begin when all that they depend on has ended, in the very commit that holds that end."""
+"""Execution of workflow steps. A step starts in the commit that finishes its last dependency."""
 
 from collections import deque
 from collections.abc import Callable
@@ -25,9 +25,9 @@ from wsaios.scheduler.core.workflows.event_matching import ROOM
 from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, LiveRun, ResultCache
 
 _AT_ONCE: Final = 4096
-"""So many steps and items begin in one step of the core, if their expressions are cheap; the rest with the next."""
+"""Maximum number of workflow steps and items started per core step. Expensive expressions lower the number."""
 _BYTES: Final = 8
-"""So many bytes of results and arguments are read or written in a step of expressions."""
+"""Bytes of results and arguments that count as one expression cost unit."""
 _PIECE: Final = 1000
 _SHORTEST_US: Final = 1000
 READ_BYTES: Final = 32 << 20
@@ -40,30 +40,30 @@ Told = dict[int, bytes] | None
 
 
 class NoLanguage:
-    """Where no language of expressions was given."""
+    """The placeholder used when no expression language is configured."""
 
     spent = 0
 
     def compile(self, source: str) -> Expression:
-        """Refuse.
+        """Reject any expression.
 
         Raises:
-            InvalidExpression: always.
+            InvalidExpression: Always.
         """
-        raise InvalidExpression(source, "this scheduler has no language of expressions")
+        raise InvalidExpression(source, "this scheduler has no expression language")
 
 
 class StepRefused(Exception):
-    """Why a step cannot begin; never leaves the scheduler."""
+    """A workflow step cannot start. This error is handled inside the core and never reaches callers."""
 
 
 class Steps:
-    """Carries courses on, from the end of one task to the beginning of the next ones."""
+    """Advances runs: records finished tasks and starts the steps that depend on them."""
 
     def __init__(
         self, table: TaskTable, intake: Admission, control: TaskControl, finished: Callable[[LiveRun], None]
     ) -> None:
-        """`finished` is called with a course of which nothing is left to do."""
+        """Create the step runner. `finished` is called with each run that has no work left."""
         self._table = table
         self._intake = intake
         self._control = control
@@ -81,11 +81,11 @@ class Steps:
 
     @property
     def spent(self) -> int:
-        """How long expressions, and what they read and made, may have taken so far, as `Expressions.spent`."""
+        """The cumulative cost of expressions and of the data they read and produced, in `Expressions.spent` units."""
         return self.language.spent + self._moved // _BYTES
 
     def offer(self, live_run: LiveRun, number: int) -> None:
-        """A step may go on as soon as its run allows it."""
+        """Queue a step to start as soon as its run allows."""
         if live_run.stopping:
             return
         if live_run.paused:
@@ -94,11 +94,11 @@ class Steps:
             self._ready.append((live_run, number, None))
 
     def more(self) -> bool:
-        """Whether there are steps that could begin at once."""
+        """Return whether any steps are queued to start."""
         return bool(self._ready)
 
     def run(self) -> None:
-        """Begin what may begin, as much as one step of the core should."""
+        """Start queued steps, up to the budget of one core step."""
         room, ready = _AT_ONCE, self._ready
         self._until = self.spent + ROOM
         while ready and room > 0 and self.spent < self._until:
@@ -111,9 +111,9 @@ class Steps:
             self._ask()
 
     def ended(self, live_run: LiveRun, outcome: Outcome, result: bytes) -> None:
-        """A task of a step ended."""
+        """Record the outcome of a step's task."""
         step = outcome.body.step
-        assert step is not None  # who calls has looked
+        assert step is not None  # checked by the caller
         _, number, item = step
         fan_out = live_run.fan_outs.get(number)
         if item == WHOLE:
@@ -133,7 +133,7 @@ class Steps:
             self._item_over(live_run, number, fan_out, outcome)
 
     def over(self, live_run: LiveRun, number: int, state: StepState, why: str = "") -> None:
-        """A step ended: what depends on it comes nearer, or the run fails."""
+        """Mark a step as finished, fail the run if required, and queue the steps that become ready."""
         live_run.states[number] = state
         live_run.ended += 1
         if state in {StepState.FAILED, StepState.CANCELLED} and live_run.plan.steps[number].on_failure == "fail":
@@ -146,26 +146,26 @@ class Steps:
         self.look(live_run)
 
     def _fail(self, live_run: LiveRun, number: int, state: StepState, why: str) -> None:
-        """The run cannot succeed any more: what runs may end, what has not begun does not."""
+        """Mark the run as failed. Running tasks may finish, and the others are cancelled."""
         if live_run.stopping:
             return
         told = f"step {live_run.id_of(number)!r} {state.word}"
         live_run.run.failure = Failure("StepFailed", f"{told}: {why}" if why else told)
         self.touched[live_run.run.id] = live_run.run
         reason = f"{live_run.name} failed at step {live_run.id_of(number)!r}"
-        # Before the ledger has answered for the others, one of these would have the slot that was just left.
+        # Cancel in-memory tasks now, or one of them would take the freed slot before the ledger answers for the rest.
         for task in filter(None, map(self._table.tasks.get, live_run.live_tasks())):
             self._end(task, reason, running=False)
         self.stop(live_run, reason, running=False)
 
     def look(self, live_run: LiveRun) -> None:
-        """Finish a course of which nothing is left to do."""
+        """Finish the run if it has no work left."""
         if not live_run.over and (live_run.ended == len(live_run.states) or (live_run.stopping and not live_run.open)):
             live_run.over = True
             self._finished(live_run)
 
     def stop(self, live_run: LiveRun, reason: str, *, running: bool) -> None:
-        """End the tasks of a course that have not begun, and with `running` also those that have."""
+        """Cancel a run's waiting steps and unstarted tasks and, with `running`, its running tasks too."""
         for number, state in enumerate(live_run.states):
             if state == StepState.WAITING:
                 self.put(live_run, number, StepState.CANCELLED)
@@ -174,7 +174,7 @@ class Steps:
         self.each_task(live_run.live_tasks(), lambda task: self._end(task, reason, running=running))
 
     def each_task(self, tasks: list[int], act: Callable[[Any], None]) -> None:
-        """Do something to each of these that lives, piece by piece."""
+        """Load these tasks in chunks and call `act` on each one that is unfinished."""
 
         def met(answer: Answer) -> None:
             for task in self._table.adopt(answer.tasks):
@@ -189,12 +189,12 @@ class Steps:
         self.rows[row.key] = row
 
     def remove(self, key: tuple[int, int, int]) -> None:
-        """Have no row under this key."""
+        """Delete the step row with this key."""
         if self.rows.pop(key, None) is None:
             self.gone.append(key)
 
     def _refuse(self, live_run: LiveRun, number: int, why: str) -> None:
-        """A step cannot begin, and so it has failed; of a list all items that have not begun, each with its row."""
+        """Fail a step that cannot start. For a `foreach` step, fail each unstarted item in its own row."""
         fan_out = live_run.fan_outs.get(number)
         if fan_out is None:
             event = live_run.events.get(number)
@@ -210,23 +210,21 @@ class Steps:
             self._ready.append((live_run, number, None))
 
     def read(self, live_run: LiveRun, reads: frozenset[str], told: Told) -> tuple[dict[str, Any], list[int]]:
-        """A context for expressions, and the tasks whose results must be asked for first.
+        """Return a context for expressions, and the ids of the task results that must be fetched first.
 
         Raises:
-            Refused: it would be too much, or something in the ledger is no JSON.
+            StepRefused: The results are too large, or the stored data is not valid JSON.
         """
         size = live_run.size_of(reads)
         if size > READ_BYTES:
-            most = f"{READ_BYTES >> 20} MiB are the most"
-            raise StepRefused(
-                f"it reads {size:,} bytes of results, {most}; pass on where the data is instead of the data"
-            )
+            most = f"the limit is {READ_BYTES >> 20} MiB"
+            raise StepRefused(f"it reads {size:,} bytes of results, but {most}; pass a reference to the data instead")
         self._moved += size
         try:
             steps, missing = live_run.read(reads, self.memory, told)
             return live_run.context(steps), missing
         except msgspec.DecodeError as error:
-            raise StepRefused(f"what it reads is damaged in the ledger: {error}") from error
+            raise StepRefused(f"the data that it reads is damaged in the ledger: {error}") from error
 
     def _end(self, task: Any, reason: str, *, running: bool) -> None:
         if running or task.state != State.RUNNING:
@@ -250,7 +248,7 @@ class Steps:
         self.look(live_run)
 
     def _ask(self) -> None:
-        """Results that are not in memory, for as many steps as can be read at once."""
+        """Query the results that are not in memory, for as many steps as fit in one read."""
         wanting: list[tuple[LiveRun, int, list[int], Told]] = []
         tasks: dict[int, None] = {}
         room = 2 * READ_BYTES
@@ -267,14 +265,14 @@ class Steps:
         def found(answer: Answer) -> None:
             told = {payload.id: payload.data for payload in answer.results}
             for live_run, number, missing, before in wanting:
-                # What was told before stays: by now it may have left memory.
+                # Keep the results fetched earlier, which the cache may not hold.
                 mine = {task: told.get(task, b"null") for task in missing}
                 self._ready.appendleft((live_run, number, {**(before or {}), **mine}))
 
         self._table.ask(ResultsOf(tuple(sorted(tasks))), found)
 
     def _advance(self, live_run: LiveRun, number: int, told: Told, room: int) -> int:
-        """Let one step go on as far as it can; returns how much was begun."""
+        """Advance one step as far as possible, and return how much of `room` it used."""
         state = live_run.states[number]
         if state >= ENDED or state in {_TASK, StepState.WAITING}:
             return 1
@@ -325,7 +323,7 @@ class Steps:
             self._task(live_run, number, WHOLE, self._encoded(step, arguments), said)
             return 1
         if len(items) > MAX_ITEMS:
-            raise StepRefused(f"foreach: a list of {len(items):,} elements; {MAX_ITEMS:,} are the most")
+            raise StepRefused(f"foreach: the list has {len(items):,} elements, but the limit is {MAX_ITEMS:,}")
         if not items:
             live_run.data[number] = "[]"
             self.put(live_run, number, StepState.SUCCEEDED, data="[]")
@@ -339,7 +337,7 @@ class Steps:
         return self._pump(live_run, number, prepared, told, room)
 
     def _pump(self, live_run: LiveRun, number: int, prepared: PreparedStep, told: Told, room: int) -> int:
-        """Begin as many items of a list as may run beside each other."""
+        """Start as many `foreach` items as `max_parallel` and the budget allow."""
         fan_out, step = live_run.fan_outs[number], prepared.step
         fan_out.queued = False
         if fan_out.context is None:
@@ -393,14 +391,14 @@ class Steps:
         except (OverflowError, TypeError, ValueError, RecursionError) as error:
             raise StepRefused(f"{_field(step)}: {error}") from error
         if len(payload) > ARGUMENT_BYTES:
-            most = f"{ARGUMENT_BYTES >> 20} MiB are the most"
+            most = f"the limit is {ARGUMENT_BYTES >> 20} MiB"
             raise StepRefused(
-                f"{_field(step)}: {len(payload):,} bytes, {most}; pass on where the data is instead of it"
+                f"{_field(step)}: {len(payload):,} bytes, but {most}; pass a reference to the data instead"
             )
         return payload
 
     def _ahead_us(self, live_run: LiveRun, number: int) -> int:
-        """How long the longest way from a step to the end takes; without measurements the number of steps counts."""
+        """Return the duration of the longest path from a step to the end. Unmeasured steps count as equally long."""
         if not live_run.heights:
             plan, run_us = live_run.plan, self._table.executor.run_us
             times = [max(_SHORTEST_US, run_us(handler_of(step)) + sum(map(run_us, step.then))) for step in plan.steps]
@@ -408,7 +406,7 @@ class Steps:
         return int(live_run.heights[number])
 
     def _task(self, live_run: LiveRun, number: int, item: int, payload: bytes, said: str | None) -> None:
-        """Make the task of a step or of an item, in the commit at hand."""
+        """Create the task of a step or a `foreach` item in the current commit."""
         table, run, step = self._table, live_run.run, live_run.plan.steps[number]
         name = handler_of(step)
         spec = table.executor.handlers.get(name)
@@ -438,26 +436,26 @@ def _field(step: Step) -> str:
 
 
 def _heard(prepared: PreparedStep, said: str) -> Any:
-    """The event that came for a step.
+    """Decode the event that was delivered to a step.
 
     Raises:
-        Refused: it is no JSON any more.
+        StepRefused: The stored event is not valid JSON.
     """
     try:
         return prepared.heard(msgspec.json.decode(said))
     except msgspec.DecodeError as error:
-        raise StepRefused(f"the event that came for it is damaged in the ledger: {error}") from error
+        raise StepRefused(f"the event that it received is damaged in the ledger: {error}") from error
 
 
 def _valued(field: str, compute: Callable[[], Any]) -> Any:
-    """What an expression in a field of a step says.
+    """Evaluate the expression in a field of a step.
 
     Raises:
-        Refused: it says nothing; names the field and the expression.
+        StepRefused: Evaluation failed. The message names the field and the expression.
     """
     try:
         return compute()
     except ExpressionFailed as error:
         raise StepRefused(f"{field}: {error}") from error
-    except Exception as error:  # a fault of one expression must not end the scheduler
+    except Exception as error:  # a failing expression must not crash the scheduler
         raise StepRefused(f"{field}: {type(error).__name__}: {error}") from error
