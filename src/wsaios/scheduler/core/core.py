@@ -38,9 +38,9 @@ from wsaios.scheduler.core.triggers.triggers import TriggerManager
 from wsaios.scheduler.core.workflows.catalog import Catalog
 from wsaios.scheduler.core.workflows.runs import Runs
 
-_LOADS: Final = (ReadyAfter, DueAfter, ExpiringAfter)
-_DUE_AT_ONCE: Final = 4096
-_STOPS: Final = ("owner", "stops")
+_REFILL_QUERIES: Final = (ReadyAfter, DueAfter, ExpiringAfter)
+_MAX_DUE_PER_STEP: Final = 4096
+_STOPPING: Final = ("owner", "stops")
 """Key of the fact that the owner was asked to stop. If it is killed then, its running tasks are not to blame."""
 
 
@@ -77,24 +77,24 @@ class Core:
         self.executor = executor
         self.cycle = Cycle(table)
         table.key_freed = table.standing.freed = self.cycle.wake_key
-        self._intake = Admission(table)
-        self._callbacks = Callbacks(table, self._intake)
+        self._admission = Admission(table)
+        self._callbacks = Callbacks(table, self._admission)
         self.reordering = Reordering(table)
         self._batches = Batches(table, self.reordering)
-        self.bounds = LimitSettings(table)
-        self.bounds.recover(opening.facts)
+        self.limit_settings = LimitSettings(table)
+        self.limit_settings.recover(opening.facts)
         self._reports = Reports(table, rng)
-        self._links = Dependencies(table)
+        self._dependencies = Dependencies(table)
         self._control = TaskControl(table, opening.facts)
         self._shard_cleanup = ShardCleanup(table)
         self._catalog = Catalog(table, opening.facts)
-        self.runs = Runs(table, self._intake, self._control, serves=recover)
+        self.runs = Runs(table, self._admission, self._control, serves=recover)
         self._goal_loop: GoalLoop | None = None
         if components is not None:
-            self._goal_loop = GoalLoop(table, self._intake, components)
+            self._goal_loop = GoalLoop(table, self._admission, components)
         self._changes = components.changes if components is not None else None
-        starting = Launcher(table, self._intake, self._batches, self.runs, PlanCache(table, self._catalog, rng))
-        self.triggers = TriggerManager(table, starting, self._control, components)
+        launcher = Launcher(table, self._admission, self._batches, self.runs, PlanCache(table, self._catalog, rng))
+        self.triggers = TriggerManager(table, launcher, self._control, components)
         if recover:
             self.triggers.events.listeners.append(self.runs.event_listener)
         else:
@@ -102,7 +102,7 @@ class Core:
         self._waiting: deque[list[tuple[Any, Callable[[Answer], None]]]] = deque()
         self._opening: RecoveryState | None = opening if recover else None
         self._died = died
-        self._stops = any((component, key) == _STOPS for component, key, _ in opening.facts)
+        self._stopping = any((component, key) == _STOPPING for component, key, _ in opening.facts)
         self.wanted: Ordering | None = None
         self.wanted_limits: list[Limit] = []
         self.wanted_triggers: Sequence[TriggerSpec] = ()
@@ -110,9 +110,9 @@ class Core:
         self._settled = False
         self.handover = Handover()
         self._handle: dict[type, Callable[[Any], None]] = {
-            ev.Submit: self._intake.submit,
-            ev.AdmitTasks: self._intake.take_in,
-            ev.AdmitBatch: self._intake.take_batch,
+            ev.Submit: self._admission.submit,
+            ev.AdmitTasks: self._admission.admit_tasks,
+            ev.AdmitBatch: self._admission.admit_batch,
             ev.Reported: self._reported,
             ev.OpenBatch: self._batches.open,
             ev.StageRows: self._batches.stage,
@@ -123,14 +123,14 @@ class Core:
             ev.Publish: self._catalog.publish,
             ev.Route: self._catalog.route,
             ev.Signal: self.runs.signal,
-            ev.HandlerRegistered: self._handler_known,
+            ev.HandlerRegistered: self._handler_registered,
             ev.Reorder: self.reordering.change,
-            ev.SetLimits: self.bounds.change,
+            ev.SetLimits: self.limit_settings.change,
             ev.LaneRegistered: lambda event: executor.lane(event.spec),
             ev.Barrier: lambda event: table.reply(event.token),
             ev.Hold: self._hold,
-            ev.RestrictToBatch: self._only,
-            ev.RequeueRunning: self._recall,
+            ev.RestrictToBatch: self._restrict_to_batch,
+            ev.RequeueRunning: self._requeue_running,
             ev.PutTrigger: self.triggers.put,
             ev.ActOnTrigger: self.triggers.act,
             ev.QueryTriggers: self.triggers.ask,
@@ -153,7 +153,7 @@ class Core:
         """
         table = self.table
         table.begin(now_us)
-        self._intake.begin()
+        self._admission.begin()
         if self._opening is not None:
             self._recover(self._opening)
             self._opening = None
@@ -161,13 +161,13 @@ class Core:
             self.reordering.set(self.wanted)
             self.wanted = None
         if self.wanted_limits:
-            self.bounds.set(self.wanted_limits)
+            self.limit_settings.set(self.wanted_limits)
             self.wanted_limits = []
         if self.wanted_facts:
             table.commit.facts += self.wanted_facts
             self.wanted_facts = []
         if answer is not None:
-            self._hear(answer)
+            self._apply_answers(answer)
         self.runs.matcher.run()
         self._reports.learn(events)
         for event in events:
@@ -176,8 +176,8 @@ class Core:
                 table.unanswered.add(token)
             self._handle[type(event)](event)
         self._timers()
-        self.cycle.emptied, self.cycle.stalled = self._control.hasten()
-        self.triggers.events.tell()
+        self.cycle.emptied, self.cycle.stalled = self._control.cancel_ahead()
+        self.triggers.events.deliver()
         self.runs.run()
         self.triggers.run(self._goal_loop.run() if self._goal_loop is not None else ())
         self._start()
@@ -187,7 +187,7 @@ class Core:
         if self._batches.purging:
             self._batches.purge()
         if self.table.commit.releases:
-            self._links.release()
+            self._dependencies.release()
         self.triggers.settle()
         self.runs.settle()
         self._refill()
@@ -287,39 +287,39 @@ class Core:
 
     def _start(self) -> None:
         """Start every task that may start, including the callbacks that are due."""
-        if self.table.owed:
+        if self.table.callbacks_due:
             self._callbacks.run()
         self.cycle.run()
         # The cycle may have expired tasks that have callbacks.
-        if self.table.owed:
+        if self.table.callbacks_due:
             self._start()
 
-    def _hear(self, answer: Committed) -> None:
+    def _apply_answers(self, answer: Committed) -> None:
         """Apply the ledger's answers. Window refills go first, because they decide which tasks stay in memory."""
-        self._batches.heard(answer.purged_rows)
+        self._batches.record_purged(answer.purged_rows)
         for shard in answer.shards:
             self.table.shards.setdefault(shard.id, shard)
         asked = self._waiting.popleft()
-        told = list(zip(asked, answer.answers, strict=True))
+        answered = list(zip(asked, answer.answers, strict=True))
         for first in (True, False):
-            for (question, then), each in told:
-                if isinstance(question, _LOADS) is first:
+            for (query, then), each in answered:
+                if isinstance(query, _REFILL_QUERIES) is first:
                     then(each)
-        self.table.heard()
+        self.table.answers_applied()
 
     def _recover(self, opening: RecoveryState) -> None:
         table, executor = self.table, self.executor
         executor.due.reset()
         executor.expiring.reset()
         for task in table.adopt(opening.running):
-            self._revive(task)
-        self._note_stop(stops=False)
+            self._recover_task(task)
+        self._note_stop(stopping=False)
         for number in opening.ready_shards:
             executor.open(table.shards[number], complete=False)
         for batch in list(table.batches.values()):
             if batch.state != BatchState.SEALED:
                 self._batches.discard(batch)
-        self._links.recover(opening.releases)
+        self._dependencies.recover(opening.releases)
         self.reordering.recover(opening.facts)
         # A stored pause may never have reached the engine.
         table.effects.recalls |= bool(table.paused)
@@ -330,15 +330,15 @@ class Core:
         self.handover.settle(table)
         self.triggers.recover(opening.facts, self.wanted_triggers)
 
-    def _revive(self, task: Task) -> None:
+    def _recover_task(self, task: Task) -> None:
         """Recover a task that was running when its owner died or its core was discarded."""
         self.executor.open(self.table.shards[task.shard], complete=False)
         if self.handover.runs_on(task):
             if task.body.deaths >= SUSPECT_DEATHS:
                 self.cycle.quarantine.group.append((task.id, task.fence))
             return
-        if self._died and self._stops:
-            self._again(task, "its owner was killed while shutting down")
+        if self._died and self._stopping:
+            self._requeue_or_lose(task, "its owner was killed while shutting down")
         elif self._died:
             # A crash with a group of suspects running cannot be attributed to any one of them.
             task.body.deaths += task.body.deaths < SUSPECT_DEATHS or not task.body.flags & Flag.GROUPED
@@ -346,21 +346,21 @@ class Core:
                 reason = f"poison: its owner died or hung {POISON_LOSSES} times while it ran alone"
                 self.table.close(task, State.FAILED, reason, failure=Failure("Poison", reason), fence=True)
             else:
-                self._again(task, "its owner died while it ran")
+                self._requeue_or_lose(task, "its owner died while it ran")
         elif (task.id, task.fence) in self.handover.never:
-            self._again(task, "the core was rebuilt before it ran", ran=False)
+            self._requeue_or_lose(task, "the core was rebuilt before it ran", ran=False)
         else:
-            self._again(task, "the core was rebuilt while it ran")
+            self._requeue_or_lose(task, "the core was rebuilt while it ran")
 
-    def _recall(self, _: ev.RequeueRunning) -> None:
+    def _requeue_running(self, _: ev.RequeueRunning) -> None:
         self.runs.matcher.suspended = True
         for task in [task for task in self.table.tasks.values() if task.state == State.RUNNING]:
             if self.table.cancel_attempt(task):
-                self._again(task, "the scheduler stopped before it ran", ran=False)
+                self._requeue_or_lose(task, "the scheduler stopped before it ran", ran=False)
             else:
-                self._again(task, "the scheduler stopped while it ran")
+                self._requeue_or_lose(task, "the scheduler stopped while it ran")
 
-    def _again(self, task: Task, reason: str, *, ran: bool = True) -> None:
+    def _requeue_or_lose(self, task: Task, reason: str, *, ran: bool = True) -> None:
         """Requeue an interrupted task, or mark it lost if it ran and may run at most once."""
         table, executor = self.table, self.executor
         shard = table.shards[task.shard]
@@ -381,36 +381,36 @@ class Core:
         self._reports.take(event.reports)
         self.table.reply(event.token)
 
-    def _handler_known(self, event: ev.HandlerRegistered) -> None:
+    def _handler_registered(self, event: ev.HandlerRegistered) -> None:
         self.executor.handler(event.spec)
         if self._goal_loop is not None:
-            self._goal_loop.stir()
+            self._goal_loop.replan()
 
     def _hold(self, event: ev.Hold) -> None:
         self.cycle.held = event.held
         self.table.effects.recalls |= event.held
-        self._note_stop(stops=event.held and self.executor.slots.taken() > 0)
+        self._note_stop(stopping=event.held and self.executor.slots.taken() > 0)
 
-    def _note_stop(self, *, stops: bool) -> None:
-        if stops != self._stops:
-            self._stops = stops
-            self.table.commit.facts.append((*_STOPS, stops or None))
+    def _note_stop(self, *, stopping: bool) -> None:
+        if stopping != self._stopping:
+            self._stopping = stopping
+            self.table.commit.facts.append((*_STOPPING, stopping or None))
 
-    def _only(self, event: ev.RestrictToBatch) -> None:
+    def _restrict_to_batch(self, event: ev.RestrictToBatch) -> None:
         self.cycle.only = event.batch
         self.cycle.wake("only")
         free_keys(self.table)
 
     def _timers(self) -> None:
         table, executor = self.table, self.executor
-        for task in executor.due.due(table.now_us, _DUE_AT_ONCE):
+        for task in executor.due.due(table.now_us, _MAX_DUE_PER_STEP):
             task.due_us = None
             if task.state == State.PENDING and task.body.dependencies_left:
                 table.touch(task)
                 continue
             table.move(task, State.READY, "its delay has elapsed")
             executor.offer(task, table.shards[task.shard])
-        for task in executor.expiring.due(table.now_us, _DUE_AT_ONCE):
+        for task in executor.expiring.due(table.now_us, _MAX_DUE_PER_STEP):
             table.close(task, State.EXPIRED, "not started by its expires_at")
 
     def _refill(self) -> None:
@@ -422,38 +422,38 @@ class Core:
             wants = window.thirsty(room) and window.parked in {"", "fill", "key", "limit"}
             if wants and not self._control.empties(window):
                 window.asked = True
-                question = ReadyAfter(window.shard.id, *window.bound, room // 2)
-                table.ask(question, partial(self._loaded, window, room // 2))
+                query = ReadyAfter(window.shard.id, *window.bound, room // 2)
+                table.ask(query, partial(self._window_loaded, window, room // 2))
             elif len(window) > room and not window.asked:
                 for task in window.trim(room):
                     table.forget(task)
         for timer, ask in ((executor.due, DueAfter), (executor.expiring, ExpiringAfter)):
             if timer.thirsty():
                 timer.asked = True
-                table.ask(ask(*timer.bound, timer.refill), partial(self._timed, timer))
+                table.ask(ask(*timer.bound, timer.refill), partial(self._timers_loaded, timer))
             for task in timer.trim():
                 table.forget(task)
         self._shard_cleanup.sweep()
 
-    def _loaded(self, window: ShardWindow, limit: int, answer: Answer) -> None:
+    def _window_loaded(self, window: ShardWindow, limit: int, answer: Answer) -> None:
         tasks, executor = answer.tasks, self.executor
         if executor.windows.get(window.shard.id) is not window:
             return
         bound = (tasks[-1].key, tasks[-1].id) if len(tasks) >= limit else None
-        for left in self.table.left:
-            for task in tasks if left else ():
-                if task.id in left:
+        for evicted in self.table.evicted:
+            for task in tasks if evicted else ():
+                if task.id in evicted:
                     window.miss(task)
         if (missed := window.missed) is not None:
             tasks = [task for task in tasks if (task.key, task.id) < missed]
         adopted = self.table.adopt(tasks)
         if self.runs.some_held:
-            self.table.onward += [task for task in adopted if task.body.step is not None]
+            self.table.requeued_steps += [task for task in adopted if task.body.step is not None]
         window.extend([task for task in adopted if not executor.suspect(task)], bound)
         executor.touch(window)
         executor.awake(window)
 
-    def _timed(self, timer: TimerWindow, answer: Answer) -> None:
+    def _timers_loaded(self, timer: TimerWindow, answer: Answer) -> None:
         tasks, bound = answer.tasks, None
         if len(tasks) >= timer.refill:
             last = tasks[-1]

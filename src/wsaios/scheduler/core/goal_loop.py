@@ -38,15 +38,15 @@ class GoalLoop:
     Each plan is stored as a fact, with the id of the task that it waits for, so it survives a restart.
     """
 
-    def __init__(self, table: TaskTable, intake: Admission, components: CoreComponents) -> None:
+    def __init__(self, table: TaskTable, admission: Admission, components: CoreComponents) -> None:
         self._table = table
-        self._intake = intake
+        self._admission = admission
         self._component_set = components.component_set
         self._changes = components.changes
         self._plans: dict[str, GoalPlan] = {}
         self._by_task: dict[int, GoalPlan] = {}
         self._due: dict[str, int] = {}
-        self._heard = -1
+        self._changes_seen = -1
 
     def recover(self, facts: Sequence[tuple[str, str, Any]]) -> None:
         """Resume the plans that the previous owner stored."""
@@ -63,18 +63,18 @@ class GoalLoop:
         for closed in list(self._table.effects.closed) if self._by_task else ():
             plan = self._by_task.pop(closed.outcome.id, None)
             if plan is not None:
-                self._carry_on(plan, closed)
-        stirred = self._changes.count != self._heard
-        if stirred or any(due <= self._table.now_us for due in self._due.values()):
+                self._advance(plan, closed)
+        changed = self._changes.count != self._changes_seen
+        if changed or any(due <= self._table.now_us for due in self._due.values()):
             self._begin()
         changes = self._changes.take()
         self._table.commit.facts.extend(changes)
-        self._heard = self._changes.count
+        self._changes_seen = self._changes.count
         return changes
 
-    def stir(self) -> None:
+    def replan(self) -> None:
         """Force the next step to plan again, because the set of feasible strategies may have changed."""
-        self._heard = -1
+        self._changes_seen = -1
 
     def next_us(self) -> int | None:
         """Return when the next plan is due, or None."""
@@ -101,21 +101,21 @@ class GoalLoop:
             return False
         plan = GoalPlan(goal.id, goal.tenant, goal.priority, list(strategy["params"]["actions"]), self._table.now_us)
         self._plans[goal.id] = plan
-        self._act(plan, _MISSING)
+        self._submit_action(plan, _MISSING)
         return True
 
     def _feasible(self, template: Mapping[str, Any]) -> bool:
         """Return whether every action has a registered handler and all its required arguments can be bound."""
-        for place, action in enumerate(template["actions"]):
+        for position, action in enumerate(template["actions"]):
             spec = self._table.executor.handlers.get(action) if isinstance(action, str) else None
             if spec is None:
                 return False
-            lacking = [name for name in spec.required if self._last(action, name) is _MISSING]
-            if len(lacking) > (1 if place else 0):
+            unbound = [name for name in spec.required if self._last(action, name) is _MISSING]
+            if len(unbound) > (1 if position else 0):
                 return False
         return True
 
-    def _act(self, plan: GoalPlan, before: object) -> None:
+    def _submit_action(self, plan: GoalPlan, before: object) -> None:
         """Submit the plan's current action. `before` is the result of the previous action."""
         action = plan.actions[plan.at]
         spec = self._table.executor.handlers.get(action)
@@ -128,7 +128,7 @@ class GoalLoop:
             arguments[name] = value
         plan.bound = arguments
         new = NewTask(action, msgspec.json.encode(arguments), tenant=plan.tenant, priority=plan.priority)
-        self._intake.submit(Submit(None, [new]))
+        self._admission.submit(Submit(None, [new]))
         plan.task = new.id
         self._by_task[new.id] = plan
         self._table.commit.facts.append((_PLAN, plan.goal, msgspec.to_builtins(plan)))
@@ -139,8 +139,8 @@ class GoalLoop:
         if isinstance(before, dict) and name in before:
             return before[name]
         spec = self._table.executor.handlers[action]
-        lacking = [each for each in spec.required if self._last(action, each) is _MISSING]
-        if len(spec.required) == 1 or lacking == [name]:
+        unbound = [each for each in spec.required if self._last(action, each) is _MISSING]
+        if len(spec.required) == 1 or unbound == [name]:
             return before
         return self._last(action, name)
 
@@ -151,7 +151,7 @@ class GoalLoop:
             # Some handler names are not valid in a state key.
             return _MISSING
 
-    def _carry_on(self, plan: GoalPlan, closed: Closed) -> None:
+    def _advance(self, plan: GoalPlan, closed: Closed) -> None:
         if closed.outcome.state != State.SUCCEEDED:
             self._end(plan, ok=False)
             return
@@ -162,7 +162,7 @@ class GoalLoop:
                 self._component_set.state.set(f"{_BOUND}.{action}.{name}", value)
         plan.at += 1
         if plan.at < len(plan.actions):
-            self._act(plan, msgspec.json.decode(closed.result))
+            self._submit_action(plan, msgspec.json.decode(closed.result))
         else:
             self._end(plan, ok=True)
 

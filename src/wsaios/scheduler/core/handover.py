@@ -57,7 +57,11 @@ class Handover:
             executor.slots.leave(ref, None)
         # Until a commit succeeds, it is unknown whether the previous core recorded the attempts that never ran.
         self.never = never | before.never
-        self.alive = {*executor.slots, *before.alive, *(ref for each in reports for ref in _over(each))} - self.never
+        self.alive = {
+            *executor.slots,
+            *before.alive,
+            *(ref for each in reports for ref in _ended_by(each)),
+        } - self.never
         self.resumed = [*before.resumed, *(each.ref for effects in lost for each in effects.resumes)]
         self.sizes = dict(before.sizes)
         for effects in lost:
@@ -90,7 +94,7 @@ class Handover:
             self.never = set()
 
 
-def _over(report: Report) -> list[Ref]:
+def _ended_by(report: Report) -> list[Ref]:
     """Return the attempts that a report ends."""
     if isinstance(report, WorkerLost):
         return [*report.held]

@@ -13,19 +13,19 @@ from wsaios.kernel.task import Effective, Flag, Shard, Task
 from wsaios.ports.engine import AttemptRef, Resumed, Work
 from wsaios.scheduler.core.dispatch.batch_budget import BatchBudget
 from wsaios.scheduler.core.dispatch.priority_inheritance import PriorityInheritance
-from wsaios.scheduler.core.dispatch.quarantine import Quarantine, pause_for_want
+from wsaios.scheduler.core.dispatch.quarantine import Quarantine, pause_oversized
 from wsaios.scheduler.core.state.stage_counts import Key
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _STARTED: Final = Flag.STARTED
 GAVE_WAY: Final = "gave its slot to work of a higher class"
 """History reason of a preempted task. Preemptions are counted by it: do not reword."""
-MOST_INTERRUPTIONS: Final = 3
+MAX_PREEMPTIONS: Final = 3
 """After this many preemptions a task in a process lane runs to completion, so that it cannot restart forever."""
 UNLIMITED: Final = "a task declares a resource or cost that no limit covers; check its name, or set a limit for it"
 
 _UNITS: Final = 4096
-_LOOKS: Final = 8
+_MAX_CHECKS: Final = 8
 """Maximum number of full limit checks per step on startable tasks of other priority classes."""
 
 
@@ -55,25 +55,25 @@ class Cycle:
         self.stalled: frozenset[str] = frozenset()
         self.only = 0
         self.first = 0
-        self.quarantine = Quarantine(table, self._start_alone, self._resume, self._lets)
-        self._stands = self._waits = False
+        self.quarantine = Quarantine(table, self._start_alone, self._resume, self._allows)
+        self._halted = self._waits = False
         self._inheritance = PriorityInheritance(table)
         self._limiters, self._arbiter = self._executor.slots.limiters, self._executor.arbiter
-        self._rows = self._places = MANY
-        self._looks = _LOOKS
-        self._arbiter.heeds = self._heeds
+        self._rows = self._stage_room = MANY
+        self._checks_left = _MAX_CHECKS
+        self._arbiter.heeds = self._window_allowed
 
     def run(self) -> None:
         """Start every task that may start."""
-        self._rows, self._looks = MANY, _LOOKS
+        self._rows, self._checks_left = MANY, _MAX_CHECKS
         self.first = self.quarantine.run(held=self.held)
-        self._stands = self.held or self.first > 0
-        self._set_going()
-        if self._stands:
+        self._halted = self.held or self.first > 0
+        self._update_suspended()
+        if self._halted:
             return
         executor = self._executor
         if self._fills:
-            self._filled()
+            self._end_fill_waits()
         first = self._lanes_freed()
         if self._limiters.any:
             first += self._woken()
@@ -89,10 +89,10 @@ class Cycle:
             for lane in dict.fromkeys((*self._lanes_freed(), *(self._woken() if self._arbiter.moved else ()))):
                 self._fill(lane)
         if self._waits and executor.suspended:
-            self._lift_again()
+            self._reapply_inheritance()
         self._arbiter.rest(self._table.now_us)
 
-    def _lift_again(self) -> None:
+    def _reapply_inheritance(self) -> None:
         """Apply priority inheritance again: a window parked in this step may wait for what a suspended call holds."""
         self._waits = False
         self._inheritance.run()
@@ -104,7 +104,7 @@ class Cycle:
 
         While dispatch is held or quarantined, only the quarantine timer counts.
         """
-        if self._stands:
+        if self._halted:
             return self.quarantine.again_us
         if not (self._fills or self._limiters.any or self._executor.preemption.any):
             return self.quarantine.again_us
@@ -129,9 +129,9 @@ class Cycle:
             window = self._executor.windows.get(number)
             if window is not None and window.parked in {"key", "queue"}:
                 self._executor.unpark(window)
-                self._goes_first(window)
+                self._prefer_lane(window)
 
-    def _goes_first(self, window: ShardWindow) -> None:
+    def _prefer_lane(self, window: ShardWindow) -> None:
         """Note the window's sort key, so that freed capacity goes to the first task in order, whatever its lane."""
         place = window.place()
         if place is not None:
@@ -147,7 +147,7 @@ class Cycle:
                 self.wake_key(key)
                 window = self._executor.windows.get(number)
                 if window is not None:
-                    self._goes_first(window)
+                    self._prefer_lane(window)
         freed, self._freed = self._freed, {}
         opened = set(self._open()) if freed else set()
         return [lane for lane in sorted(freed, key=freed.__getitem__) if lane in opened]
@@ -162,11 +162,11 @@ class Cycle:
         opened = set(self._open()) if lanes else set()
         return [lane for lane in lanes if lane in opened]
 
-    def _heeds(self, window: ShardWindow) -> bool:
+    def _window_allowed(self, window: ShardWindow) -> bool:
         """Return whether no pause or batch restriction blocks the window's tasks."""
-        return self._lets(window.shard, window.lane)
+        return self._allows(window.shard, window.lane)
 
-    def _lets(self, shard: Shard, lane: str) -> bool:
+    def _allows(self, shard: Shard, lane: str) -> bool:
         paused = self._paused()
         if self.only and shard.batch != self.only:
             return False
@@ -174,20 +174,20 @@ class Cycle:
 
     def _fill(self, lane: str) -> None:
         """Fill the lane's free slots, then preempt running calls for the tasks that found none."""
-        self._lane(lane)
+        self._fill_slots(lane)
         if self._executor.preemption.any:
             self._preempt(lane)
             # A call that started in this step and was then preempted was never dispatched, so its slot is free.
-            self._lane(lane)
+            self._fill_slots(lane)
 
-    def _lane(self, lane: str) -> None:
+    def _fill_slots(self, lane: str) -> None:
         executor = self._executor
         slots, prefetch = executor.slots, executor.prefetch
         while slots.free(lane, prefetch.most(lane)):
             window = self._best(lane)
             if window is None:
                 return
-            if self._hides(lane) or self._blocked(window):
+            if self._park_blocked_class(lane) or self._blocked(window):
                 continue
             task = window.head()
             if task is None:
@@ -196,7 +196,7 @@ class Cycle:
             shard = window.shard
             spec = executor.handlers[shard.handler]
             rows, queue = prefetch.rows(lane, shard.handler) // spec.batch_size, executor.queue_slots.get(lane, 0)
-            waits = (rows or queue) and self._may_wait(task, shard, lane)
+            waits = (rows or queue) and self._may_prefetch(task, shard, lane)
             if not waits:
                 rows = 0 if lane in slots.reserved else -queue
             room = slots.free(lane, rows)
@@ -207,7 +207,7 @@ class Cycle:
             if spec.batch_size == 1 and not shard.concurrency_key:
                 span = executor.span(lane, shard.handler)
                 until, most = executor.yields.within(lane, span) if executor.suspended else span
-                most = min(room, self._rows, self._places, room if most is None else most)
+                most = min(room, self._rows, self._stage_room, room if most is None else most)
                 # The limits were checked for tasks with the head's options only, so take only such tasks.
                 tasks = window.run(most, until, self._table.now_us, lasting=bool(waits) or self._rows < MANY)
                 if tasks:
@@ -217,7 +217,7 @@ class Cycle:
                     continue
             self._start(window, task, lane, prefetch=bool(waits))
 
-    def _may_wait(self, task: Task, shard: Shard, lane: str) -> bool:
+    def _may_prefetch(self, task: Task, shard: Shard, lane: str) -> bool:
         """Return whether a short call may be prefetched, that is, dispatched before a slot or a worker is free.
 
         A prefetched task counts as started if the owner dies, which rules out at-most-once tasks and those already
@@ -234,13 +234,13 @@ class Cycle:
     def _best(self, lane: str) -> ShardWindow | None:
         """Return the window whose head starts next, after resuming the suspended calls that outrank it."""
         if self._executor.suspended:
-            self._go_on(lane)
+            self._resume_suspended(lane)
         return self._executor.choose(lane)
 
-    def _go_on(self, lane: str, *, whatever_waits: bool = False) -> None:
+    def _resume_suspended(self, lane: str, *, unconditionally: bool = False) -> None:
         """Resume suspended calls while slots are free and they outrank all waiting tasks, or regardless of those."""
         executor = self._executor
-        best = executor.suspended.best if whatever_waits else executor.yields.returns
+        best = executor.suspended.best if unconditionally else executor.yields.returns
         while executor.slots.free(lane) and (rest := best(lane)) is not None:
             self._resume(rest.ref)
 
@@ -248,23 +248,23 @@ class Cycle:
         quantum = self._executor.yields.goes_on(ref, self._table.now_us)
         self._table.effects.resumes.append(Resumed(AttemptRef(*ref), quantum))
 
-    def _set_going(self) -> None:
+    def _update_suspended(self) -> None:
         """Update the priorities of suspended calls, and resume those in lanes where nothing else may start."""
         suspended, yields = self._executor.suspended, self._executor.yields
         if yields.lifted or ((self._waits or yields.rested) and suspended):
             self._inheritance.run()
         if suspended:
-            self._let_run()
+            self._resume_in_halted_lanes()
         self._waits = yields.rested = False
 
-    def _let_run(self) -> None:
+    def _resume_in_halted_lanes(self) -> None:
         """Resume the suspended calls of held, paused and stalled lanes, which could otherwise never finish."""
         paused = self._paused() | self.stalled
         for lane in self._executor.suspended.lanes():
             if self.held or f"lane:{lane}" in paused or "all:*" in paused:
-                self._go_on(lane, whatever_waits=True)
+                self._resume_suspended(lane, unconditionally=True)
 
-    def _may_yield(self, lane: str, tasks: list[Task], options: Effective) -> None:
+    def _mark_preemptible(self, lane: str, tasks: list[Task], options: Effective) -> None:
         """Register a newly started call of a preemptible handler as a candidate for preemption.
 
         Preempting a process kills the call, so it is exempt if it may run at most once, has been preempted too often,
@@ -273,7 +273,7 @@ class Cycle:
         head = tasks[0]
         if self._executor.kinds[lane] != "async":
             gave_way = sum(entry[3] == GAVE_WAY for entry in head.body.history)
-            if len(tasks) > 1 or options.at_most_once or gave_way >= MOST_INTERRUPTIONS:
+            if len(tasks) > 1 or options.at_most_once or gave_way >= MAX_PREEMPTIONS:
                 return
         self._executor.preemption.add(lane, (head.id, head.fence), head.key)
 
@@ -333,13 +333,13 @@ class Cycle:
         if head is None:
             return 0
         spec, limiters = executor.handlers[shard.handler], self._limiters.of(shard, lane)
-        options, size, rows = executor.options(head, shard.handler), spec.batch_size, min(self._places, self._rows)
+        options, size, rows = executor.options(head, shard.handler), spec.batch_size, min(self._stage_room, self._rows)
         for limiter in limiters:
             rows = min(rows, size * (limiter.rows(options, self._table.now_us) - asked[limiter]))
         if key:
             room = executor.slots.key_room(key, options.concurrency_limit)
             rows, self._waits = min(rows, room - asked[key]), self._waits or room <= 0
-        if min(size, rows) > 1 and self._fills_up(window, min(size, rows), spec.max_wait_us):
+        if min(size, rows) > 1 and self._waits_for_rows(window, min(size, rows), spec.max_wait_us):
             return 0
         rows = window.ready(max(0, min(rows, size * executor.slots.slots(lane))))
         calls = -(-rows // size)
@@ -368,12 +368,12 @@ class Cycle:
 
     def _blocked(self, window: ShardWindow) -> bool:
         paused, shard = self._table.paused, window.shard
-        self._places = self._places_after(shard) if shard.batch else MANY
+        self._stage_room = self._room_in_next_stage(shard) if shard.batch else MANY
         if paused and shard.batch and f"batch:{shard.batch}" in paused:
             window.parked = "pause"
         elif self.only and shard.batch != self.only:
             window.parked = "only"
-        elif not self._places:
+        elif not self._stage_room:
             window.parked = "queue"
         elif self._limiters.any and self._key_is_taken(window):
             # Check the key first: checking the limits is expensive when many windows wait.
@@ -383,7 +383,7 @@ class Cycle:
             if self._rows > 0:
                 return False
             if self._rows == NEVER:
-                self._set_aside(window)
+                self._pause_oversized(window)
             else:
                 window.parked, self._waits = "limit", True
         else:
@@ -392,8 +392,8 @@ class Cycle:
             self._arbiter.left(shard.id)
         return True
 
-    def _hides(self, lane: str) -> bool:
-        """Park a window that represents a priority class but cannot start. Return True if the lane must choose again."""
+    def _park_blocked_class(self, lane: str) -> bool:
+        """Park the first window of a priority class if it cannot start. Return whether the lane must choose again."""
         for number in self._executor.lanes[lane].others():
             window = self._executor.windows[number]
             head = window.head()
@@ -401,9 +401,9 @@ class Cycle:
                 continue
             if self._could_start(window, head):
                 # An earlier task may still take precedence. That check is expensive, so it is capped per step.
-                if not self._looks:
+                if not self._checks_left:
                     continue
-                self._looks -= 1
+                self._checks_left -= 1
             if self._blocked(window) or not self._room_of_key(window, head):
                 return True
         return False
@@ -411,7 +411,7 @@ class Cycle:
     def _could_start(self, window: ShardWindow, head: Task) -> bool:
         """Return whether the window's head could start if no other task were ahead of it."""
         shard, lane, executor = window.shard, window.lane, self._executor
-        if not self._lets(shard, lane) or (shard.batch and not self._places_after(shard)):
+        if not self._allows(shard, lane) or (shard.batch and not self._room_in_next_stage(shard)):
             return False
         options = executor.options(head, shard.handler)
         if self._limiters.any and not self._arbiter.fits(shard, lane, options, self._table.now_us):
@@ -419,7 +419,7 @@ class Cycle:
         key = shard.concurrency_key
         return not key or executor.slots.key_room(key, options.concurrency_limit) > 0
 
-    def _places_after(self, shard: Shard) -> int:
+    def _room_in_next_stage(self, shard: Shard) -> int:
         """Return how many rows fit in the next stage's queue. If none do, register the shard to be woken.
 
         While the next stage has work, a micro-batch waits until at least half of it would fit.
@@ -433,10 +433,10 @@ class Cycle:
         self._keyed.setdefault((shard.batch, queue.handler), []).append(shard.id)
         return 0
 
-    def _set_aside(self, window: ShardWindow) -> None:
+    def _pause_oversized(self, window: ShardWindow) -> None:
         """Pause the window's head, which needs more than a limit's total capacity."""
         (task,) = window.take(1, self._table.now_us)
-        pause_for_want(self._table, task, self._arbiter.never(task, window.shard, window.lane))
+        pause_oversized(self._table, task, self._arbiter.never(task, window.shard, window.lane))
 
     def _start(self, window: ShardWindow, head: Task, lane: str, *, prefetch: bool) -> None:
         table, executor, shard = self._table, self._executor, window.shard
@@ -450,8 +450,8 @@ class Cycle:
         room = self._room_of_key(window, head)
         if not room:
             return
-        most = min(most, room, self._rows, self._places)
-        if most > 1 and self._fills_up(window, most, spec.max_wait_us):
+        most = min(most, room, self._rows, self._stage_room)
+        if most > 1 and self._waits_for_rows(window, most, spec.max_wait_us):
             return
         budget = BatchBudget(executor, shard.handler, options, self._rows) if most > 1 and options.costs else None
         tasks = window.take(most, table.now_us, lasting=prefetch, admits=None if budget is None else budget.admits)
@@ -466,7 +466,7 @@ class Cycle:
             return MANY
         options = executor.options(head, shard.handler)
         room = executor.slots.key_room(shard.concurrency_key, options.concurrency_limit)
-        if room > 0 and not self._after_others(shard.concurrency_key, head):
+        if room > 0 and not self._earlier_task_waits(shard.concurrency_key, head):
             return room
         self._wait_for_key(window)
         self._arbiter.left(shard.id)
@@ -483,7 +483,7 @@ class Cycle:
         window.parked, self._waits = "key", True
         self._keyed.setdefault(window.shard.concurrency_key, []).append(window.shard.id)
 
-    def _after_others(self, key: str, head: Task) -> bool:
+    def _earlier_task_waits(self, key: str, head: Task) -> bool:
         """Return whether an earlier task waits for this key. With a lower limit, it would starve if overtaken.
 
         That task waits either for a running call or for a process preempted on its behalf. The end of either wakes both
@@ -494,7 +494,12 @@ class Cycle:
             window = windows.get(number)
             waits = window is not None and (window.parked == "key" or (number == first and not window.parked))
             place = window.place() if window is not None and waits else None
-            if window is not None and place is not None and place < (head.key, head.id) and self._heeds(window):
+            if (
+                window is not None
+                and place is not None
+                and place < (head.key, head.id)
+                and self._window_allowed(window)
+            ):
                 return True
         return False
 
@@ -507,7 +512,7 @@ class Cycle:
         attempts = table.start(tasks, shard)
         if options.at_most_once:
             _mark_once(tasks)
-        self._heed_units(shard, lane, options)
+        self._warn_unlimited(shard, lane, options)
         refs = [(task.id, task.fence) for task in tasks]
         self._executor.slots.take(lane, shard, refs, options, table.now_us)
         quantum = self._executor.yields.quantum_us()
@@ -515,7 +520,7 @@ class Cycle:
         work.metered = self._metered(shard, lane)
         table.effects.works.append(work)
         if self._executor.handlers[handler].preemptible:
-            self._may_yield(lane, tasks, options)
+            self._mark_preemptible(lane, tasks, options)
 
     def _dispatch_each(self, tasks: list[Task], lane: str, shard: Shard) -> None:
         """Dispatch each task as its own call, in its own slot."""
@@ -523,14 +528,14 @@ class Cycle:
         take, attempts, now_us = executor.slots.take, self._table.start(tasks, shard), self._table.now_us
         known = tasks[0].body.options
         options = executor.options(tasks[0], handler)
-        self._heed_units(shard, lane, options)
+        self._warn_unlimited(shard, lane, options)
         quantum, preemptible = executor.yields.quantum_us(), executor.handlers[handler].preemptible
         metered = self._metered(shard, lane)
         for task, attempt in zip(tasks, attempts, strict=True):
             if task.body.options is not known:
                 known = task.body.options
                 options = executor.options(task, handler)
-                self._heed_units(shard, lane, options)
+                self._warn_unlimited(shard, lane, options)
             if options.at_most_once:
                 _mark_once((task,))
             take(lane, shard, [(task.id, task.fence)], options, now_us)
@@ -538,12 +543,12 @@ class Cycle:
                 Work(handler, lane, [attempt], options.timeout_s, options.at_most_once, None, quantum, metered)
             )
             if preemptible:
-                self._may_yield(lane, [task], options)
+                self._mark_preemptible(lane, [task], options)
 
     def _metered(self, shard: Shard, lane: str) -> bool:
         return self._limiters.any and any(limiter.limit.rates for limiter in self._limiters.of(shard, lane))
 
-    def _heed_units(self, shard: Shard, lane: str, options: Effective) -> None:
+    def _warn_unlimited(self, shard: Shard, lane: str, options: Effective) -> None:
         """Warn once about each resource or cost that no limit covers, since its name may be misspelt."""
         for unit, _ in options.resources + options.costs:
             if (shard.handler, unit) in self._units or len(self._units) >= _UNITS:
@@ -557,7 +562,7 @@ class Cycle:
             if unit not in known:
                 self._table.warn(UNLIMITED, handler=shard.handler, unit=unit, limited=sorted(known))
 
-    def _fills_up(self, window: ShardWindow, most: int, max_wait_us: int) -> bool:
+    def _waits_for_rows(self, window: ShardWindow, most: int, max_wait_us: int) -> bool:
         """Return whether a partial micro-batch should wait for more rows, and if so, park its window."""
         if not window.complete or len(window) >= most * 2 or window.ready(most) >= most:
             return False
@@ -575,7 +580,7 @@ class Cycle:
         self._arbiter.left(window.shard.id)
         return True
 
-    def _filled(self) -> None:
+    def _end_fill_waits(self) -> None:
         now = self._table.now_us
         for number in [number for number, until in self._fills.items() if until <= now]:
             del self._fills[number]

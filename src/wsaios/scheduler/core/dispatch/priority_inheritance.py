@@ -5,7 +5,7 @@ from wsaios.components.executor.values import Ref
 from wsaios.kernel.task import Shard, Task
 from wsaios.scheduler.core.state.task_table import TaskTable
 
-Place = tuple[int, int, str]
+Rank = tuple[int, int, str]
 """The sort key, priority class and tenant of a waiting task."""
 
 
@@ -25,38 +25,38 @@ class PriorityInheritance:
         executor, wanted = self._table.executor, self._wanted()
         yields = executor.yields
         for ref in list(yields.lifted):
-            kept = self._keeps(executor.slots.reservation(ref))
-            if not any(wanted[thing][0] < yields.lifted[ref] for thing in kept if thing in wanted):
+            held = self._held_by(executor.slots.reservation(ref))
+            if not any(wanted[resource][0] < yields.lifted[ref] for resource in held if resource in wanted):
                 yields.let_down(ref)
             elif ref not in executor.suspended:
                 # This call is already running and will release these.
-                for thing in kept:
-                    wanted.pop(thing, None)
-        for thing, (_, ref) in self._kept().items() if wanted else ():
+                for resource in held:
+                    wanted.pop(resource, None)
+        for resource, (_, ref) in self._holders().items() if wanted else ():
             reservation = executor.slots.reservation(ref)
             if (
-                thing in wanted
+                resource in wanted
                 and reservation is not None
                 and reservation.turn is not None
-                and wanted[thing][0] < reservation.turn.key
+                and wanted[resource][0] < reservation.turn.key
             ):
-                yields.lift(ref, *wanted[thing])
+                yields.lift(ref, *wanted[resource])
 
-    def _wanted(self) -> dict[object, Place]:
+    def _wanted(self) -> dict[object, Rank]:
         """Return the rank of the first waiting task for each limiter and concurrency key."""
-        table, executor, found = self._table, self._table.executor, dict[object, Place]()
+        table, executor, found = self._table, self._table.executor, dict[object, Rank]()
         for window in executor.windows.values():
-            thing: object = None
+            resource: object = None
             if window.parked == "limit":
-                thing = executor.arbiter.lacks(window, table.now_us)
+                resource = executor.arbiter.lacks(window, table.now_us)
             elif window.parked in {"", "key"}:
                 # A window that has not been offered a slot yet is not parked, but may still need its key.
-                thing = window.shard.concurrency_key or None
-            head = window.head() if thing is not None else None
-            if head is None or (thing == window.shard.concurrency_key and self._fits(window.shard, head)):
+                resource = window.shard.concurrency_key or None
+            head = window.head() if resource is not None else None
+            if head is None or (resource == window.shard.concurrency_key and self._fits(window.shard, head)):
                 continue
-            place = head.key, window.shard.grade, window.shard.tenant
-            found[thing] = min(place, found.get(thing, place))
+            rank = head.key, window.shard.grade, window.shard.tenant
+            found[resource] = min(rank, found.get(resource, rank))
         return found
 
     def _fits(self, shard: Shard, head: Task) -> bool:
@@ -66,7 +66,7 @@ class PriorityInheritance:
             executor.slots.key_room(shard.concurrency_key, executor.options(head, shard.handler).concurrency_limit) > 0
         )
 
-    def _keeps(self, reservation: Reservation | None) -> tuple[object, ...]:
+    def _held_by(self, reservation: Reservation | None) -> tuple[object, ...]:
         """Return the concurrency key and the limiters that a call holds."""
         return (
             ()
@@ -74,13 +74,13 @@ class PriorityInheritance:
             else (reservation.key, *self._table.executor.slots.limiters.of(reservation.shard, reservation.lane))
         )
 
-    def _kept(self) -> dict[object, tuple[int, Ref]]:
+    def _holders(self) -> dict[object, tuple[int, Ref]]:
         """Return, for each limiter and concurrency key, the first suspended call that holds it."""
         slots, found = self._table.executor.slots, dict[object, tuple[int, Ref]]()
         for ref in self._table.executor.suspended.refs():
             reservation = slots.reservation(ref)
             if reservation is not None and reservation.turn is not None:
                 each = reservation.turn.key, ref
-                for thing in self._keeps(reservation):
-                    found[thing] = min(each, found.get(thing, each))
+                for resource in self._held_by(reservation):
+                    found[resource] = min(each, found.get(resource, each))
         return found

@@ -15,7 +15,7 @@ TRIAL_US: Final = 30_000_000
 """How long a suspect runs with nothing else starting. One that runs this long without a crash is cleared."""
 
 
-def pause_for_want(table: TaskTable, task: Task, reason: str) -> None:
+def pause_oversized(table: TaskTable, task: Task, reason: str) -> None:
     """Pause a ready task that needs more than a limit's total capacity, so that it does not block others."""
     task.body.resume_to = State.READY
     table.move(task, State.PAUSED, reason)
@@ -36,7 +36,7 @@ class Quarantine:
         table: TaskTable,
         start: Callable[[Task, str, Shard], None],
         resume: Callable[[Ref], None],
-        lets: Callable[[Shard, str], bool],
+        allows: Callable[[Shard, str], bool],
     ) -> None:
         """Create the quarantine.
 
@@ -45,10 +45,10 @@ class Quarantine:
         """
         self._table = table
         self._executor = table.executor
-        self._start, self._resume, self._lets = start, resume, lets
+        self._start, self._resume, self._allows = start, resume, allows
         self._size = 1
         self._began_us: int | None = None
-        self._aside: dict[Ref, int] = {}
+        self._awaiting: dict[Ref, int] = {}
         self.group: list[Ref] = []
         self.again_us: int | None = None
 
@@ -57,12 +57,12 @@ class Quarantine:
         self.again_us = None
         if self._began_us is None:
             self._began_us = self._table.now_us
-        if held or not (self._aside or self.group or self._executor.suspects):
+        if held or not (self._awaiting or self.group or self._executor.suspects):
             return 0
-        for ref, until_us in list(self._aside.items()):
-            if not self._table.served(ref) or not self._later(until_us):
-                self._pardon(ref)
-                del self._aside[ref]
+        for ref, until_us in list(self._awaiting.items()):
+            if not self._table.served(ref) or not self._wake_at(until_us):
+                self._clear(ref)
+                del self._awaiting[ref]
         self.group = [ref for ref in self.group if self._on_trial(ref)]
         if self.group:
             return self.group[0][0]
@@ -74,17 +74,17 @@ class Quarantine:
             return False
         if reservation.away & ~SUSPENDED:
             # It released its slot, so let the work that it awaits start. It gets a full trial period from now.
-            self._aside[ref] = self._table.now_us + TRIAL_US
-            self._later(self._aside[ref])
+            self._awaiting[ref] = self._table.now_us + TRIAL_US
+            self._wake_at(self._awaiting[ref])
             return False
         if reservation.away:
             self._resume(ref)
         if self._young(reservation):
             return True
-        self._pardon(ref)
+        self._clear(ref)
         return False
 
-    def _pardon(self, ref: Ref) -> None:
+    def _clear(self, ref: Ref) -> None:
         """Reset the crash count of a call's tasks, because the process has survived their trial."""
         for task in self._table.served(ref):
             task.body.deaths = 0
@@ -100,8 +100,8 @@ class Quarantine:
         ]
         for task in list(self._executor.suspects.values()):
             alone = task.body.deaths > SUSPECT_DEATHS
-            lane = None if alone and (self.group or self._aside) else self._lane(task)
-            if lane is None or self._set_aside(task, lane):
+            lane = None if alone and (self.group or self._awaiting) else self._lane(task)
+            if lane is None or self._pause_if_oversized(task, lane):
                 continue
             if not self._proven(task) or not self._fits(task, lane, young):
                 continue
@@ -120,8 +120,8 @@ class Quarantine:
 
     def _note_group(self) -> None:
         """Flag the suspects that are not running alone, so that the next owner does not blame them for a crash."""
-        for ref in (*self.group, *self._aside):
-            together = len(self.group) > 1 or ref in self._aside
+        for ref in (*self.group, *self._awaiting):
+            together = len(self.group) > 1 or ref in self._awaiting
             for task in self._table.served(ref):
                 task.body.flags = task.body.flags | Flag.GROUPED if together else task.body.flags & ~Flag.GROUPED
                 self._table.touch(task)
@@ -129,7 +129,7 @@ class Quarantine:
     def _young(self, reservation: Reservation) -> bool:
         """Return whether a call has run for less than the trial period, and if so, set a timer for its end."""
         now_us = self._table.now_us
-        return self._later(now_us + TRIAL_US - reservation.ran(now_us, None))
+        return self._wake_at(now_us + TRIAL_US - reservation.ran(now_us, None))
 
     def alone_us(self, task: Task) -> int | None:
         """Return until when a task that crashed the owner while alone is held back, or None.
@@ -141,9 +141,9 @@ class Quarantine:
 
     def _proven(self, task: Task) -> bool:
         until_us = self.alone_us(task)
-        return until_us is None or not self._later(until_us)
+        return until_us is None or not self._wake_at(until_us)
 
-    def _later(self, until_us: int) -> bool:
+    def _wake_at(self, until_us: int) -> bool:
         """Return whether `until_us` is in the future, and if so, set a timer for it."""
         if until_us <= self._table.now_us:
             return False
@@ -155,14 +155,14 @@ class Quarantine:
         shard = self._table.shards[task.shard]
         lane = lane_of(shard, self._executor.handlers)
         known = shard.handler in self._executor.handlers and lane in self._executor.lanes
-        return lane if known and self._lets(shard, lane) else None
+        return lane if known and self._allows(shard, lane) else None
 
-    def _set_aside(self, task: Task, lane: str) -> bool:
+    def _pause_if_oversized(self, task: Task, lane: str) -> bool:
         """Pause the task if it needs more than a limit's total capacity, and return whether it does."""
         reason = self._executor.arbiter.never(task, self._shard(task), lane)
         if reason:
             del self._executor.suspects[task.id]
-            pause_for_want(self._table, task, reason)
+            pause_oversized(self._table, task, reason)
         return bool(reason)
 
     def _fits(self, task: Task, lane: str, young: list[Reservation]) -> bool:
@@ -183,7 +183,7 @@ class Quarantine:
         del self._executor.suspects[task.id]
         self._start(task, lane, self._shard(task))
         self.group.append((task.id, task.fence))
-        self._later(self._table.now_us + TRIAL_US)
+        self._wake_at(self._table.now_us + TRIAL_US)
 
     def _shard(self, task: Task) -> Shard:
         shard = self._table.shards[task.shard]

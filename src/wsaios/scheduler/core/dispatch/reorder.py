@@ -15,7 +15,7 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 
 ORDER: Final = ("policy", "order")
 _MOVING: Final = ("policy", "moving")
-_PIECE: Final = 500
+_CHUNK: Final = 500
 
 
 class Reordering:
@@ -85,11 +85,11 @@ class Reordering:
     def _next(self) -> None:
         if self._spans:
             first, last = self._spans[0]
-            self._table.ask(LiveAfter(first - 1, last, _PIECE), self._piece)
+            self._table.ask(LiveAfter(first - 1, last, _CHUNK), self._apply_chunk)
         else:
             self._table.commit.facts.append((*_MOVING, None))
 
-    def _piece(self, answer: Answer) -> None:
+    def _apply_chunk(self, answer: Answer) -> None:
         table = self._table
         for task in table.adopt(answer.tasks):
             shard = table.shards[task.shard]
@@ -107,7 +107,7 @@ class Reordering:
             if window.parked == "key":
                 table.executor.unpark(window)
         ids = [task.id for task in answer.tasks]
-        if len(ids) < _PIECE:
+        if len(ids) < _CHUNK:
             self._spans.pop(0)
         else:
             self._spans[0] = (ids[-1] + 1, self._spans[0][1])

@@ -29,8 +29,8 @@ class StageCounts:
         queue = queue_of(batch.meta, shard.handler) if batch is not None and THEN in batch.meta else None
         if batch is None or queue is None or queue.coming:
             return True
-        way = [batch.handler, *(each.handler for each in queues(batch.meta))]
-        spec = self._working_set.executor.handlers.get(way[way.index(queue.handler) - 1])
+        handlers = [batch.handler, *(each.handler for each in queues(batch.meta))]
+        spec = self._working_set.executor.handlers.get(handlers[handlers.index(queue.handler) - 1])
         return spec is not None and queue.room >= queue.least(spec.batch_size)
 
     def stand(self, shard: Shard, by: int) -> None:

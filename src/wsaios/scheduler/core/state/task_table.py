@@ -43,7 +43,7 @@ class TaskTable(WorkingSet):
         """Accept a new task. Its first history entry must already exist."""
         self.tasks[task.id] = self._dirty[task.id] = task
         self.commit.payloads.append(payload)
-        self._fresh[task.id] = payload
+        self._new_payloads[task.id] = payload
 
     def stage(self, tasks: list[Task], payloads: list[Payload]) -> None:
         """Write new tasks that may not start yet, without keeping them in memory. They may share one body."""
@@ -64,12 +64,12 @@ class TaskTable(WorkingSet):
         if fence:
             task.fence += 1
         task.state = state
-        self._write_down(task, reason)
+        self._record_state(task, reason)
         self._dirty[task.id] = task
         if was == _RUNNING:
             self.standing.come(self.shards[task.shard], -1)
             if task.body.step is not None:
-                self.onward.append(task)
+                self.requeued_steps.append(task)
         if _PAUSED in {was, state}:
             self._pause(task, (state == _PAUSED) - (was == _PAUSED))
         if task.due_us is not None and was != _READY:
@@ -77,9 +77,9 @@ class TaskTable(WorkingSet):
         if state == _RUNNING and task.expires_us is not None:
             self.executor.expiring.leave(task)
         if was == _READY:
-            self._left_line(task)
+            self._left_queue(task)
 
-    def _write_down(self, task: Task, reason: str | None) -> None:
+    def _record_state(self, task: Task, reason: str | None) -> None:
         """Append the task's current state to its history."""
         body = task.body
         body.reason = reason
@@ -92,7 +92,7 @@ class TaskTable(WorkingSet):
 
         An attempt has codec -1 if its payload must be fetched from the ledger.
         """
-        now, fresh, fetch, dirty = self.now_us, self._fresh, self.commit.fetch, self._dirty
+        now, new_payloads, fetch, dirty = self.now_us, self._new_payloads, self.commit.fetch, self._dirty
         tenant, batch, attempts = shard.tenant, shard.batch, []
         for task in tasks:
             body, number = task.body, task.id
@@ -107,7 +107,7 @@ class TaskTable(WorkingSet):
             dirty[number] = task
             if task.expires_us is not None:
                 self.executor.expiring.leave(task)
-            payload = fresh.get(number)
+            payload = new_payloads.get(number)
             if payload is None:
                 fetch.append(number)
                 codec, data = -1, b""
@@ -131,21 +131,21 @@ class TaskTable(WorkingSet):
         # Use a new record, so that a stale entry in the old shard's window cannot look ready again.
         task.state = State.SUCCEEDED
         key = self.executor.place(shard, body, self.now_us)
-        onward = Task(task.id, shard.id, _READY, task.fence + 1, key, None, task.expires_us, body, task.stored_fence)
-        self.tasks[task.id] = self._dirty[task.id] = onward
+        advanced = Task(task.id, shard.id, _READY, task.fence + 1, key, None, task.expires_us, body, task.stored_fence)
+        self.tasks[task.id] = self._dirty[task.id] = advanced
         self.notes.pop(task.id, None)
-        payload = self._fresh[task.id] = Payload(task.id, Codec.JSON, b"[" + result + b"]")
+        payload = self._new_payloads[task.id] = Payload(task.id, Codec.JSON, b"[" + result + b"]")
         self.commit.passed.append(
             StageAdvance(task.id, task.stored_fence, task.shard, shard.id, payload.codec, payload.data)
         )
-        self._write_down(onward, f"{before.handler}{PASSED_ON}{shard.handler}")
+        self._record_state(advanced, f"{before.handler}{PASSED_ON}{shard.handler}")
         if shard.batch:
             self.standing.come(before, -1)
             self.standing.stand(before, -1)
             self.standing.stand(shard, 1)
         elif body.step is not None:
-            self.onward.append(onward)
-        return onward
+            self.requeued_steps.append(advanced)
+        return advanced
 
     def only_ends(self) -> bool:
         """Return whether the commit holds only task outcomes, with nothing else to write, query or dispatch."""
@@ -170,7 +170,7 @@ class TaskTable(WorkingSet):
         stored = task.stored_fence
         if not stored:
             # The task is created and finished in the same commit, so first insert its row as it was until now.
-            self._settle_birth(task)
+            self._insert_new(task)
             stored = task.fence
         if fence:
             task.fence += 1
@@ -199,7 +199,7 @@ class TaskTable(WorkingSet):
         closed = Closed(outcome, result, shard.handler)
         self.effects.closed.append(closed)
         if body.callback:
-            self.owed.append(closed)
+            self.callbacks_due.append(closed)
         if failure is not None and shard.handler == CALLBACK_HANDLER:
             self.warn("callback failed permanently", task=encode(task.id), reason=str(failure))
         if body.flags & Flag.HAS_DEPENDENTS:
@@ -209,16 +209,16 @@ class TaskTable(WorkingSet):
         if shard.batch:
             self._count(shard, state, ran=was == _RUNNING)
 
-    def whole(self, batch: Batch) -> None:
+    def queue_batch_callback(self, batch: Batch) -> None:
         """Queue the callback of a batch, if it has one and all its rows have finished."""
         if "callback" in batch.meta and finished(batch):
-            self.owed.append(batch)
+            self.callbacks_due.append(batch)
 
     def cancel_attempt(self, task: Task) -> bool:
         """Ask the engine to cancel the task's attempt. Return True if it was withdrawn before it was dispatched."""
         ref = AttemptRef(task.id, task.fence)
         # An attempt that started before this commit began is dispatched by an earlier commit and cannot be withdrawn.
-        if task.body.history[-1][1] >= self._begun_us and self._take_back(ref):
+        if task.body.history[-1][1] >= self._begun_us and self._withdraw(ref):
             return True
         self.effects.cancels.append(ref)
         reservation = self.executor.slots.reservation(ref)
@@ -266,7 +266,7 @@ class TaskTable(WorkingSet):
         body.attempts = body.losses = body.deaths = body.cap = 0
         body.flags |= Flag.REPLAYED
         if body.flags & Flag.HAS_DEPENDENTS:
-            self.telling.pop(outcome.id, None)
+            self.propagations.pop(outcome.id, None)
             self.commit.releases_done.append(outcome.id)
         body.reason = None
         due_us = body.due_us if body.due_us > self.now_us else None
@@ -279,14 +279,14 @@ class TaskTable(WorkingSet):
         key = self.executor.place(shard, body, self.now_us)
         task = Task(outcome.id, outcome.shard, state, fence, key, due_us, outcome.expires_us, body)
         self.tasks[task.id] = self._dirty[task.id] = task
-        self._reborn.add(task.id)
+        self._replayed.add(task.id)
         if len(body.history) > HISTORY_KEPT:
             self._spill(task)
         if shard.batch:
             self._count(shard, State(outcome.state), -1)
         return task
 
-    def _take_back(self, ref: AttemptRef) -> bool:
+    def _withdraw(self, ref: AttemptRef) -> bool:
         """Remove an attempt from the work that this commit would dispatch. Return whether it was there."""
         works = self.effects.works
         for place, work in enumerate(works):
@@ -298,11 +298,11 @@ class TaskTable(WorkingSet):
                 return True
         return False
 
-    def _settle_birth(self, task: Task) -> None:
+    def _insert_new(self, task: Task) -> None:
         row = msgspec.structs.replace(task)
-        if task.id in self._reborn:
+        if task.id in self._replayed:
             self.commit.replayed.append(row)
-            self._reborn.discard(task.id)
+            self._replayed.discard(task.id)
         else:
             self.commit.accepted.append(row)
 
@@ -323,9 +323,9 @@ class TaskTable(WorkingSet):
         if task.expires_us is not None:
             self.executor.expiring.leave(task)
         if was == _READY:
-            self._left_line(task)
+            self._left_queue(task)
 
-    def _left_line(self, task: Task) -> None:
+    def _left_queue(self, task: Task) -> None:
         """Wake the tasks that waited for a limit or a concurrency key behind a task that is no longer ready."""
         if self.executor.slots.limiters.any:
             self.executor.arbiter.left(task.shard)
@@ -349,7 +349,7 @@ class TaskTable(WorkingSet):
             if ran:
                 self.standing.come(shard, -1)
         if by > 0 and "callback" in batch.meta:
-            self.whole(batch)
+            self.queue_batch_callback(batch)
 
     def _spill(self, task: Task) -> None:
         history = task.body.history

@@ -55,25 +55,25 @@ class WorkingSet:
         self.shards: dict[int, Shard] = {shard.id: shard for shard in opening.shards}
         self.batches: dict[int, Batch] = {batch.id: batch for batch in opening.batches}
         self.paused: set[str] = {key for component, key, _ in opening.facts if component == "pause"}
-        self.called_off: dict[int, str] = {
+        self.cancelled_batches: dict[int, str] = {
             int(key): str(value) for component, key, value in opening.facts if component == CALLED_OFF
         }
         self.unanswered: set[Token] = set()
         self.notes: dict[int, tuple[float | None, str]] = {}
-        self.telling: dict[int, Propagation] = {}
-        self.owed: list[Ended] = []
+        self.propagations: dict[int, Propagation] = {}
+        self.callbacks_due: list[Ended] = []
         self.visited: list[int] = []
-        self.onward: list[Task] = []
+        self.requeued_steps: list[Task] = []
         self.counts: Counter[str] = Counter()
         self.shard_ids = {shard_key(shard): shard.id for shard in opening.shards}
         self._next_shard = opening.shard_high + 1
         self._dirty: dict[int, Task] = {}
-        self._reborn: set[int] = set()
+        self._replayed: set[int] = set()
         self._touched_batches: dict[int, Batch] = {}
-        self._fresh: dict[int, Payload] = {}
-        self._visiting: list[Task] = []
+        self._new_payloads: dict[int, Payload] = {}
+        self._adopted: list[Task] = []
         self.ended_now: dict[int, State] = {}
-        self.left: deque[set[int]] = deque()
+        self.evicted: deque[set[int]] = deque()
         self._asked: list[tuple[Query, Any]] = []
         self.effects = Effects(Commit(self.epoch, self.now_us))
         self.commit = self.effects.commit
@@ -89,9 +89,9 @@ class WorkingSet:
             self.effects = Effects(Commit(self.epoch, self.now_us))
             self.commit = self.effects.commit
 
-    def ask(self, question: Query, then: Any) -> None:
+    def ask(self, query: Query, then: Any) -> None:
         """Send a query to the ledger with this commit. `then(answer)` runs at the start of the next step."""
-        self._asked.append((question, then))
+        self._asked.append((query, then))
 
     def reply(self, token: Token, value: object = None, error: Exception | None = None) -> None:
         """Queue a reply to be sent after the commit. Do nothing if `token` is None."""
@@ -115,20 +115,20 @@ class WorkingSet:
         self.commit.shards.append(shard)
         return shard
 
-    def adopt(self, told: Iterable[Task]) -> list[Task]:
+    def adopt(self, loaded: Iterable[Task]) -> list[Task]:
         """Bring unfinished tasks read from the ledger into memory, and return their in-memory records.
 
         A record that is already in memory takes precedence. Tasks that have finished since the read are skipped, and so
         are the rows of unsealed batches, which are not visible yet.
         """
         found = []
-        for task in told:
+        for task in loaded:
             if task.id in self.ended_now or self._staged(task):
                 continue
             record = self.tasks.setdefault(task.id, task)
             if record is task:
                 self._settle_seal(task)
-                self._visiting.append(task)
+                self._adopted.append(task)
             found.append(record)
         return found
 
@@ -143,11 +143,11 @@ class WorkingSet:
     def finish(self) -> tuple[Effects, list[tuple[Query, Any]]]:
         """Complete the commit and evict what is no longer needed. Return the effects and the pending queries."""
         commit, covers = self.commit, self.executor.covers
-        for task in self._visiting:
+        for task in self._adopted:
             if task.id not in self._dirty:
                 self.forget(task)
         for task in self._dirty.values():
-            if task.id in self._reborn:
+            if task.id in self._replayed:
                 commit.replayed.append(task)
             elif task.stored_fence == 0:
                 commit.accepted.append(task)
@@ -157,22 +157,22 @@ class WorkingSet:
                 self._drop(task)
         if commit.passed and commit.saved:
             # A checkpoint is only valid for the handler that saved it.
-            onward = {one.id for one in commit.passed}
-            commit.saved = [each for each in commit.saved if each.id not in onward]
+            advanced = {one.id for one in commit.passed}
+            commit.saved = [each for each in commit.saved if each.id not in advanced]
         self._settle_batches()
         commit.id_high, commit.now_us = self.id_high, self.now_us
         self.drafting = False
         asked = self._asked
-        self._dirty, self._touched_batches, self._fresh, self._asked = {}, {}, {}, []
-        if self.left:
-            self.left[-1].update(self.ended_now)
+        self._dirty, self._touched_batches, self._new_payloads, self._asked = {}, {}, {}, []
+        if self.evicted:
+            self.evicted[-1].update(self.ended_now)
         self.effects.ended = self.ended_now
-        self._reborn, self._visiting, self.visited, self.ended_now = set(), [], [], {}
+        self._replayed, self._adopted, self.visited, self.ended_now = set(), [], [], {}
         if asked or commit.purged:
-            commit.questions.extend(question for question, _ in asked)
-            self.left.append(set())
+            commit.questions.extend(query for query, _ in asked)
+            self.evicted.append(set())
             self.effects.again = True
-            self.effects.alone = bool(commit.purged) or any(type(question) is not ReadyAfter for question, _ in asked)
+            self.effects.alone = bool(commit.purged) or any(type(query) is not ReadyAfter for query, _ in asked)
         return self.effects, asked
 
     def handed(self, effects: Effects) -> None:
@@ -190,15 +190,15 @@ class WorkingSet:
         if task.id not in self._dirty and self.tasks.get(task.id) is task and not self.executor.covers(task):
             self._drop(task)
 
-    def heard(self) -> None:
+    def answers_applied(self) -> None:
         """Note that the answers to the oldest outstanding commit have been processed."""
-        self.left.popleft()
+        self.evicted.popleft()
 
     def _drop(self, task: Task) -> None:
         self.tasks.pop(task.id, None)
         self.notes.pop(task.id, None)
-        if self.left:
-            self.left[-1].add(task.id)
+        if self.evicted:
+            self.evicted[-1].add(task.id)
 
     def _settle_batches(self) -> None:
         """Add the changed batches to the commit and evict the finished ones."""
@@ -207,15 +207,15 @@ class WorkingSet:
             if finished(batch):
                 self.effects.batches.append(batch)
                 self.batches.pop(batch.id, None)
-                if self.called_off.pop(batch.id, None) is not None:
+                if self.cancelled_batches.pop(batch.id, None) is not None:
                     self.commit.facts.append((CALLED_OFF, str(batch.id), None))
                 if f"batch:{batch.id}" in self.paused:
-                    self._let_go(batch)
+                    self._clear_pause(batch)
         for number in self.visited:
             if number not in self._touched_batches and number in self.batches and over(self.batches[number]):
                 del self.batches[number]
 
-    def _let_go(self, batch: Batch) -> None:
+    def _clear_pause(self, batch: Batch) -> None:
         """Clear the pause and the parked windows of a finished batch, so that they do not block a replayed row."""
         paused = f"batch:{batch.id}"
         self.paused.discard(paused)

@@ -18,8 +18,8 @@ CLIENT: Final = "\0client"
 RUN: Final = "\0run\0"
 """Prefix of the tenant in idempotency keys that identify a workflow run."""
 CLIENT_WINDOW_US: Final = 3_600_000_000
-NO_DEPENDENCY: Final = "waiting for its dependencies"
-NOT_YET: Final = "waiting for its start time"
+WAITING_FOR_DEPENDENCIES: Final = "waiting for its dependencies"
+WAITING_FOR_TIME: Final = "waiting for its start time"
 Pair = tuple[str, str]
 """A tenant and an idempotency key."""
 
@@ -43,7 +43,7 @@ class Admission:
     def submit(self, event: Submit) -> None:
         """Accept all tasks of the submission, or none."""
         parents: set[int] = set()
-        pairs = set(_sent_as(event)) if event.again else set()
+        pairs = set(_resend_keys(event)) if event.again else set()
         for new in event.tasks:
             if new.depends_on:
                 parents.update(new.depends_on)
@@ -67,17 +67,17 @@ class Admission:
         self._add(task, new)
         return number
 
-    def take_batch(self, event: AdmitBatch) -> None:
+    def admit_batch(self, event: AdmitBatch) -> None:
         """Accept a batch record from the intake. Its rows arrive in later events."""
         table, batch = self._table, event.batch
         table.id_high = max(table.id_high, batch.id)
         table.batches[batch.id] = batch
         table.touch_batch(batch)
-        table.whole(batch)
+        table.queue_batch_callback(batch)
         table.commit.taken.append(event.place)
         table.reply(event.token)
 
-    def take_in(self, event: AdmitTasks) -> None:
+    def admit_tasks(self, event: AdmitTasks) -> None:
         """Accept tasks from the intake.
 
         The client already has its acknowledgement, so a task that cannot be accepted is stored as failed, with the
@@ -85,29 +85,29 @@ class Admission:
         """
         parents = {parent for new in event.tasks for parent in new.depends_on}
         if not parents:
-            self._take_in(event, {}, {})
+            self._admit_tasks(event, {}, {})
             return
-        self._with_parents(parents, lambda live, over: self._take_in(event, live, over))
+        self._with_parents(parents, lambda live, finished: self._admit_tasks(event, live, finished))
 
-    def _take_in(self, event: AdmitTasks, live: dict[int, Task], over: dict[int, State]) -> None:
+    def _admit_tasks(self, event: AdmitTasks, live: dict[int, Task], finished: dict[int, State]) -> None:
         table = self._table
         table.commit.taken.append(event.place)
         for new in event.tasks:
-            called_off = self._called_off(new, event)
-            gone = _refused(new, None, live, over) if new.depends_on else None
-            reason = event.refused.get(new.id) or (None if gone is None else str(gone))
-            lacking = sum(over.get(parent) != State.SUCCEEDED for parent in set(new.depends_on))
+            called_off = self._cancel_reason(new, event)
+            refusal = _refused(new, None, live, finished) if new.depends_on else None
+            reason = event.refused.get(new.id) or (None if refusal is None else str(refusal))
+            lacking = sum(finished.get(parent) != State.SUCCEEDED for parent in set(new.depends_on))
             if called_off is not None:
-                self._turn_away(new, event, State.CANCELLED, called_off, lacking)
+                self._reject(new, event, State.CANCELLED, called_off, lacking)
             elif reason is not None:
-                self._turn_away(new, event, State.FAILED, reason, lacking)
+                self._reject(new, event, State.FAILED, reason, lacking)
             else:
-                self._take(new, live, over, event.batch, event.at_us)
+                self._take(new, live, finished, event.batch, event.at_us)
         table.reply(event.token)
 
-    def _called_off(self, new: NewTask, event: AdmitTasks) -> str | None:
+    def _cancel_reason(self, new: NewTask, event: AdmitTasks) -> str | None:
         """Return the reason if the task was cancelled while in the intake, otherwise None."""
-        reason = self._table.called_off.get(event.batch)
+        reason = self._table.cancelled_batches.get(event.batch)
         if reason is not None or not event.called_off:
             return reason
         lane = lane_of(new, self._table.executor.handlers)
@@ -116,7 +116,7 @@ class Admission:
             keys.add(LANE_OF + new.handler)
         return next((reason for scope, reason in event.called_off if scope in keys), None)
 
-    def _turn_away(self, new: NewTask, event: AdmitTasks, state: State, reason: str, lacking: int) -> None:
+    def _reject(self, new: NewTask, event: AdmitTasks, state: State, reason: str, lacking: int) -> None:
         """Store a task and finish it at once. `lacking` is the number of its dependencies that have not succeeded."""
         table, failure = self._table, Failure("InvalidInput", reason) if state == State.FAILED else None
         task = make(table, new, event.batch, event.at_us)
@@ -127,23 +127,23 @@ class Admission:
 
     def _with_parents(self, parents: set[int], then: Callable[[dict[int, Task], dict[int, State]], None]) -> None:
         live: dict[int, Task] = {}
-        over: dict[int, State] = {}
+        finished: dict[int, State] = {}
 
         def found(answer: Answer) -> None:
-            self._found(answer, live, over)
-            for parent in parents - live.keys() - over.keys():
+            self._found(answer, live, finished)
+            for parent in parents - live.keys() - finished.keys():
                 # A parent with dependencies of its own may have been admitted in this step, after the ledger answered.
                 task = self._table.tasks.get(parent)
                 if task is not None:
                     live[parent], self._depths[parent] = task, task.body.depth
-            then(live, over)
+            then(live, finished)
 
         self._table.ask(ById(tuple(sorted(parents))), found)
 
-    def _found(self, answer: Answer, live: dict[int, Task], over: dict[int, State]) -> None:
+    def _found(self, answer: Answer, live: dict[int, Task], finished: dict[int, State]) -> None:
         live.update((task.id, task) for task in self._table.adopt(answer.tasks))
-        over.update((outcome.id, State(outcome.state)) for outcome in answer.outcomes)
-        over.update(self._table.ended_now)
+        finished.update((outcome.id, State(outcome.state)) for outcome in answer.outcomes)
+        finished.update(self._table.ended_now)
         self._depths.update((task.id, task.body.depth) for task in answer.tasks)
         self._depths.update((outcome.id, outcome.body.depth) for outcome in answer.outcomes)
 
@@ -157,19 +157,19 @@ class Admission:
     def _look_up(self, event: Submit, parents: set[int], pairs: set[Pair]) -> None:
         """Query dependencies and idempotency keys in the same commit, so that both answers are equally recent."""
         live: dict[int, Task] = {}
-        over: dict[int, State] = {}
+        finished: dict[int, State] = {}
 
         def found(answer: Answer) -> None:
-            self._found(answer, live, over)
+            self._found(answer, live, finished)
 
-        def told(answer: Answer) -> None:
+        def keys_found(answer: Answer) -> None:
             for row in answer.keys:
                 self._keys.setdefault((row.tenant, row.key), row)
-            self._accept(event, live, over)
+            self._accept(event, live, finished)
 
         if parents:
             self._table.ask(ById(tuple(sorted(parents))), found)
-        self._table.ask(IdempotencyOf(tuple(sorted(pairs)), self._table.now_us), told)
+        self._table.ask(IdempotencyOf(tuple(sorted(pairs)), self._table.now_us), keys_found)
 
     def _accept_plain(self, event: Submit) -> None:
         table = self._table
@@ -181,12 +181,12 @@ class Admission:
             start(task, table.now_us)
             self._add(task, new)
         if event.client_token:
-            table.commit.keys.extend(self._kept(event, ids))
+            table.commit.keys.extend(self._resend_rows(event, ids))
         table.reply(event.token, ids)
 
-    def _accept(self, event: Submit, live: dict[int, Task], over: dict[int, State]) -> None:
+    def _accept(self, event: Submit, live: dict[int, Task], finished: dict[int, State]) -> None:
         table = self._table
-        sent = [self._keys[pair] for pair in _sent_as(event) if pair in self._keys]
+        sent = [self._keys[pair] for pair in _resend_keys(event) if pair in self._keys]
         if sent:
             table.reply(event.token, [row.task for row in sent])
             return
@@ -196,7 +196,7 @@ class Admission:
         for new in event.tasks:
             pair = (new.tenant, new.idempotency_key)
             known = (rows.get(pair) or self._keys.get(pair)) if new.idempotency_key else None
-            refused = _refused(new, known, live, over)
+            refused = _refused(new, known, live, finished)
             if refused is not None:
                 table.reply(event.token, error=refused)
                 return
@@ -208,35 +208,35 @@ class Admission:
             fresh.append(new)
             if new.idempotency_key:
                 rows[pair] = IdempotencyRow(*pair, new.id, new.digest, table.now_us + new.idempotency_window_us)
-        rows.update(((row.tenant, row.key), row) for row in self._kept(event, ids))
+        rows.update(((row.tenant, row.key), row) for row in self._resend_rows(event, ids))
         self._keys.update(rows)
         table.commit.keys.extend(rows.values())
         for new in fresh:
-            self._take(new, live, over)
+            self._take(new, live, finished)
         table.reply(event.token, ids)
 
-    def _kept(self, event: Submit, ids: Sequence[int]) -> list[IdempotencyRow]:
+    def _resend_rows(self, event: Submit, ids: Sequence[int]) -> list[IdempotencyRow]:
         """Return the key rows that let a resend of this submission get the same task ids."""
         until_us = self._table.now_us + CLIENT_WINDOW_US
-        return [IdempotencyRow(*pair, task, "", until_us) for pair, task in zip(_sent_as(event), ids, strict=False)]
+        return [IdempotencyRow(*pair, task, "", until_us) for pair, task in zip(_resend_keys(event), ids, strict=False)]
 
     def _take(
-        self, new: NewTask, live: dict[int, Task], over: dict[int, State], batch: int = 0, at_us: int | None = None
+        self, new: NewTask, live: dict[int, Task], finished: dict[int, State], batch: int = 0, at_us: int | None = None
     ) -> None:
         table = self._table
         open_parents = [parent for parent in dict.fromkeys(new.depends_on) if parent in live]
-        failed = [parent for parent in new.depends_on if over.get(parent, State.SUCCEEDED) != State.SUCCEEDED]
+        failed = [parent for parent in new.depends_on if finished.get(parent, State.SUCCEEDED) != State.SUCCEEDED]
         depth = 1 + max((self._depths.get(parent, 0) for parent in new.depends_on), default=-1)
         task = make(table, new, batch, at_us, depth)
         if open_parents:
             task.body.dependencies_left = len(open_parents)
             task.state = _PENDING
-            task.body.reason = NO_DEPENDENCY
+            task.body.reason = WAITING_FOR_DEPENDENCIES
         start(task, table.now_us)
         if failed:
             table.add(task, Payload(task.id, new.codec, new.payload))
             task.body.dependencies_left += len(failed)
-            word = over[failed[0]].word
+            word = finished[failed[0]].word
             table.close(task, State.CANCELLED, f"dependency {encode(failed[0])} is {word}")
             return
         for parent in open_parents:
@@ -265,13 +265,13 @@ def make(table: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = Non
     `at_us` is the arrival time, if earlier than now. `depth` is the length of its longest chain of dependencies.
     """
     now, priority, due = table.now_us, clamp_priority(new.priority), new.due_us
-    came_us = now if at_us is None else min(at_us, now)
+    arrived_us = now if at_us is None else min(at_us, now)
     shard = table.shard(new, batch)
     if due is not None and due <= now:
         due = None
-    state, reason = (_READY, None) if due is None else (_PENDING, NOT_YET)
+    state, reason = (_READY, None) if due is None else (_PENDING, WAITING_FOR_TIME)
     options = None if new.options is None or new.options == _PLAIN else new.options
-    body = Body(came_us, priority, 0, 0, 0, 0, 0, 0, 0, new.deadline_us, options, new.traceparent, reason, 0, [])
+    body = Body(arrived_us, priority, 0, 0, 0, 0, 0, 0, 0, new.deadline_us, options, new.traceparent, reason, 0, [])
     body.depth, body.callback = depth or new.depth, new.callback
     if new.path_us:
         body.path_us, body.elapsed_us = new.path_us, new.elapsed_us
@@ -283,18 +283,18 @@ def make(table: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = Non
 
 
 def _refused(
-    new: NewTask, known: IdempotencyRow | None, live: dict[int, Task], over: dict[int, State]
+    new: NewTask, known: IdempotencyRow | None, live: dict[int, Task], finished: dict[int, State]
 ) -> Exception | None:
     if known is not None:
         # Skip the dependency check: they existed at the first submission and may have been pruned since.
         return IdempotencyConflict(new.idempotency_key, encode(known.task)) if known.digest != new.digest else None
     for parent in new.depends_on:
-        if parent not in live and parent not in over:
+        if parent not in live and parent not in finished:
             return InvalidInput("depends_on", str(UnknownTask(encode(parent))))
     return None
 
 
-def _sent_as(event: Submit) -> list[Pair]:
+def _resend_keys(event: Submit) -> list[Pair]:
     """Return the keys, one per task, under which a resend of this submission finds the original tasks."""
     if not event.client_token:
         return []

@@ -92,7 +92,7 @@ class Batches:
                 table.executor.settle(window)
         self._reordering.sealed(batch)
         table.touch_batch(batch)
-        table.whole(batch)
+        table.queue_batch_callback(batch)
         table.reply(event.token, batch)
 
     def abort(self, event: AbortBatch) -> None:
@@ -126,7 +126,7 @@ class Batches:
             table.ask(BatchById(number), partial(self._purged, batch))
             break
 
-    def heard(self, purged_rows: int) -> None:
+    def record_purged(self, purged_rows: int) -> None:
         """Record how many rows the last commit deleted."""
         self._purged_rows = purged_rows
 
@@ -137,13 +137,13 @@ class Batches:
             self._table.touch_batch(batch)
             self._table.batches.pop(batch.id, None)
 
-    def _staging(self, token: object, verb: str, number: int) -> Batch | None:
+    def _staging(self, token: object, operation: str, number: int) -> Batch | None:
         batch = self._table.batches.get(number)
         if batch is None:
             self._table.reply(token, error=UnknownBatch(encode(number, "batch")))
         elif batch.state != BatchState.STAGING:
             word = BatchState(batch.state).name.lower()
-            self._table.reply(token, error=NotPossible(verb, encode(number, "batch"), word))
+            self._table.reply(token, error=NotPossible(operation, encode(number, "batch"), word))
             return None
         return batch
 

@@ -11,19 +11,19 @@ from wsaios.scheduler.core.tasks.admission import Admission
 class Callbacks:
     """Turns the task table's `callbacks_due` into tasks, which have no callbacks of their own."""
 
-    def __init__(self, table: TaskTable, intake: Admission) -> None:
+    def __init__(self, table: TaskTable, admission: Admission) -> None:
         self._table = table
-        self._intake = intake
+        self._admission = admission
         self._warned = False
 
     def run(self) -> None:
         """Submit a callback task for each finished task, batch or run that needs one."""
         table = self._table
-        owed, table.owed = table.owed, []
-        for ended in owed:
+        callbacks_due, table.callbacks_due = table.callbacks_due, []
+        for ended in callbacks_due:
             tenant = table.shards[ended.outcome.shard].tenant if isinstance(ended, Closed) else ended.tenant
             new = call_back(ended, tenant, table.now_us)
-            self._intake.submit(Submit(None, [new]))
+            self._admission.submit(Submit(None, [new]))
             if CALLBACK_HANDLER not in table.executor.handlers and table.executor.lanes and not self._warned:
                 self._warned = True
                 reason = "this scheduler has no secret for signing them"

@@ -18,7 +18,7 @@ from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.state.working_set import CALLED_OFF, finished
 from wsaios.scheduler.core.tasks.stages import DROPPED
 
-_PIECE: Final = 1000
+_CHUNK: Final = 1000
 _NO_LANES: Final = frozenset[str](), frozenset[str]()
 _BROKEN: Final = (int(State.FAILED), int(State.LOST))
 _REPLAYABLE: Final = (*_BROKEN, int(State.CANCELLED))
@@ -82,7 +82,7 @@ class TaskControl:
         elif self._unknown(event):
             return
         elif event.verb in {"pause", "resume"}:
-            self._switch(event)
+            self._pause_or_resume(event)
         else:
             self._sweep(event.token, event.verb, scope, event.reason)
 
@@ -97,7 +97,7 @@ class TaskControl:
             self._table.cancel_attempt(task)
         self._table.close(task, State.CANCELLED, reason, fence=True)
 
-    def hasten(self) -> tuple[frozenset[str], frozenset[str]]:
+    def cancel_ahead(self) -> tuple[frozenset[str], frozenset[str]]:
         """Cancel the in-memory tasks that a sweep in progress would reach later, so that they do not run meanwhile.
 
         Returns two sets of scope keys of lanes in which nothing may start yet: lanes with more such tasks than one step
@@ -105,18 +105,18 @@ class TaskControl:
         """
         if not (self._sweeps or self._changed or self._emptied):
             return _NO_LANES
-        self._look_again()
-        return self._cancel_ahead(), self._stalled()
+        self._unpark_skipped()
+        return self._cancel_in_memory(), self._stalled()
 
-    def _cancel_ahead(self) -> frozenset[str]:
+    def _cancel_in_memory(self) -> frozenset[str]:
         if not self._cancels():
             return frozenset()
-        room, lanes = _PIECE, set()
-        about: dict[int, list[Sweep]] = {}
+        room, lanes = _CHUNK, set()
+        covering: dict[int, list[Sweep]] = {}
         for task in list(self._table.tasks.values()):
-            if task.shard not in about:
-                about[task.shard] = self._about(task.shard)
-            for sweep in about[task.shard]:
+            if task.shard not in covering:
+                covering[task.shard] = self._sweeps_covering(task.shard)
+            for sweep in covering[task.shard]:
                 if not sweep.ahead(task.id) or _replayed_since(task, sweep):
                     continue
                 if room:
@@ -133,7 +133,7 @@ class TaskControl:
         If a whole batch is being cancelled, also park its window so that it does not block other work.
         """
         shard = window.shard
-        sweeps = self._about(shard.id) if self._cancels() else []
+        sweeps = self._sweeps_covering(shard.id) if self._cancels() else []
         parts = [IdRange(*part) for part in self._ranges(shard.batch)]
         if not sweeps or (parts and not any(sweep.ahead(part.last) for sweep in sweeps for part in parts)):
             return False
@@ -152,7 +152,7 @@ class TaskControl:
         batch = self._table.batches.get(number)
         return [] if batch is None else batch.ranges
 
-    def _look_again(self) -> None:
+    def _unpark_skipped(self) -> None:
         """Unpark skipped windows if a sweep has ended or shrunk, or if new tasks have arrived in them."""
         for number in list(self._emptied):
             window = self._table.executor.windows.get(number)
@@ -171,14 +171,14 @@ class TaskControl:
                     self._by_scope.setdefault(sweep.scope.key, []).append(sweep)
         return self._by_scope
 
-    def _about(self, number: int) -> list[Sweep]:
+    def _sweeps_covering(self, number: int) -> list[Sweep]:
         """Return the cancel sweeps in progress that cover a shard."""
         shard, known = self._table.shards.get(number), self._cancels()
         if shard is None:
             return []
         scopes = Scope("all"), Scope("lane", name=self._lane(number)), Scope("batch", shard.batch)
         found = [sweep for scope in scopes for sweep in known.get(scope.key, ())]
-        return [sweep for sweep in found if self._concerns(sweep, number)]
+        return [sweep for sweep in found if self._covers(sweep, number)]
 
     def _lane(self, number: int) -> str:
         return lane_of(self._table.shards[number], self._table.executor.handlers)
@@ -189,14 +189,14 @@ class TaskControl:
         if scope.kind == "batch" and batch is not None and batch.state != BatchState.SEALED:
             table.reply(event.token, error=UnknownBatch(encode(scope.number, "batch")))
         elif scope.kind == "batch" and batch is None:
-            table.ask(BatchById(scope.number), partial(self._learned, event))
+            table.ask(BatchById(scope.number), partial(self._batch_loaded, event))
         elif scope.kind == "lane" and scope.name not in table.executor.lanes:
             table.reply(event.token, error=UnknownLane(scope.name, list(table.executor.lanes)))
         else:
             return False
         return True
 
-    def _learned(self, event: Act, answer: Answer) -> None:
+    def _batch_loaded(self, event: Act, answer: Answer) -> None:
         """Continue an operation on a batch that was not in memory, and so is finished or does not exist."""
         if not answer.batches:
             self._table.reply(event.token, error=UnknownBatch(encode(event.scope.number, "batch")))
@@ -227,7 +227,7 @@ class TaskControl:
     def _find(self, event: Act) -> None:
         task = self._table.tasks.get(event.scope.number)
         if task is not None and task.id not in self._table.ended_now:
-            self._one(event, task)
+            self._act_on_task(event, task)
         else:
             self._table.ask(ById((event.scope.number,)), partial(self._found, event))
 
@@ -235,7 +235,7 @@ class TaskControl:
         tasks = self._table.adopt(answer.tasks)
         name = encode(event.scope.number)
         if tasks:
-            self._one(event, tasks[0])
+            self._act_on_task(event, tasks[0])
         elif answer.outcomes and event.verb == "replay":
             if self._missing(answer.outcomes):
                 self._table.ask(ById((event.scope.number,)), partial(self._found, event))
@@ -247,7 +247,7 @@ class TaskControl:
         else:
             self._table.reply(event.token, error=UnknownTask(name))
 
-    def _one(self, event: Act, task: Task) -> None:
+    def _act_on_task(self, event: Act, task: Task) -> None:
         verb, table = event.verb, self._table
         state = State(task.state)
         if verb == "cancel":
@@ -298,16 +298,16 @@ class TaskControl:
             name, run = encode(outcome.id), encode(outcome.body.step[0], "run")
             hint = f"it belongs to a workflow step; retry the run: {run}"
             self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
-        elif outcome.state not in _REPLAYABLE or _lacks(outcome):
+        elif outcome.state not in _REPLAYABLE or _has_unmet_dependencies(outcome):
             name = encode(outcome.id)
             hint = "only failed, lost and cancelled tasks can be replayed"
-            if _lacks(outcome):
+            if _has_unmet_dependencies(outcome):
                 hint = "some of its dependencies had not succeeded; submit it again"
             self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
         else:
-            self._table.reply(event.token, self._again(outcome))
+            self._table.reply(event.token, self._replay(outcome))
 
-    def _again(self, outcome: Outcome) -> State:
+    def _replay(self, outcome: Outcome) -> State:
         table = self._table
         if outcome.id in table.tasks or table.shards.get(outcome.shard) is None:
             return State.READY
@@ -318,7 +318,7 @@ class TaskControl:
         table.executor.expiring.add(task)
         return State(task.state)
 
-    def _switch(self, event: Act) -> None:
+    def _pause_or_resume(self, event: Act) -> None:
         """Pause or resume a batch, a lane or everything, by writing a fact that dispatch checks. No task changes."""
         table, key = self._table, event.scope.key
         if event.verb == "pause":
@@ -342,16 +342,16 @@ class TaskControl:
             spans = [(first, IdRange(first, length).last) for first, length in batch.ranges] if batch else []
             if batch is not None and verb == "cancel" and of_ledger(batch.id) and not finished(batch):
                 # Some of its rows may still be in the intake. They are cancelled when they are admitted.
-                told = self._table.called_off[batch.id] = reason or "cancelled"
-                self._table.commit.facts.append((CALLED_OFF, str(batch.id), told))
-            elif batch is not None and self._table.called_off.pop(batch.id, None) is not None:
+                stored_reason = self._table.cancelled_batches[batch.id] = reason or "cancelled"
+                self._table.commit.facts.append((CALLED_OFF, str(batch.id), stored_reason))
+            elif batch is not None and self._table.cancelled_batches.pop(batch.id, None) is not None:
                 self._table.commit.facts.append((CALLED_OFF, str(batch.id), None))
         self._overrule(verb, scope)
-        keys = (f"{verb} {scope.key} {place}" for place in count(1))
+        keys = (f"{verb} {scope.key} {serial}" for serial in count(1))
         key = next(key for key in keys if key not in self._sweeps)
         sweep = self._sweeps[key] = Sweep(verb, scope, reason, spans, token, key, asked_us=self._table.now_us)
         self._by_scope = None
-        self._keep(sweep)
+        self._store(sweep)
         self._next(sweep)
 
     def _overrule(self, verb: str, scope: Scope) -> None:
@@ -364,10 +364,10 @@ class TaskControl:
                 self._end(sweep)
             elif scope.kind != sweep.scope.kind and scope not in sweep.but:
                 sweep.but.append(scope)
-                self._keep(sweep)
+                self._store(sweep)
                 self._changed = True
 
-    def _keep(self, sweep: Sweep) -> None:
+    def _store(self, sweep: Sweep) -> None:
         kept = msgspec.to_builtins(msgspec.structs.replace(sweep, token=None))
         self._table.commit.facts.append(("sweep", sweep.key, kept))
 
@@ -381,24 +381,26 @@ class TaskControl:
         if not sweep.spans:
             self._end(sweep)
         elif sweep.verb == "cancel":
-            self._table.ask(LiveAfter(sweep.spans[0][0] - 1, sweep.spans[0][1], _PIECE), partial(self._piece, sweep))
+            self._table.ask(
+                LiveAfter(sweep.spans[0][0] - 1, sweep.spans[0][1], _CHUNK), partial(self._apply_chunk, sweep)
+            )
         else:
             # A replay of a lane or of everything skips cancelled tasks, which users cancelled at unrelated times.
             states = _REPLAYABLE if sweep.scope.kind == "batch" else _BROKEN
-            question = EndedAfter(sweep.spans[0][0] - 1, sweep.spans[0][1], states, _PIECE)
-            self._table.ask(question, partial(self._piece, sweep))
+            query = EndedAfter(sweep.spans[0][0] - 1, sweep.spans[0][1], states, _CHUNK)
+            self._table.ask(query, partial(self._apply_chunk, sweep))
 
-    def _piece(self, sweep: Sweep, answer: Answer) -> None:
+    def _apply_chunk(self, sweep: Sweep, answer: Answer) -> None:
         if self._sweeps.get(sweep.key) is not sweep:
             return
         if sweep.verb == "cancel":
-            self._cancel_piece(sweep, answer)
+            self._cancel_chunk(sweep, answer)
         else:
-            self._replay_piece(sweep, answer)
+            self._replay_chunk(sweep, answer)
 
-    def _cancel_piece(self, sweep: Sweep, answer: Answer) -> None:
+    def _cancel_chunk(self, sweep: Sweep, answer: Answer) -> None:
         for task in self._table.adopt(answer.tasks):
-            if self._concerns(sweep, task.shard) and not _replayed_since(task, sweep):
+            if self._covers(sweep, task.shard) and not _replayed_since(task, sweep):
                 self._cancel_for(sweep, task)
         self._advance(sweep, [task.id for task in answer.tasks])
 
@@ -406,27 +408,27 @@ class TaskControl:
         self.cancel(task, sweep.reason or "cancelled")
         sweep.met += 1
 
-    def _replay_piece(self, sweep: Sweep, answer: Answer) -> None:
+    def _replay_chunk(self, sweep: Sweep, answer: Answer) -> None:
         if self._missing(answer.outcomes):
             self._next(sweep)
             return
         for outcome in answer.outcomes:
-            if _is_wanted(outcome) and not sweep.before(outcome.ended_us) and self._concerns(sweep, outcome.shard):
-                self._again(outcome)
+            if _sweep_may_replay(outcome) and not sweep.before(outcome.ended_us) and self._covers(sweep, outcome.shard):
+                self._replay(outcome)
                 sweep.met += 1
         self._advance(sweep, [outcome.id for outcome in answer.outcomes])
 
     def _advance(self, sweep: Sweep, ids: list[int]) -> None:
-        if len(ids) < _PIECE:
+        if len(ids) < _CHUNK:
             sweep.spans.pop(0)
         else:
             sweep.spans[0] = (ids[-1] + 1, sweep.spans[0][1])
         self._next(sweep)
 
-    def _concerns(self, sweep: Sweep, shard: int) -> bool:
-        return self._meets(sweep.scope, shard) and not any(self._meets(scope, shard) for scope in sweep.but)
+    def _covers(self, sweep: Sweep, shard: int) -> bool:
+        return self._in_scope(sweep.scope, shard) and not any(self._in_scope(scope, shard) for scope in sweep.but)
 
-    def _meets(self, scope: Scope, number: int) -> bool:
+    def _in_scope(self, scope: Scope, number: int) -> bool:
         shard = self._table.shards.get(number)
         if shard is None:
             return False
@@ -437,16 +439,20 @@ class TaskControl:
         return True
 
 
-def _is_wanted(outcome: Outcome) -> bool:
+def _sweep_may_replay(outcome: Outcome) -> bool:
     """Return whether a sweep may replay this task.
 
     It may not if the task belongs to a workflow run, which is retried as a unit, if its dependencies had not succeeded,
     or if a full stage queue dropped it.
     """
-    return outcome.body.step is None and not _lacks(outcome) and not (outcome.body.reason or "").startswith(DROPPED)
+    return (
+        outcome.body.step is None
+        and not _has_unmet_dependencies(outcome)
+        and not (outcome.body.reason or "").startswith(DROPPED)
+    )
 
 
-def _lacks(outcome: Outcome) -> bool:
+def _has_unmet_dependencies(outcome: Outcome) -> bool:
     """Return whether a task finished before all its dependencies had succeeded."""
     return outcome.body.dependencies_left > 0
 

@@ -9,7 +9,7 @@ from wsaios.ports.ledger import Answer, ById, DependentsOf, DependentsOfMany
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import Propagation
 
-_PIECE = 1000
+_CHUNK = 1000
 
 
 class Dependencies:
@@ -26,59 +26,59 @@ class Dependencies:
     def release(self) -> None:
         """Fetch, in one query, the dependents of all tasks that finished in this step."""
         ended = {closed.outcome.id: State(closed.outcome.state) for closed in self._table.effects.closed}
-        tellings = [self._begin(parent, ended[parent]) for parent in sorted(self._table.commit.releases)]
-        if len(tellings) == 1:
-            self._ask(tellings[0])
-        elif tellings:
-            parents = tuple(telling.parent for telling in tellings)
-            self._table.ask(DependentsOfMany(parents, _PIECE), partial(self._tell_many, tellings))
+        propagations = [self._begin(parent, ended[parent]) for parent in sorted(self._table.commit.releases)]
+        if len(propagations) == 1:
+            self._ask(propagations[0])
+        elif propagations:
+            parents = tuple(propagation.parent for propagation in propagations)
+            self._table.ask(DependentsOfMany(parents, _CHUNK), partial(self._propagate_many, propagations))
 
     def _found(self, parent: int, answer: Answer) -> None:
         if answer.outcomes and parent not in self._table.tasks:
             self._ask(self._begin(parent, State(answer.outcomes[0].state)))
 
     def _begin(self, parent: int, state: State) -> Propagation:
-        telling = self._table.telling[parent] = Propagation(parent, state)
-        return telling
+        propagation = self._table.propagations[parent] = Propagation(parent, state)
+        return propagation
 
-    def _ask(self, telling: Propagation) -> None:
-        self._table.ask(DependentsOf(telling.parent, _PIECE), partial(self._tell, telling))
+    def _ask(self, propagation: Propagation) -> None:
+        self._table.ask(DependentsOf(propagation.parent, _CHUNK), partial(self._propagate, propagation))
 
-    def _tell(self, telling: Propagation, answer: Answer) -> None:
-        whole = len(answer.links) < _PIECE
-        self._apply(telling, answer.links, self._children(answer), whole=whole)
+    def _propagate(self, propagation: Propagation, answer: Answer) -> None:
+        complete = len(answer.links) < _CHUNK
+        self._apply(propagation, answer.links, self._children(answer), complete=complete)
 
-    def _tell_many(self, tellings: list[Propagation], answer: Answer) -> None:
+    def _propagate_many(self, propagations: list[Propagation], answer: Answer) -> None:
         links: dict[int, list[tuple[int, int]]] = {}
         for link in answer.links:
             links.setdefault(link[0], []).append(link)
-        cut = answer.links[-1][0] if len(answer.links) >= _PIECE else None
+        cut = answer.links[-1][0] if len(answer.links) >= _CHUNK else None
         children = self._children(answer)
-        for telling in tellings:
-            whole = cut is None or telling.parent < cut
-            self._apply(telling, links.get(telling.parent, []), children, whole=whole)
+        for propagation in propagations:
+            complete = cut is None or propagation.parent < cut
+            self._apply(propagation, links.get(propagation.parent, []), children, complete=complete)
 
     def _children(self, answer: Answer) -> dict[int, Task]:
         return {task.id: task for task in self._table.adopt(answer.tasks)}
 
     def _apply(
-        self, telling: Propagation, links: list[tuple[int, int]], children: dict[int, Task], *, whole: bool
+        self, propagation: Propagation, links: list[tuple[int, int]], children: dict[int, Task], *, complete: bool
     ) -> None:
-        table, parent = self._table, telling.parent
-        if table.telling.get(parent) is not telling:
+        table, parent = self._table, propagation.parent
+        if table.propagations.get(parent) is not propagation:
             return
         for link in links:
             table.commit.links_done.append(link)
             child = children.get(link[1])
             if child is not None and child.id not in table.ended_now:
-                self._one(child, parent, telling.state)
-        if whole:
-            del table.telling[parent]
+                self._update_dependent(child, parent, propagation.state)
+        if complete:
+            del table.propagations[parent]
             table.commit.releases_done.append(parent)
         else:
-            self._ask(telling)
+            self._ask(propagation)
 
-    def _one(self, child: Task, parent: int, state: State) -> None:
+    def _update_dependent(self, child: Task, parent: int, state: State) -> None:
         table = self._table
         if state != State.SUCCEEDED:
             # Leave `dependencies_left` unchanged: a non-zero count records that a dependency never succeeded.

@@ -51,9 +51,9 @@ _ASKED_TO_WAIT: Final = frozenset({Verdict.RETRY_AFTER, Verdict.REFUSED})
 _DONE: Final = State.SUCCEEDED
 _RUNNING: Final = int(State.RUNNING)
 _INTERRUPTED: Final = "its program was interrupted"
-_MOST_INTERRUPTS: Final = 3
-_MOST_DOUBLINGS: Final = 4
-_UNASKED: Final = Failure("Cancelled", "the attempt cancelled itself")
+_MAX_INTERRUPTS: Final = 3
+_MAX_DOUBLINGS: Final = 4
+_SELF_CANCELLED: Final = Failure("Cancelled", "the attempt cancelled itself")
 GIVEN_BACK: Final = "given back before it began"
 """Stored in histories and compared there, like `_INTERRUPTED`: do not reword."""
 _NO_FAILURE: Final = Failure("Unknown", "the engine gave no reason")
@@ -86,7 +86,7 @@ class Reports:
     def __init__(self, table: TaskTable, rng: Rng) -> None:
         self._table = table
         self._stages = Stages(table)
-        self._chance = SharedJitter(rng)
+        self._jitter = SharedJitter(rng)
         self.sizes: dict[AttemptRef, int] = {}
 
     def take(self, reports: Sequence[Report]) -> None:
@@ -106,8 +106,8 @@ class Reports:
                 if task.body.then:
                     self._stages.pass_on(task, report.result)
                 else:
-                    said = f"Output: {storable(report.output).rstrip()}" if report.output else None
-                    table.close(task, _DONE, said, result=report.result)
+                    reason = f"Output: {storable(report.output).rstrip()}" if report.output else None
+                    table.close(task, _DONE, reason, result=report.result)
             else:
                 self._ended(report)
 
@@ -134,7 +134,7 @@ class Reports:
 
     def _other(self, report: Report) -> None:
         if type(report) is ProgressReport:
-            self._noted(report)
+            self._progress(report)
         elif type(report) is WorkerLost:
             self._lost(report)
         elif type(report) is Freed:
@@ -149,11 +149,11 @@ class Reports:
         elif type(report) is Yielded:
             self._yielded(report)
         else:
-            self._of_starts(report)
+            self._start_report(report)
 
-    def _of_starts(self, report: Report) -> None:
+    def _start_report(self, report: Report) -> None:
         if type(report) is Returned:
-            self._unbegun((report.task, report.fence))
+            self._returned((report.task, report.fence))
         elif type(report) is Delayed:
             table = self._table
             table.executor.slots.limiters.delay((report.task, report.fence), table.now_us if report.over else None)
@@ -176,7 +176,7 @@ class Reports:
         failure = _storable(report.failure or _NO_FAILURE)
         options = self._options(task)
         self._charge(task, reservation, report.ran_us)
-        self._chance.of(reservation)
+        self._jitter.of(reservation)
         size = self.sizes.pop(AttemptRef(*ref), 1) if reservation is None else reservation.size
         if report.verdict == Verdict.FAILED:
             # The next attempt may join a full-size micro-batch again.
@@ -193,12 +193,12 @@ class Reports:
             self._retry(task, report.retry_after_s, f"the handler asked to be called again: {failure.message}")
         elif report.verdict == Verdict.REFUSED and not options.at_most_once and not refusal_counts(task.fence):
             task.body.attempts -= 1
-            wait_s = refused_wait_s(report.retry_after_s, task.fence, self._chance)
+            wait_s = refused_wait_s(report.retry_after_s, task.fence, self._jitter)
             self._retry(task, wait_s, f"a service was overloaded: {failure.message}")
         elif report.verdict == Verdict.GIVEN_UP:
             self._table.close(task, State.FAILED, f"given up: {failure.message}", failure=failure)
         else:
-            self._failed(task, options, failure if report.failure else _UNASKED)
+            self._failed(task, options, failure if report.failure else _SELF_CANCELLED)
 
     def _charge(self, task: Task, reservation: Reservation | None, ran_us: int | None) -> None:
         """Under MLFQ, update a task's sort key by the run time that it used. Coroutines already track their level."""
@@ -219,7 +219,7 @@ class Reports:
         elif exhausted(options, task.body.attempts):
             self._table.close(task, State.FAILED, reason, failure=failure)
         else:
-            self._retry(task, backoff_s(options, task.body.attempts, self._chance), reason)
+            self._retry(task, backoff_s(options, task.body.attempts, self._jitter), reason)
 
     def _failed_together(self, task: Task, options: Effective, failure: Failure, size: int) -> None:
         """Retry a failed micro-batch once at full size, then in halves, with a growing backoff.
@@ -229,7 +229,7 @@ class Reports:
         body = task.body
         body.cap, how = (half(size), "in halves") if body.cap else (size, "at full size")
         body.attempts -= 1
-        wait_s = backoff_s(options, min(task.fence - 1, _MOST_DOUBLINGS), self._chance)
+        wait_s = backoff_s(options, min(task.fence - 1, _MAX_DOUBLINGS), self._jitter)
         self._retry(task, wait_s, f"its micro-batch of {size} failed; retrying {how}: {failure}")
 
     def _timed_out(self, task: Task, options: Effective, failure: Failure, size: int) -> None:
@@ -239,7 +239,7 @@ class Reports:
         elif exhausted(options, task.body.attempts):
             self._table.close(task, State.FAILED, str(failure), failure=failure, fence=True)
         else:
-            wait_s = backoff_s(options, task.body.attempts, self._chance)
+            wait_s = backoff_s(options, task.body.attempts, self._jitter)
             self._retry(task, wait_s, str(failure), fence=True)
 
     def _retry(self, task: Task, wait_s: float, reason: str, *, fence: bool = False) -> None:
@@ -297,7 +297,7 @@ class Reports:
         else:
             table.effects.resumes.append(Resumed(AttemptRef(*ref), None))
 
-    def _unbegun(self, ref: tuple[int, int]) -> None:
+    def _returned(self, ref: tuple[int, int]) -> None:
         self._table.free(ref, begun=False)
         task = self._holder(ref)
         if task is None:
@@ -308,7 +308,7 @@ class Reports:
             del history[-2:]
         self._requeue(task, GIVEN_BACK)
 
-    def _noted(self, report: ProgressReport) -> None:
+    def _progress(self, report: ProgressReport) -> None:
         if report.used is not None:
             # The usage counts even if the attempt is stale.
             reservation = self._table.executor.slots.reservation((report.task, report.fence))
@@ -342,4 +342,4 @@ def _storable(failure: Failure) -> Failure:
 
 def _often_interrupted(task: Task) -> bool:
     """Return whether the task was interrupted so often that its handler must be raising KeyboardInterrupt itself."""
-    return sum(entry[3] == _INTERRUPTED for entry in task.body.history) >= _MOST_INTERRUPTS
+    return sum(entry[3] == _INTERRUPTED for entry in task.body.history) >= _MAX_INTERRUPTS

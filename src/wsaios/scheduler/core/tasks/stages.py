@@ -22,21 +22,21 @@ class Stages:
     def pass_on(self, task: Task, result: bytes) -> None:
         """Pass the result of a handler that is not the last to the next one."""
         table, before, handler = self._table, self._table.shards[task.shard], task.body.then[0]
-        like = NewTask(handler, b"", tenant=before.tenant, priority=task.body.priority)
-        like.concurrency_key = self._key(before, handler)
-        shard = table.shard(like, before.batch)
+        template = NewTask(handler, b"", tenant=before.tenant, priority=task.body.priority)
+        template.concurrency_key = self._key(before, handler)
+        shard = table.shard(template, before.batch)
         queue = queue_of(table.batches[shard.batch].meta, handler) if shard.batch else None
-        onward = table.pass_on(task, shard, result)
+        advanced = table.pass_on(task, shard, result)
         if queue is None or queue.overflow == "wait" or queue.taken <= queue.buffer:
-            table.executor.offer(onward, shard)
+            table.executor.offer(advanced, shard)
             return
         if queue.overflow == "drop_oldest":
-            table.executor.offer(onward, shard)
-            self._drop(queue, shard, onward)
+            table.executor.offer(advanced, shard)
+            self._drop(queue, shard, advanced)
             return
         queue.lost += 1
         reason = f"the queue for {handler} is full: {amount(queue.taken - 1, 'row')} in a buffer of {queue.buffer:,}"
-        table.close(onward, State.FAILED, reason, failure=Failure(OVERFLOW, reason))
+        table.close(advanced, State.FAILED, reason, failure=Failure(OVERFLOW, reason))
 
     def _key(self, before: Shard, handler: str) -> str:
         """Return the concurrency key for the next stage.

@@ -19,7 +19,7 @@ from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRe
 
 EMITTED: Final = "\0event"
 """Reserved tenant of the idempotency keys of emitted events. Their `task` field holds the event id."""
-_LEFT: Final = "event"
+_UNDELIVERED: Final = "event"
 """Fact component for events accepted by an owner that cannot fire triggers. The next owner that can delivers them."""
 
 
@@ -29,21 +29,21 @@ class EventListener(Protocol):
     def ready(self, event: EmittedEvent) -> bool:
         """Return whether the listener can take the event in this step. If not, it is asked again in the next."""
 
-    def hear(self, event: EmittedEvent) -> None:
+    def receive(self, event: EmittedEvent) -> None:
         """Receive the event. Any resulting changes are part of the current commit."""
 
 
 class PendingEvent:
     """An undelivered event and the requests that wait for it. `stored` is true if it is already stored as a fact."""
 
-    __slots__ = ("client_token", "event", "left", "over", "tokens")
+    __slots__ = ("client_token", "delivered", "event", "stored", "tokens")
 
-    def __init__(self, event: EmittedEvent, asked: Emit | None) -> None:
+    def __init__(self, event: EmittedEvent, request: Emit | None) -> None:
         self.event = event
-        self.client_token = asked.client_token if asked is not None else ""
-        self.tokens: list[Token] = [asked.token] if asked is not None else []
-        self.left = asked is None
-        self.over = False
+        self.client_token = request.client_token if request is not None else ""
+        self.tokens: list[Token] = [request.token] if request is not None else []
+        self.stored = request is None
+        self.delivered = False
 
 
 class Events:
@@ -61,110 +61,110 @@ class Events:
         self.listeners: list[EventListener] = []
         self._queue: deque[PendingEvent] = deque()
         self._named: dict[str, PendingEvent] = {}
-        self._told: list[str] = []
+        self._delivered_tokens: list[str] = []
 
     def recover(self, facts: Sequence[tuple[str, str, Any]]) -> None:
         """Queue the stored events that a previous owner could not deliver."""
-        left = [msgspec.convert(value, EmittedEvent) for component, _, value in facts if component == _LEFT]
-        for event in sorted(left, key=lambda each: each.id):
+        stored = [msgspec.convert(value, EmittedEvent) for component, _, value in facts if component == _UNDELIVERED]
+        for event in sorted(stored, key=lambda each: each.id):
             if self._fires or not event.heard:
                 self._queue.append(PendingEvent(event, None))
 
-    def emit(self, asked: Emit) -> None:
+    def emit(self, request: Emit) -> None:
         """Accept an event, unless it is a resend of one that was already accepted under its client token."""
-        if asked.again and asked.client_token:
-            question = IdempotencyOf(((EMITTED, asked.client_token),), self._table.now_us)
-            self._table.ask(question, partial(self._told_before, asked))
+        if request.again and request.client_token:
+            query = IdempotencyOf(((EMITTED, request.client_token),), self._table.now_us)
+            self._table.ask(query, partial(self._resend_checked, request))
         else:
-            self._take(asked)
+            self._take(request)
 
-    def tell(self) -> None:
+    def deliver(self) -> None:
         """Deliver queued events in order, stopping at the first for which a listener is not ready."""
         while self._queue:
             event = self._queue[0].event
             if not event.heard and not all(listener.ready(event) for listener in self.listeners):
                 return
-            held = self._queue.popleft()
-            held.over = True
-            self._tell(held)
+            pending = self._queue.popleft()
+            pending.delivered = True
+            self._deliver(pending)
 
     def settle(self) -> None:
         """Forget the tokens of delivered events. From this commit on, their idempotency rows answer resends."""
-        for token in self._told:
+        for token in self._delivered_tokens:
             self._named.pop(token, None)
-        self._told.clear()
+        self._delivered_tokens.clear()
 
-    def _told_before(self, asked: Emit, answer: Answer) -> None:
+    def _resend_checked(self, request: Emit, answer: Answer) -> None:
         if answer.keys:
-            self._table.reply(asked.token, answer.keys[0].task)
+            self._table.reply(request.token, answer.keys[0].task)
         else:
-            self._take(asked)
+            self._take(request)
 
-    def _take(self, asked: Emit) -> None:
-        held = self._named.get(asked.client_token)
-        if held is not None and held.over:
-            self._table.reply(asked.token, held.event.id)
-        elif held is not None:
-            held.tokens.append(asked.token)
+    def _take(self, request: Emit) -> None:
+        pending = self._named.get(request.client_token)
+        if pending is not None and pending.delivered:
+            self._table.reply(request.token, pending.event.id)
+        elif pending is not None:
+            pending.tokens.append(request.token)
         else:
             table = self._table
-            event = EmittedEvent(table.ids.one(table.now_us), asked.name, asked.data, table.now_us)
-            held = PendingEvent(event, asked)
-            self._queue.append(held)
-            if asked.client_token:
+            event = EmittedEvent(table.ids.one(table.now_us), request.name, request.data, table.now_us)
+            pending = PendingEvent(event, request)
+            self._queue.append(pending)
+            if request.client_token:
                 # A resend may be looked up in the ledger before this event's idempotency row is written.
-                self._named[asked.client_token] = held
-            self.tell()
+                self._named[request.client_token] = pending
+            self.deliver()
 
-    def _tell(self, held: PendingEvent) -> None:
-        table, event = self._table, held.event
-        concerned = self._concerned(event) if self._fires else []
-        if not held.left:
+    def _deliver(self, pending: PendingEvent) -> None:
+        table, event = self._table, pending.event
+        matching = self._matching(event) if self._fires else []
+        if not pending.stored:
             try:
-                for known in concerned:
-                    self._firing.check_room(known)
+                for trigger in matching:
+                    self._firing.check_room(trigger)
             except NotPossible as error:
-                self._named.pop(held.client_token, None)
-                self._reply(held, error)
+                self._named.pop(pending.client_token, None)
+                self._reply(pending, error)
                 return
         if not event.heard:
             for listener in self.listeners:
-                listener.hear(event)
+                listener.receive(event)
         table.id_high = max(table.id_high, event.id)
-        if held.client_token:
+        if pending.client_token:
             until_us = table.now_us + CLIENT_WINDOW_US
-            table.commit.keys.append(IdempotencyRow(EMITTED, held.client_token, event.id, "", until_us))
-            self._told.append(held.client_token)
+            table.commit.keys.append(IdempotencyRow(EMITTED, pending.client_token, event.id, "", until_us))
+            self._delivered_tokens.append(pending.client_token)
         if self._fires:
-            self._fire(event, concerned)
-        self._keep(held)
-        self._reply(held)
+            self._fire(event, matching)
+        self._keep(pending)
+        self._reply(pending)
 
-    def _keep(self, held: PendingEvent) -> None:
+    def _keep(self, pending: PendingEvent) -> None:
         """Store the event as a fact if triggers cannot fire here, and delete that fact once they have received it."""
-        event, facts = held.event, self._table.commit.facts
+        event, facts = pending.event, self._table.commit.facts
         if not self._fires:
-            left = msgspec.structs.replace(event, heard=event.heard or bool(self.listeners))
-            facts.append((_LEFT, str(event.id), msgspec.to_builtins(left)))
-        elif held.left:
-            facts.append((_LEFT, str(event.id), None))
+            stored = msgspec.structs.replace(event, heard=event.heard or bool(self.listeners))
+            facts.append((_UNDELIVERED, str(event.id), msgspec.to_builtins(stored)))
+        elif pending.stored:
+            facts.append((_UNDELIVERED, str(event.id), None))
 
-    def _reply(self, held: PendingEvent, error: Exception | None = None) -> None:
-        for token in held.tokens:
-            self._table.reply(token, None if error is not None else held.event.id, error)
+    def _reply(self, pending: PendingEvent, error: Exception | None = None) -> None:
+        for token in pending.tokens:
+            self._table.reply(token, None if error is not None else pending.event.id, error)
 
-    def _fire(self, event: EmittedEvent, concerned: list[RegisteredTrigger]) -> None:
-        for known in concerned:
-            told = {"name": event.name, "id": encode(event.id, "event"), "data": event.data}
-            self._firing.fire(known, Occurrence(event.at_us, f"{known.spec.name}!{event.id}", event=told))
+    def _fire(self, event: EmittedEvent, matching: list[RegisteredTrigger]) -> None:
+        for trigger in matching:
+            details = {"name": event.name, "id": encode(event.id, "event"), "data": event.data}
+            self._firing.fire(trigger, Occurrence(event.at_us, f"{trigger.spec.name}!{event.id}", event=details))
 
-    def _concerned(self, event: EmittedEvent) -> list[RegisteredTrigger]:
+    def _matching(self, event: EmittedEvent) -> list[RegisteredTrigger]:
         found = []
-        for known in self._registry.event_listener(event.name):
-            if known.standing.since_us > event.at_us:
+        for trigger in self._registry.on_event(event.name):
+            if trigger.status.since_us > event.at_us:
                 continue
             if self._registry.passes(
-                known, {"event": {"name": event.name, "id": encode(event.id, "event"), "data": event.data}}
+                trigger, {"event": {"name": event.name, "id": encode(event.id, "event"), "data": event.data}}
             ):
-                found.append(known)
+                found.append(trigger)
         return found

@@ -29,9 +29,9 @@ from wsaios.scheduler.core.workflows.runs import Runs
 class Launcher:
     """Submits tasks, batches and runs under the key of their firing, so that they can be looked up by that key."""
 
-    def __init__(self, table: TaskTable, intake: Admission, batches: Batches, runs: Runs, plans: PlanCache) -> None:
+    def __init__(self, table: TaskTable, admission: Admission, batches: Batches, runs: Runs, plans: PlanCache) -> None:
         self._table = table
-        self._intake = intake
+        self._admission = admission
         self._batches = batches
         self.runs = runs
         self.plans = plans
@@ -62,8 +62,8 @@ class Launcher:
             new = call_of(ready, moment, name, spec, now_us)
             self._check_lane(new)
         except (InvalidInput, ExpressionFailed, UnknownLane) as error:
-            return self._turned_away(start, error, name), str(error)
-        self._intake.submit(Submit(None, [new], client_token=f"trigger {moment.key}"))
+            return self._record_rejected(start, error, name), str(error)
+        self._admission.submit(Submit(None, [new], client_token=f"trigger {moment.key}"))
         history = self._table.tasks[new.id].body.history
         state, at_us, fence, reason = history[0]
         history[0] = (state, at_us, fence, "; ".join(filter(None, (_by(name), reason))))
@@ -97,7 +97,7 @@ class Launcher:
         if new.lane and lanes and new.lane not in lanes:
             raise UnknownLane(new.lane, list(lanes))
 
-    def _turned_away(self, what: StartTask | StartBatch, error: WsaiosError, name: str) -> str:
+    def _record_rejected(self, what: StartTask | StartBatch, error: WsaiosError, name: str) -> str:
         table, reason = self._table, str(error)
         tenant = what.options.get("tenant") or DEFAULT_TENANT
         new = NewTask(what.handler, b"{}", tenant=tenant, id=table.ids.one(table.now_us))

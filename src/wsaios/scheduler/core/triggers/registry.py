@@ -24,7 +24,7 @@ from wsaios.planning.triggers.validate import CompiledTrigger, armed, first_thro
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 SPECS: Final = "trigger"
-_STANDINGS: Final = "trigger_standing"
+_STATES: Final = "trigger_standing"
 _WAITING: Final = "trigger_waiting"
 
 
@@ -38,12 +38,12 @@ class RegisteredTrigger:
         waiting: Its queued firings, oldest first.
     """
 
-    __slots__ = ("armed", "due_us", "fault", "spec", "standing", "waiting")
+    __slots__ = ("compiled", "due_us", "fault", "spec", "status", "waiting")
 
-    def __init__(self, spec: TriggerSpec, standing: TriggerState) -> None:
+    def __init__(self, spec: TriggerSpec, status: TriggerState) -> None:
         self.spec = spec
-        self.standing = standing
-        self.armed: CompiledTrigger | None = None
+        self.status = status
+        self.compiled: CompiledTrigger | None = None
         self.fault = ""
         self.due_us: int | None = None
         self.waiting: deque[PendingFiring] = deque()
@@ -52,23 +52,23 @@ class RegisteredTrigger:
 class TriggerRegistry:
     """The triggers by name, in declaration order."""
 
-    def __init__(self, table: TaskTable, languages: TriggerParsers | None) -> None:
+    def __init__(self, table: TaskTable, parsers: TriggerParsers | None) -> None:
         """Create an empty registry. If `parsers` is None, triggers are stored but never fire."""
         self._table = table
-        self._languages = languages
-        self._known: dict[str, RegisteredTrigger] = {}
+        self._parsers = parsers
+        self._triggers: dict[str, RegisteredTrigger] = {}
         self._dirty: dict[str, None] = {}
-        self._event_listener: dict[str, list[RegisteredTrigger]] | None = None
+        self._by_event: dict[str, list[RegisteredTrigger]] | None = None
 
     def __len__(self) -> int:
-        return len(self._known)
+        return len(self._triggers)
 
     def __iter__(self) -> Iterator[RegisteredTrigger]:
-        return iter(list(self._known.values()))
+        return iter(list(self._triggers.values()))
 
     def get(self, name: str) -> RegisteredTrigger | None:
         """Return the trigger with this name, or None."""
-        return self._known.get(name)
+        return self._triggers.get(name)
 
     def named(self, name: str) -> RegisteredTrigger:
         """Return the trigger with this name.
@@ -76,35 +76,35 @@ class TriggerRegistry:
         Raises:
             UnknownTrigger: No trigger has this name.
         """
-        found = self._known.get(name)
+        found = self._triggers.get(name)
         if found is None:
-            raise UnknownTrigger(name, list(self._known))
+            raise UnknownTrigger(name, list(self._triggers))
         return found
 
-    def event_listener(self, event: str) -> list[RegisteredTrigger]:
+    def on_event(self, event: str) -> list[RegisteredTrigger]:
         """Return the compiled triggers that fire on events with this name."""
-        if self._event_listener is None:
-            self._event_listener = {}
-            for known in self._known.values():
-                if known.armed is not None and isinstance(known.spec.when, OnEvent):
-                    self._event_listener.setdefault(known.spec.when.event, []).append(known)
-        return self._event_listener.get(event, [])
+        if self._by_event is None:
+            self._by_event = {}
+            for trigger in self._triggers.values():
+                if trigger.compiled is not None and isinstance(trigger.spec.when, OnEvent):
+                    self._by_event.setdefault(trigger.spec.when.event, []).append(trigger)
+        return self._by_event.get(event, [])
 
-    def changing(self) -> list[tuple[RegisteredTrigger, str]]:
+    def on_change(self) -> list[tuple[RegisteredTrigger, str]]:
         """Return the compiled triggers that fire on state changes, each with its key pattern."""
-        found = [known for known in self._known.values() if known.armed is not None]
-        return [(known, known.spec.when.key) for known in found if isinstance(known.spec.when, OnChange)]
+        found = [trigger for trigger in self._triggers.values() if trigger.compiled is not None]
+        return [(trigger, trigger.spec.when.key) for trigger in found if isinstance(trigger.spec.when, OnChange)]
 
-    def passes(self, known: RegisteredTrigger, context: Mapping[str, JsonValue]) -> bool:
+    def passes(self, trigger: RegisteredTrigger, context: Mapping[str, JsonValue]) -> bool:
         """Return whether the trigger's `where` condition holds. An evaluation error is recorded and counts as false."""
-        if known.armed is None or known.armed.where is None:
-            return known.armed is not None
+        if trigger.compiled is None or trigger.compiled.where is None:
+            return trigger.compiled is not None
         try:
-            return known.armed.where.evaluate(context) is True
+            return trigger.compiled.where.evaluate(context) is True
         except ExpressionFailed as error:
-            if known.standing.fault != str(error):
-                known.standing.fault = str(error)
-                self.touch(known)
+            if trigger.status.fault != str(error):
+                trigger.status.fault = str(error)
+                self.touch(trigger)
             return False
 
     def load(self, facts: Sequence[tuple[str, str, Any]]) -> None:
@@ -112,7 +112,7 @@ class TriggerRegistry:
         specs = {key: value for component, key, value in facts if component == SPECS}
         found: list[RegisteredTrigger] = []
         for component, name, value in facts:
-            if component == _STANDINGS:
+            if component == _STATES:
                 try:
                     found.append(
                         RegisteredTrigger(
@@ -122,104 +122,104 @@ class TriggerRegistry:
                 except msgspec.ValidationError as error:
                     # A newer version may have written a kind of trigger that is unknown here. Leave it unchanged.
                     self._table.warn("a trigger cannot be read", trigger=name, reason=str(error))
-        for known in sorted(found, key=lambda each: (each.standing.since_us, each.spec.name)):
-            self._known[known.spec.name] = self._arm(known)
+        for trigger in sorted(found, key=lambda each: (each.status.since_us, each.spec.name)):
+            self._triggers[trigger.spec.name] = self._compile(trigger)
         waiting = [msgspec.convert(value, PendingFiring) for component, _, value in facts if component == _WAITING]
         for each in sorted(waiting, key=lambda one: one.place):
-            if each.trigger in self._known:
-                self._known[each.trigger].waiting.append(each)
+            if each.trigger in self._triggers:
+                self._triggers[each.trigger].waiting.append(each)
 
     def put(self, spec: TriggerSpec) -> RegisteredTrigger:
         """Add or update a trigger. An existing one keeps its state, and a new schedule applies from now on."""
-        found, now_us = self._known.get(spec.name), self._table.now_us
+        found, now_us = self._triggers.get(spec.name), self._table.now_us
         if found is not None and found.spec == spec:
             return found
         if found is None:
-            known = RegisteredTrigger(spec, TriggerState(now_us, first_through_us(spec.when, now_us)))
+            trigger = RegisteredTrigger(spec, TriggerState(now_us, first_through_us(spec.when, now_us)))
         else:
-            known = RegisteredTrigger(spec, found.standing)
-            known.waiting = found.waiting
-        self._known[spec.name] = self._arm(known)
+            trigger = RegisteredTrigger(spec, found.status)
+            trigger.waiting = found.waiting
+        self._triggers[spec.name] = self._compile(trigger)
         if found is not None:
-            self._renew(found, known)
+            self._renew(found, trigger)
         self._table.commit.facts.append((SPECS, spec.name, msgspec.to_builtins(spec)))
-        self.touch(known)
-        return known
+        self.touch(trigger)
+        return trigger
 
     def remove(self, name: str) -> None:
         """Delete a trigger and its queued firings. The work that it started continues."""
-        known, self._event_listener = self._known.pop(name), None
+        trigger, self._by_event = self._triggers.pop(name), None
         self._dirty.pop(name, None)
-        gone = [(SPECS, name), (_STANDINGS, name), *((_WAITING, each.moment.key) for each in known.waiting)]
+        gone = [(SPECS, name), (_STATES, name), *((_WAITING, each.moment.key) for each in trigger.waiting)]
         self._table.commit.facts.extend((component, key, None) for component, key in gone)
 
-    def touch(self, known: RegisteredTrigger) -> None:
+    def touch(self, trigger: RegisteredTrigger) -> None:
         """Mark the trigger's state to be written with the current commit."""
-        self._dirty[known.spec.name] = None
+        self._dirty[trigger.spec.name] = None
 
-    def push(self, known: RegisteredTrigger, waiting: PendingFiring) -> None:
+    def push(self, trigger: RegisteredTrigger, waiting: PendingFiring) -> None:
         """Queue a firing and store it."""
-        known.waiting.append(waiting)
+        trigger.waiting.append(waiting)
         self._table.commit.facts.append((_WAITING, waiting.moment.key, msgspec.to_builtins(waiting)))
 
-    def pop(self, known: RegisteredTrigger) -> PendingFiring:
+    def pop(self, trigger: RegisteredTrigger) -> PendingFiring:
         """Remove and return the trigger's oldest queued firing."""
-        waiting = known.waiting.popleft()
+        waiting = trigger.waiting.popleft()
         self._table.commit.facts.append((_WAITING, waiting.moment.key, None))
         return waiting
 
     def write(self) -> None:
         """Add the state of every changed trigger to the commit."""
         for name in self._dirty:
-            standing = msgspec.to_builtins(self._known[name].standing)
-            self._table.commit.facts.append((_STANDINGS, name, standing))
+            status = msgspec.to_builtins(self._triggers[name].status)
+            self._table.commit.facts.append((_STATES, name, status))
         self._dirty.clear()
 
-    def _renew(self, before: RegisteredTrigger, known: RegisteredTrigger) -> None:
+    def _renew(self, before: RegisteredTrigger, trigger: RegisteredTrigger) -> None:
         """Adjust a trigger's state after its `when` has changed.
 
         Past times are caught up only if a firing was already due. A trigger that changes kind ignores earlier events.
         """
-        when, standing, now_us = known.spec.when, known.standing, self._table.now_us
+        when, status, now_us = trigger.spec.when, trigger.status, self._table.now_us
         if when == before.spec.when:
             return
         if type(when) is not type(before.spec.when):
-            standing.since_us = now_us
-        old, new = (None if each.armed is None else each.armed.cron for each in (before, known))
+            status.since_us = now_us
+        old, new = (None if each.compiled is None else each.compiled.cron for each in (before, trigger))
         if old is not None and new is not None:
-            standing.through_us = through_after_edit(old, new, standing.through_us, now_us)
+            status.through_us = through_after_edit(old, new, status.through_us, now_us)
         else:
-            standing.through_us = first_through_us(when, now_us)
+            status.through_us = first_through_us(when, now_us)
 
-    def _arm(self, known: RegisteredTrigger) -> RegisteredTrigger:
-        self._event_listener = None
-        if self._languages is None:
-            return known
+    def _compile(self, trigger: RegisteredTrigger) -> RegisteredTrigger:
+        self._by_event = None
+        if self._parsers is None:
+            return trigger
         try:
-            known.armed = armed(known.spec, self._languages)
+            trigger.compiled = armed(trigger.spec, self._parsers)
         except WsaiosError as error:
-            known.fault = f"cannot fire in this scheduler: {error}"
-            self._table.warn("a trigger cannot fire", trigger=known.spec.name, reason=str(error))
-        return known
+            trigger.fault = f"cannot fire in this scheduler: {error}"
+            self._table.warn("a trigger cannot fire", trigger=trigger.spec.name, reason=str(error))
+        return trigger
 
 
-def view(known: RegisteredTrigger) -> TriggerView:
+def view(trigger: RegisteredTrigger) -> TriggerView:
     """Return the public view of a trigger."""
-    spec, standing = known.spec, known.standing
-    over = isinstance(spec.when, OnTime) and standing.through_us >= spec.when.at_us
-    state = "paused" if standing.paused else "broken" if known.fault else "done" if over else "active"
+    spec, status = trigger.spec, trigger.status
+    over = isinstance(spec.when, OnTime) and status.through_us >= spec.when.at_us
+    state = "paused" if status.paused else "broken" if trigger.fault else "done" if over else "active"
     return TriggerView(
         spec.name,
         spec,
         state,
-        moment(standing.since_us),
-        next_at=moment_or_none(known.due_us),
-        last_for=moment_or_none(standing.last_us),
-        last_started=standing.last or None,
-        running=standing.live,
-        waiting=len(known.waiting),
-        fired=standing.fired,
-        skipped=standing.skipped,
-        missed=standing.missed,
-        fault=known.fault or standing.fault,
+        moment(status.since_us),
+        next_at=moment_or_none(trigger.due_us),
+        last_for=moment_or_none(status.last_us),
+        last_started=status.last or None,
+        running=status.live,
+        waiting=len(trigger.waiting),
+        fired=status.fired,
+        skipped=status.skipped,
+        missed=status.missed,
+        fault=trigger.fault or status.fault,
     )

@@ -32,7 +32,7 @@ class TriggerManager:
     """
 
     def __init__(
-        self, table: TaskTable, starting: Launcher, control: TaskControl, components: CoreComponents | None
+        self, table: TaskTable, launcher: Launcher, control: TaskControl, components: CoreComponents | None
     ) -> None:
         """Create the manager. Triggers fire only if `components` is given and has parsers for their expressions."""
         languages = components.languages if components is not None else None
@@ -40,13 +40,13 @@ class TriggerManager:
         self._snapshot: Callable[[], Tree] = components.component_set.state.snapshot if components is not None else dict
         self._fires = languages is not None
         self._registry = TriggerRegistry(table, languages)
-        self._firing = Firing(table, self._registry, starting, control)
-        self._plans = starting.plans
-        self._plans.changed = self._workflows
+        self._firing = Firing(table, self._registry, launcher, control)
+        self._plans = launcher.plans
+        self._plans.changed = self._workflows_changed
         self.events = Events(table, self._registry, self._firing, fires=self._fires)
         self._times: list[tuple[int, str]] = []
         self._state: Tree | None = None
-        self._stirred = False
+        self._needs_step = False
 
     def recover(self, facts: Facts, declared: Iterable[TriggerSpec] = ()) -> None:
         """Load the stored triggers and, if this owner can fire them, resume them.
@@ -60,12 +60,12 @@ class TriggerManager:
         self.events.recover(facts)
         if not self._fires:
             return
-        if self._registry.changing():
+        if self._registry.on_change():
             self._state = tree_of((key, value["value"]) for component, key, value in facts if component == _STATE)
-        self._want()
+        self._cache_workflows()
         self._firing.recover()
-        for known in self._registry:
-            self._schedule(known)
+        for trigger in self._registry:
+            self._schedule(trigger)
 
     def load(self, facts: Facts) -> None:
         """Load the stored triggers without firing them."""
@@ -75,33 +75,33 @@ class TriggerManager:
     def put(self, event: PutTrigger) -> None:
         """Add or update a trigger, after processing the firings that were due under its previous schedule."""
         self._due()
-        known = self._registry.put(event.spec)
-        if self._state is None and self._registry.changing():
+        trigger = self._registry.put(event.spec)
+        if self._state is None and self._registry.on_change():
             # Start from the current state, so that earlier writes do not count as changes.
             self._state = self._snapshot()
-        self._want()
-        self._schedule(known)
-        self._stirred = self._firing.next(known) or self._stirred
-        self._table.reply(event.token, view(known))
+        self._cache_workflows()
+        self._schedule(trigger)
+        self._needs_step = self._firing.next(trigger) or self._needs_step
+        self._table.reply(event.token, view(trigger))
 
     def act(self, event: ActOnTrigger) -> None:
         """Pause, resume, remove or fire a trigger."""
         try:
-            known = self._registry.named(event.name)
+            trigger = self._registry.named(event.name)
         except UnknownTrigger as error:
             self._table.reply(event.token, error=error)
             return
         if event.verb == "fire":
-            self._fire_now(event, known)
+            self._fire_now(event, trigger)
             return
         self._due()
         if event.verb == "remove":
-            self._firing.forget(known)
+            self._firing.forget(trigger)
             self._registry.remove(event.name)
-            self._want()
+            self._cache_workflows()
         else:
-            self._switch(known, paused=event.verb == "pause")
-        self._table.reply(event.token, view(known))
+            self._pause_or_resume(trigger, paused=event.verb == "pause")
+        self._table.reply(event.token, view(trigger))
 
     def ask(self, event: QueryTriggers) -> None:
         """Reply with the view of the named trigger, or of all triggers."""
@@ -110,15 +110,15 @@ class TriggerManager:
         except UnknownTrigger as error:
             self._table.reply(event.token, error=error)
             return
-        self._table.reply(event.token, [view(known) for known in found])
+        self._table.reply(event.token, [view(trigger) for trigger in found])
 
     def run(self, facts: Facts) -> None:
         """Process finished work, then fire the triggers that match the changed `facts` or are due."""
-        self._stirred = False
+        self._needs_step = False
         if not len(self._registry):
             self._state = None
             return
-        self._hear()
+        self._process_finished()
         if self._fires:
             self._changes(facts)
             self._due()
@@ -126,100 +126,100 @@ class TriggerManager:
     def settle(self) -> None:
         """Process any remaining completions and add the triggers' state to the commit, just before it is closed."""
         if len(self._registry):
-            self._hear()
+            self._process_finished()
         self._registry.write()
         self.events.settle()
 
     def next_us(self) -> int | None:
         """Return when the triggers next need a core step, or None."""
-        if self._stirred:
+        if self._needs_step:
             return self._table.now_us
         times = self._times
-        while times and not self._stands(*times[0]):
+        while times and not self._timer_is_current(*times[0]):
             heappop(times)
         return times[0][0] if times else None
 
-    def _want(self) -> None:
+    def _cache_workflows(self) -> None:
         """Cache the workflows that the triggers start."""
-        starts = [known.spec.start for known in self._registry if self._fires]
+        starts = [trigger.spec.start for trigger in self._registry if self._fires]
         self._plans.want(start.workflow for start in starts if isinstance(start, StartWorkflow))
-        self._look()
+        self._update_faults()
 
-    def _look(self) -> None:
+    def _update_faults(self) -> None:
         """Update the fault of each workflow trigger according to whether its workflow can start."""
-        for known in self._registry:
-            if isinstance(known.spec.start, StartWorkflow) and known.armed is not None:
-                known.fault = self._plans.flaw(known.spec.start.workflow)
+        for trigger in self._registry:
+            if isinstance(trigger.spec.start, StartWorkflow) and trigger.compiled is not None:
+                trigger.fault = self._plans.flaw(trigger.spec.start.workflow)
 
-    def _workflows(self) -> None:
+    def _workflows_changed(self) -> None:
         """Start the queued firings that a newly loaded or rerouted workflow unblocks."""
-        self._look()
-        for known in self._registry:
-            self._stirred = self._firing.next(known) or self._stirred
+        self._update_faults()
+        for trigger in self._registry:
+            self._needs_step = self._firing.next(trigger) or self._needs_step
 
-    def _hear(self) -> None:
-        while self._firing.hear():
-            self._stirred = True
+    def _process_finished(self) -> None:
+        while self._firing.process_finished():
+            self._needs_step = True
 
-    def _stands(self, at_us: int, name: str) -> bool:
-        known = self._registry.get(name)
-        return known is not None and known.due_us == at_us
+    def _timer_is_current(self, at_us: int, name: str) -> bool:
+        trigger = self._registry.get(name)
+        return trigger is not None and trigger.due_us == at_us
 
-    def _schedule(self, known: RegisteredTrigger) -> None:
+    def _schedule(self, trigger: RegisteredTrigger) -> None:
         """Compute and schedule a trigger's next firing time."""
-        when, standing, at_us = known.spec.when, known.standing, None
-        if known.armed is not None and not standing.paused:
-            if known.armed.cron is not None:
-                at_us = known.armed.cron.after(standing.through_us)
-            elif isinstance(when, OnTime) and when.at_us > standing.through_us:
+        when, status, at_us = trigger.spec.when, trigger.status, None
+        if trigger.compiled is not None and not status.paused:
+            if trigger.compiled.cron is not None:
+                at_us = trigger.compiled.cron.after(status.through_us)
+            elif isinstance(when, OnTime) and when.at_us > status.through_us:
                 at_us = when.at_us
-        known.due_us = at_us
+        trigger.due_us = at_us
         if at_us is not None:
-            heappush(self._times, (at_us, known.spec.name))
+            heappush(self._times, (at_us, trigger.spec.name))
 
     def _due(self) -> None:
         now_us, times = self._table.now_us, self._times
         while times and times[0][0] <= now_us:
             at_us, name = heappop(times)
-            known = self._registry.get(name)
-            if known is not None and known.due_us == at_us:
-                self._decide(known)
-                self._schedule(known)
+            trigger = self._registry.get(name)
+            if trigger is not None and trigger.due_us == at_us:
+                self._decide(trigger)
+                self._schedule(trigger)
 
-    def _decide(self, known: RegisteredTrigger) -> None:
-        now_us, when, standing = self._table.now_us, known.spec.when, known.standing
-        assert known.armed is not None
-        times = [known.due_us] if known.due_us is not None else []
-        if known.armed.cron is not None:
+    def _decide(self, trigger: RegisteredTrigger) -> None:
+        now_us, when, status = self._table.now_us, trigger.spec.when, trigger.status
+        assert trigger.compiled is not None
+        times = [trigger.due_us] if trigger.due_us is not None else []
+        if trigger.compiled.cron is not None:
             assert isinstance(when, OnCron)
-            times, missed = due(known.armed.cron, standing.through_us, now_us, when.catch_up, when.catch_up_limit)
-            standing.missed += missed
-        standing.through_us = now_us
-        self._registry.touch(known)
+            times, missed = due(trigger.compiled.cron, status.through_us, now_us, when.catch_up, when.catch_up_limit)
+            status.missed += missed
+        status.through_us = now_us
+        self._registry.touch(trigger)
         for at_us in times:
-            self._firing.fire(known, Occurrence(at_us, f"{known.spec.name}@{at_us}"))
+            self._firing.fire(trigger, Occurrence(at_us, f"{trigger.spec.name}@{at_us}"))
 
-    def _switch(self, known: RegisteredTrigger, *, paused: bool) -> None:
+    def _pause_or_resume(self, trigger: RegisteredTrigger, *, paused: bool) -> None:
         """Pause or resume a trigger. Cron times missed during the pause are skipped; a one-time trigger still fires."""
-        standing, when = known.standing, known.spec.when
-        if standing.paused and not paused and not isinstance(when, OnTime):
-            standing.through_us = first_through_us(when, self._table.now_us)
-        standing.paused = paused
-        self._registry.touch(known)
-        self._schedule(known)
-        self._stirred = self._firing.next(known) or self._stirred
+        status, when = trigger.status, trigger.spec.when
+        if status.paused and not paused and not isinstance(when, OnTime):
+            status.through_us = first_through_us(when, self._table.now_us)
+        status.paused = paused
+        self._registry.touch(trigger)
+        self._schedule(trigger)
+        self._needs_step = self._firing.next(trigger) or self._needs_step
 
-    def _fire_now(self, event: ActOnTrigger, known: RegisteredTrigger) -> None:
-        if known.armed is None or known.standing.paused:
-            state = "paused" if known.standing.paused else "inactive in this process"
-            hint = "resume it first" if known.standing.paused else "start a scheduler"
+    def _fire_now(self, event: ActOnTrigger, trigger: RegisteredTrigger) -> None:
+        if trigger.compiled is None or trigger.status.paused:
+            state = "paused" if trigger.status.paused else "inactive in this process"
+            hint = "resume it first" if trigger.status.paused else "start a scheduler"
             self._table.reply(event.token, error=NotPossible("fire", f"trigger {event.name!r}", state, hint))
             return
         table = self._table
         number = table.ids.one(table.now_us)
         table.id_high = max(table.id_high, number)
-        self._firing.fire(known, Occurrence(table.now_us, f"{event.name}!{number}"))
-        table.reply(event.token, view(known))
+        self._firing.fire(trigger, Occurrence(table.now_us, f"{event.name}!{number}"))
+        table.reply(event.token, view(trigger))
 
     def _changes(self, facts: Facts) -> None:
         if self._state is None:
@@ -231,11 +231,11 @@ class TriggerManager:
         self._state = new
         if old is new:
             return
-        for known, pattern in self._registry.changing():
+        for trigger, pattern in self._registry.on_change():
             for change in changed(old, new, pattern):
-                told = {"key": change.key, "old": change.old, "new": change.new}
-                if self._registry.passes(known, {"change": told}):
-                    standing = known.standing
-                    number = standing.fired + standing.skipped + len(known.waiting)
-                    key = f"{known.spec.name}#{number}"
-                    self._firing.fire(known, Occurrence(self._table.now_us, key, change=told))
+                details = {"key": change.key, "old": change.old, "new": change.new}
+                if self._registry.passes(trigger, {"change": details}):
+                    status = trigger.status
+                    number = status.fired + status.skipped + len(trigger.waiting)
+                    key = f"{trigger.spec.name}#{number}"
+                    self._firing.fire(trigger, Occurrence(self._table.now_us, key, change=details))

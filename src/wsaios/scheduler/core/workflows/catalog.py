@@ -50,7 +50,7 @@ class Catalog:
             known.versions = [*known.versions, made]
         known.route = {number: ALL}
         table.commit.definitions.append(stored)
-        self._keep(known)
+        self._store(known)
         table.reply(event.token, number)
 
     def route(self, event: Route) -> None:
@@ -61,17 +61,17 @@ class Catalog:
             return
         missing = [number for number in event.shares if known.numbered(number) is None]
         if missing:
-            there = ", ".join(f"v{each.number}" for each in known.versions)
-            reason = f"it has no version {missing[0]}; available versions: {there}"
+            available = ", ".join(f"v{each.number}" for each in known.versions)
+            reason = f"it has no version {missing[0]}; available versions: {available}"
             self._table.reply(event.token, error=UnknownWorkflow(event.name, reason))
         elif sum(event.shares.values()) != ALL or min(event.shares.values()) < 0:
             reason = f"must be non-negative percentages that add up to 100; the total is {sum(event.shares.values())}"
             self._table.reply(event.token, error=InvalidInput("route", reason))
         else:
             known.route = {number: share for number, share in event.shares.items() if share}
-            self._keep(known)
+            self._store(known)
             self._table.reply(event.token, msgspec.structs.replace(known))
 
-    def _keep(self, known: Published) -> None:
+    def _store(self, known: Published) -> None:
         self._table.commit.facts.append((WORKFLOW, known.name, msgspec.to_builtins(known, str_keys=True)))
         self.changed(known.name)

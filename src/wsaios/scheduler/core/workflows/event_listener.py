@@ -5,7 +5,7 @@ from collections.abc import Callable
 import msgspec
 
 from wsaios.kernel.trigger import EmittedEvent
-from wsaios.scheduler.core.workflows.event_waits import EventWaits, Place
+from wsaios.scheduler.core.workflows.event_waits import EventWaits, StepRef
 
 
 class RunEventListener:
@@ -20,7 +20,7 @@ class RunEventListener:
         """Create the listener. `loading` returns whether some runs are not in memory yet."""
         self._waits = waits
         self._loading = loading
-        self._takers: list[Place] | None = None
+        self._recipients: list[StepRef] | None = None
         self._event: EmittedEvent | None = None
 
     def ready(self, event: EmittedEvent) -> bool:
@@ -28,15 +28,15 @@ class RunEventListener:
         if self._loading():
             return False
         if self._event is not event:
-            self._event, self._takers = event, None
-            self._waits.hear(event, self._found)
-        return self._takers is not None
+            self._event, self._recipients = event, None
+            self._waits.find_recipients(event, self._found)
+        return self._recipients is not None
 
-    def hear(self, event: EmittedEvent) -> None:
+    def receive(self, event: EmittedEvent) -> None:
         """Deliver the event to the steps that `ready` found."""
-        if self._takers:
-            self._waits.tell(self._takers, msgspec.json.encode(event.data).decode())
+        if self._recipients:
+            self._waits.deliver(self._recipients, msgspec.json.encode(event.data).decode())
         self._event = None
 
-    def _found(self, takers: list[Place]) -> None:
-        self._takers = takers
+    def _found(self, recipients: list[StepRef]) -> None:
+        self._recipients = recipients

@@ -8,7 +8,7 @@ from typing import Final
 from wsaios.ports.ledger import Answer, Query
 from wsaios.scheduler.core.state.task_table import TaskTable
 
-ROOM: Final = 200_000
+STEP_BUDGET: Final = 200_000
 """Budget per core step for filters, and again for starting workflow steps, in expression cost units: about 10 ms."""
 Pause = Query | None
 Search = Generator[Pause, Answer, None]
@@ -23,24 +23,24 @@ class EventMatcher:
 
     def __init__(self, table: TaskTable) -> None:
         self._table = table
-        self._lines: dict[int, deque[Search]] = {}
+        self._queues: dict[int, deque[Search]] = {}
         self._turns: deque[int] = deque()
         self._answers: dict[int, Answer] = {}
-        self._room = ROOM
+        self._budget = STEP_BUDGET
         self.suspended = False
         """Whether to stop requesting core steps, because the scheduler is shutting down."""
 
-    def add(self, line: int, search: Search) -> None:
+    def add(self, queue: int, search: Search) -> None:
         """Append a search to a queue. If it is the first, run it now as far as the budget allows."""
-        waiting = self._lines.setdefault(line, deque())
+        waiting = self._queues.setdefault(queue, deque())
         waiting.append(search)
         if len(waiting) == 1:
-            self._turns.append(line)
-            self._go_on()
+            self._turns.append(queue)
+            self._run_queues()
 
-    def busy(self, line: int) -> bool:
+    def busy(self, queue: int) -> bool:
         """Return whether a queue has unfinished searches."""
-        return line in self._lines
+        return queue in self._queues
 
     def more(self) -> bool:
         """Return whether a search could continue immediately."""
@@ -48,38 +48,38 @@ class EventMatcher:
 
     def spent(self, steps: int) -> None:
         """Charge expression cost units to the current core step's budget."""
-        self._room -= steps
+        self._budget -= steps
 
     def run(self) -> None:
         """Reset the budget for a new core step and continue the searches."""
-        self._room = ROOM
+        self._budget = STEP_BUDGET
         if self._turns:
-            self._go_on()
+            self._run_queues()
 
-    def _go_on(self) -> None:
-        while self._turns and self._room > 0:
-            line = self._turns.popleft()
-            if self._advance(line, self._lines[line]):
-                self._turns.append(line)
+    def _run_queues(self) -> None:
+        while self._turns and self._budget > 0:
+            queue = self._turns.popleft()
+            if self._advance(queue, self._queues[queue]):
+                self._turns.append(queue)
 
-    def _advance(self, line: int, searches: deque[Search]) -> bool:
+    def _advance(self, queue: int, searches: deque[Search]) -> bool:
         """Run a queue's searches in order. Return True if it ran out of budget and needs another turn."""
-        answer = self._answers.pop(line, None)
-        while self._room > 0:
+        answer = self._answers.pop(queue, None)
+        while self._budget > 0:
             try:
-                question = next(searches[0]) if answer is None else searches[0].send(answer)
+                query = next(searches[0]) if answer is None else searches[0].send(answer)
             except StopIteration:
                 searches.popleft()
                 if not searches:
-                    del self._lines[line]
+                    del self._queues[queue]
                     return False
-                question = None
+                query = None
             answer = None
-            if question is not None:
-                self._table.ask(question, partial(self._told, line))
+            if query is not None:
+                self._table.ask(query, partial(self._answered, queue))
                 return False
         return True
 
-    def _told(self, line: int, answer: Answer) -> None:
-        self._answers[line] = answer
-        self._turns.append(line)
+    def _answered(self, queue: int, answer: Answer) -> None:
+        self._answers[queue] = answer
+        self._turns.append(queue)

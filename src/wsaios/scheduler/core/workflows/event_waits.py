@@ -18,19 +18,19 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import CLIENT_WINDOW_US
 from wsaios.scheduler.core.workflows.event_matching import EventMatcher, Pause, Search
 from wsaios.scheduler.core.workflows.live_run import LiveRun
-from wsaios.scheduler.core.workflows.steps import StepRefused, Steps, Told
+from wsaios.scheduler.core.workflows.steps import FetchedResults, StepRefused, Steps
 
-_AT_ONCE: Final = 1000
+_MAX_PER_STEP: Final = 1000
 EARLY_EVENTS: Final = 1000
 EARLY_BYTES: Final = 4 << 20
 SIGNALLED: Final = "\0signal"
 """Reserved tenant of the idempotency keys of signals. Their `task` field holds the number of recipients."""
-_NAMED: Final = 5
-_PIECE: Final = 100
+_MAX_LISTED: Final = 5
+_CHUNK: Final = 100
 """Number of workflow steps whose filter inputs are fetched in one query."""
-_EACH: Final = 500
+_FILTER_COST: Final = 500
 """Fixed cost of evaluating a filter, excluding its expression and inputs, in expression cost units."""
-Place = tuple[int, int]
+StepRef = tuple[int, int]
 """A run id and a step number."""
 
 
@@ -45,72 +45,72 @@ class EventWaits:
         self._steps = steps
         self._live_runs = live_runs
         self._absent = absent
-        self._by_event: dict[str, dict[Place, int]] = {}
-        self._until: dict[Place, int] = {}
+        self._by_event: dict[str, dict[StepRef, int]] = {}
+        self._until: dict[StepRef, int] = {}
         self._times: list[tuple[int, int, int]] = []
-        self._aside: list[tuple[int, int, int]] = []
-        self._came_us: deque[int] = deque()
+        self._deferred: list[tuple[int, int, int]] = []
+        self._arrived_us: deque[int] = deque()
         self.matcher = EventMatcher(table)
-        self._told: dict[str, int] = {}
+        self._replies: dict[str, int] = {}
 
     def add(self, live_run: LiveRun, number: int, since_us: int | None = None) -> None:
         """Register a step as waiting since `since_us` (default: now), and schedule its timeout."""
         wait_for = live_run.plan.steps[number].wait_for
         assert wait_for is not None  # only steps with wait_for are added
-        place = (live_run.run.id, number)
+        ref = (live_run.run.id, number)
         since_us = self._table.now_us if since_us is None else since_us
-        self._by_event.setdefault(wait_for.event, {})[place] = since_us
+        self._by_event.setdefault(wait_for.event, {})[ref] = since_us
         if wait_for.timeout_s is not None:
-            self._until[place] = until_us = since_us + int(wait_for.timeout_s * 1e6)
-            heappush(self._times, (until_us, *place))
+            self._until[ref] = until_us = since_us + int(wait_for.timeout_s * 1e6)
+            heappush(self._times, (until_us, *ref))
 
     def begin(self, live_run: LiveRun, number: int) -> None:
         """Start a step's wait, and deliver the first matching buffered event to it."""
         self.add(live_run, number)
-        self.look(live_run, number)
+        self.check_buffer(live_run, number)
 
-    def look(self, live_run: LiveRun, number: int) -> None:
+    def check_buffer(self, live_run: LiveRun, number: int) -> None:
         """Deliver to a waiting step the first buffered event that its filter accepts."""
         if live_run.early or self.matcher.busy(live_run.run.id):
-            self.matcher.add(live_run.run.id, self._look(live_run, number))
+            self.matcher.add(live_run.run.id, self._check_buffer(live_run, number))
 
-    def _look(self, live_run: LiveRun, number: int) -> Search:
-        place, step = (live_run.run.id, number), live_run.plan.steps[number]
-        told: dict[int, bytes] = {}
+    def _check_buffer(self, live_run: LiveRun, number: int) -> Search:
+        ref, step = (live_run.run.id, number), live_run.plan.steps[number]
+        fetched: dict[int, bytes] = {}
         for item, early in list(live_run.early.items()):
             if not _meant_for(early.event, early.step, step):
                 continue
-            takes = yield from self._chosen([place], msgspec.json.decode(early.data), told)
-            if self._waiting(place) is not live_run:
+            takes = yield from self._chosen([ref], msgspec.json.decode(early.data), fetched)
+            if self._waiting(ref) is not live_run:
                 return
             if takes:
                 del live_run.early[item]
                 self._steps.remove((live_run.run.id, EARLY, item))
-                self._tell(live_run, number, early.data)
+                self._deliver(live_run, number, early.data)
                 return
 
     def next_us(self) -> int | None:
         """Return when the next wait times out, or None."""
-        if len(self._times) > 2 * len(self._until) + _AT_ONCE:
-            self._times = sorted((until_us, *place) for place, until_us in self._until.items())
-        while self._times and not self._holds(*self._times[0]):
+        if len(self._times) > 2 * len(self._until) + _MAX_PER_STEP:
+            self._times = sorted((until_us, *ref) for ref, until_us in self._until.items())
+        while self._times and not self._timer_is_current(*self._times[0]):
             heappop(self._times)
         return self._times[0][0] if self._times else None
 
     def run(self) -> None:
         """Fail the steps whose wait has timed out, except those that may match a timely event still being processed."""
-        table, aside = self._table, self._aside
-        self._aside = []
-        for each in aside:
+        table, deferred = self._table, self._deferred
+        self._deferred = []
+        for each in deferred:
             heappush(self._times, each)
-        for _ in range(_AT_ONCE):
+        for _ in range(_MAX_PER_STEP):
             due = self.next_us()
             if due is None or due > table.now_us:
                 return
             each = heappop(self._times)
             _, run, number = each
-            if self.matcher.busy(run) or (self._came_us and due > self._came_us[0]):
-                self._aside.append(each)
+            if self.matcher.busy(run) or (self._arrived_us and due > self._arrived_us[0]):
+                self._deferred.append(each)
                 continue
             live_run = self._live_runs[run]
             wait_for = live_run.plan.steps[number].wait_for
@@ -132,11 +132,11 @@ class EventWaits:
         else:
             self._for_all(self._signal(event, now_us), now_us)
 
-    def _signal(self, event: Signal, came_us: int) -> Search:
+    def _signal(self, event: Signal, arrived_us: int) -> Search:
         if event.again:
             # Check for a duplicate only now, because the original may have been queued ahead of this one.
             answer = yield IdempotencyOf(((SIGNALLED, event.client_token),), self._table.now_us)
-            took = answer.keys[0].task if answer.keys else self._told.get(event.client_token)
+            took = answer.keys[0].task if answer.keys else self._replies.get(event.client_token)
             if took is not None:
                 self._table.reply(event.token, took)
                 return
@@ -145,72 +145,68 @@ class EventWaits:
             return
         data = msgspec.json.decode(event.data)
         if not event.run:
-            waiting = [place for place in self._by_event.get(event.event, ()) if self._in_time(place, came_us)]
-            takers = yield from self._takers(waiting, data)
-            self.tell(takers, event.data)
-            self._say(event, len(takers))
+            waiting = [ref for ref in self._by_event.get(event.event, ()) if self._in_time(ref, arrived_us)]
+            recipients = yield from self._recipients(waiting, data)
+            self.deliver(recipients, event.data)
+            self._acknowledge(event, len(recipients))
             return
-        places = self._meant(event, came_us)
-        for place in places or ():
+        refs = self._addressed(event, arrived_us)
+        for ref in refs or ():
             try:
-                takes = yield from self._chosen([place], data, {}, strict=True)
+                takes = yield from self._chosen([ref], data, {}, strict=True)
             except (StepRefused, ExpressionFailed) as error:
                 self._table.reply(event.token, error=InvalidInput("event", f"the step's filter failed: {error}"))
                 return
-            live_run = self._waiting(place)
+            live_run = self._waiting(ref)
             if takes and live_run is not None:
-                self._tell(live_run, place[1], event.data)
-                self._say(event, 1)
+                self._deliver(live_run, ref[1], event.data)
+                self._acknowledge(event, 1)
                 return
         if event.run not in self._live_runs:
             self._absent(event)
-        elif places is not None:
-            self._keep(event, self._live_runs[event.run], places)
+        elif refs is not None:
+            self._buffer(event, self._live_runs[event.run], refs)
 
-    def hear(self, event: EmittedEvent, found: Callable[[list[Place]], None]) -> None:
+    def find_recipients(self, event: EmittedEvent, found: Callable[[list[StepRef]], None]) -> None:
         """Call `found` with the steps that were waiting when the event was emitted and whose filters accept it."""
-        self._for_all(self._hear(event, found), event.at_us)
+        self._for_all(self._find_recipients(event, found), event.at_us)
 
-    def _hear(self, event: EmittedEvent, found: Callable[[list[Place]], None]) -> Search:
+    def _find_recipients(self, event: EmittedEvent, found: Callable[[list[StepRef]], None]) -> Search:
         waiting = self._by_event.get(event.name, {})
-        places = [
-            place
-            for place, since_us in waiting.items()
-            if since_us <= event.at_us and self._in_time(place, event.at_us)
-        ]
-        found((yield from self._takers(places, event.data)))
+        refs = [ref for ref, since_us in waiting.items() if since_us <= event.at_us and self._in_time(ref, event.at_us)]
+        found((yield from self._recipients(refs, event.data)))
 
-    def _for_all(self, search: Search, came_us: int) -> None:
-        """Queue a search over all runs. Until it completes, waits that expire after `came_us` do not time out."""
+    def _for_all(self, search: Search, arrived_us: int) -> None:
+        """Queue a search over all runs. Until it completes, waits that expire after `arrived_us` do not time out."""
 
-        def whole() -> Search:
+        def search_all() -> Search:
             yield from search
-            self._came_us.popleft()
+            self._arrived_us.popleft()
 
-        self._came_us.append(came_us)
-        self.matcher.add(0, whole())
+        self._arrived_us.append(arrived_us)
+        self.matcher.add(0, search_all())
 
-    def tell(self, places: Iterable[Place], data: str) -> None:
+    def deliver(self, refs: Iterable[StepRef], data: str) -> None:
         """Deliver an event to those of the steps that are still waiting."""
-        for place in places:
-            live_run = self._waiting(place)
+        for ref in refs:
+            live_run = self._waiting(ref)
             if live_run is not None:
-                self._tell(live_run, place[1], data)
+                self._deliver(live_run, ref[1], data)
 
-    def _takers(self, places: Sequence[Place], data: Any) -> Generator[Pause, Answer, list[Place]]:
+    def _recipients(self, refs: Sequence[StepRef], data: Any) -> Generator[Pause, Answer, list[StepRef]]:
         """Return the steps that are still waiting and whose filters accept the event."""
-        takers: list[Place] = []
-        for first in range(0, len(places), _PIECE):
-            takers += yield from self._chosen(places[first : first + _PIECE], data, {})
-        return takers
+        recipients: list[StepRef] = []
+        for first in range(0, len(refs), _CHUNK):
+            recipients += yield from self._chosen(refs[first : first + _CHUNK], data, {})
+        return recipients
 
     def settle(self) -> None:
         """Forget the cached replies to signals. From this commit on, their idempotency rows answer resends."""
-        self._told.clear()
+        self._replies.clear()
 
     def _chosen(
-        self, places: Sequence[Place], data: Any, told: dict[int, bytes], *, strict: bool = False
-    ) -> Generator[Pause, Answer, list[Place]]:
+        self, refs: Sequence[StepRef], data: Any, fetched: dict[int, bytes], *, strict: bool = False
+    ) -> Generator[Pause, Answer, list[StepRef]]:
         """Return the steps of one chunk whose filters accept the event. Fetched task results are added to `fetched`.
 
         Without `strict`, a filter that fails is logged and rejects the event.
@@ -218,36 +214,36 @@ class EventWaits:
         Raises:
             StepRefused, ExpressionFailed: `strict` is set and a filter cannot be evaluated.
         """
-        takes: list[Place] = []
-        while places:
-            wanting: list[Place] = []
+        takes: list[StepRef] = []
+        while refs:
+            wanting: list[StepRef] = []
             missing: list[int] = []
-            for place in places:
-                if self._waiting(place) is None:
+            for ref in refs:
+                if self._waiting(ref) is None:
                     continue
                 try:
-                    asked = self._takes(place, data, told)
+                    asked = self._accepts(ref, data, fetched)
                 except (StepRefused, ExpressionFailed) as error:
                     if strict:
                         raise
-                    live_run = self._live_runs[place[0]]
-                    step = f"{live_run.id_of(place[1])!r} of {live_run.name}"
+                    live_run = self._live_runs[ref[0]]
+                    step = f"{live_run.id_of(ref[1])!r} of {live_run.name}"
                     self._table.warn("a step's filter failed on an event", step=step, reason=str(error))
                     asked = False
                 if isinstance(asked, list):
-                    wanting.append(place)
+                    wanting.append(ref)
                     missing += asked
                 elif asked:
-                    takes.append(place)
+                    takes.append(ref)
                 yield None
             if missing:
                 answer = yield ResultsOf(tuple(sorted(set(missing))))
-                told.update(dict.fromkeys(missing, b"null"))
-                told.update((payload.id, payload.data) for payload in answer.results)
-            places = wanting
+                fetched.update(dict.fromkeys(missing, b"null"))
+                fetched.update((payload.id, payload.data) for payload in answer.results)
+            refs = wanting
         return takes
 
-    def _keep(self, event: Signal, live_run: LiveRun, refused: list[Place]) -> None:
+    def _buffer(self, event: Signal, live_run: LiveRun, refused: list[StepRef]) -> None:
         """Buffer an event that no step accepts now, if a step of its run may accept it later. Otherwise reject it."""
         hint, now = "", {number for _, number in refused}
         # A step that started waiting in the meantime checks the buffer when its own search runs.
@@ -264,16 +260,16 @@ class EventWaits:
         item = next(reversed(live_run.early), -1) + 1
         early = live_run.early[item] = BufferedEvent(event.event, event.step, event.data)
         self._steps.put(live_run, EARLY, StepState.TOLD, item, data=msgspec.json.encode(early).decode())
-        self._say(event, 0)
+        self._acknowledge(event, 0)
 
-    def _say(self, event: Signal, took: int) -> None:
+    def _acknowledge(self, event: Signal, took: int) -> None:
         table, token = self._table, event.client_token
         if token:
-            self._told[token] = took
+            self._replies[token] = took
             table.commit.keys.append(IdempotencyRow(SIGNALLED, token, took, "", table.now_us + CLIENT_WINDOW_US))
         table.reply(event.token, took)
 
-    def _meant(self, event: Signal, came_us: int) -> list[Place] | None:
+    def _addressed(self, event: Signal, arrived_us: int) -> list[StepRef] | None:
         """Return the run's steps that wait for a signal, longest wait first.
 
         If no step will ever wait for it, reply with an error and return None.
@@ -285,7 +281,7 @@ class EventWaits:
             self._table.reply(event.token, error=InvalidInput("step", reason))
             return None
         waiting = [(event.run, number) for number in self._among(live_run, event, StepState.WAITING)]
-        now = [place for place in waiting if self._in_time(place, came_us)]
+        now = [ref for ref in waiting if self._in_time(ref, arrived_us)]
         if not now and not self._among(live_run, event, StepState.PENDING):
             what = f"step {event.step!r}" if event.step else f"event {event.event!r}"
             hint = f"it will not wait for {what}; {_awaited(live_run)}"
@@ -295,48 +291,48 @@ class EventWaits:
             self._table.reply(event.token, error=NotPossible("signal", live_run.name, state, hint))
             return None
         since = self._by_event.get(event.event, {})
-        return sorted(now, key=lambda place: since.get(place, 0))
+        return sorted(now, key=lambda ref: since.get(ref, 0))
 
     def _among(self, live_run: LiveRun, event: Signal, *among: StepState) -> list[int]:
         """Return the steps that a signal addresses and that are in one of these states. A stopping run has none."""
         if live_run.stopping:
             return []
-        numbers = [live_run.plan.index[event.step]] if event.step else live_run.compiled.hearers(event.event)
+        numbers = [live_run.plan.index[event.step]] if event.step else live_run.compiled.steps_waiting_for(event.event)
         steps, states = live_run.plan.steps, live_run.states
         return [number for number in numbers if states[number] in among and steps[number].wait_for is not None]
 
-    def _in_time(self, place: Place, came_us: int) -> bool:
+    def _in_time(self, ref: StepRef, arrived_us: int) -> bool:
         """Return whether an event arrived before the step's timeout, which may have passed while no scheduler ran."""
-        return came_us <= self._until.get(place, came_us)
+        return arrived_us <= self._until.get(ref, arrived_us)
 
-    def _holds(self, until_us: int, run: int, number: int) -> bool:
+    def _timer_is_current(self, until_us: int, run: int, number: int) -> bool:
         """Return whether a timer entry is current. The step may have moved on, or be waiting again after a retry."""
         return self._until.get((run, number)) == until_us and self._waiting((run, number)) is not None
 
-    def _waiting(self, place: Any) -> LiveRun | None:
+    def _waiting(self, ref: Any) -> LiveRun | None:
         """Return the step's run if the step is waiting, otherwise None."""
-        run, number = place
+        run, number = ref
         live_run = self._live_runs.get(run)
         return live_run if live_run is not None and live_run.states[number] == StepState.WAITING else None
 
-    def _takes(self, place: Place, data: Any, told: Told) -> bool | list[int]:
+    def _accepts(self, ref: StepRef, data: Any, fetched: FetchedResults) -> bool | list[int]:
         """Return whether a step's filter accepts an event, or the ids of the task results to fetch first."""
-        live_run, steps = self._live_runs[place[0]], self._steps
+        live_run, steps = self._live_runs[ref[0]], self._steps
         try:
-            prepared = live_run.compiled.prepared(place[1], steps.language)
+            prepared = live_run.compiled.prepared(ref[1], steps.language)
         except (InvalidExpression, MissingExtra) as error:
             raise StepRefused(str(error)) from error
         before = steps.spent
         try:
-            context, missing = steps.read(live_run, prepared.filter_reads, told)
+            context, missing = steps.read(live_run, prepared.filter_reads, fetched)
             if missing:
                 return missing
             context["event"] = prepared.heard(data)
             return prepared.takes(context)
         finally:
-            self.matcher.spent(_EACH + steps.spent - before)
+            self.matcher.spent(_FILTER_COST + steps.spent - before)
 
-    def _tell(self, live_run: LiveRun, number: int, data: str) -> None:
+    def _deliver(self, live_run: LiveRun, number: int, data: str) -> None:
         step = live_run.plan.steps[number]
         self._leave(live_run, number)
         if step.handler or step.http or step.model:
@@ -377,5 +373,5 @@ def _awaited(live_run: LiveRun) -> str:
     open_ = () if live_run.stopping else (StepState.WAITING, StepState.PENDING)
     steps = [step for number, step in enumerate(live_run.plan.steps) if live_run.states[number] in open_]
     names = [f"{step.wait_for.event!r} (step {step.id!r})" for step in steps if step.wait_for is not None]
-    more = f" and {len(names) - _NAMED} more" if len(names) > _NAMED else ""
-    return f"it waits for {', '.join(names[:_NAMED]) or 'no event'}{more}"
+    more = f" and {len(names) - _MAX_LISTED} more" if len(names) > _MAX_LISTED else ""
+    return f"it waits for {', '.join(names[:_MAX_LISTED]) or 'no event'}{more}"

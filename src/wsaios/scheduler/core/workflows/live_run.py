@@ -30,26 +30,26 @@ _READ_AS: Final = {
     int(StepState.SKIPPED): "skipped",
 }
 _encode: Final = msgspec.json.Encoder().encode
-_LARGE: Final = 64 << 10
-_MEMORY: Final = 32 << 20
+_MAX_RESULT_BYTES: Final = 64 << 10
+_CACHE_BYTES: Final = 32 << 20
 
 
 class ResultCache:
     """A cache of the most recent small task results, bounded in bytes. Other results are read from the ledger."""
 
-    def __init__(self, size_bytes: int = _MEMORY) -> None:
+    def __init__(self, size_bytes: int = _CACHE_BYTES) -> None:
         self._room = size_bytes
         self._kept: OrderedDict[int, bytes] = OrderedDict()
 
     def keep(self, task: int, result: bytes) -> None:
         """Cache a result if it is small, evicting the oldest entries to make room."""
-        if len(result) > _LARGE:
+        if len(result) > _MAX_RESULT_BYTES:
             return
         self._kept[task] = result
-        self._room -= len(result) + _EACH
+        self._room -= len(result) + _ENTRY_OVERHEAD_BYTES
         while self._room < 0:
             _, gone = self._kept.popitem(last=False)
-            self._room += len(gone) + _EACH
+            self._room += len(gone) + _ENTRY_OVERHEAD_BYTES
 
     def get(self, task: int) -> bytes | None:
         """Return a task's cached result, or None."""
@@ -60,10 +60,10 @@ class ResultCache:
         for task in tasks:
             gone = self._kept.pop(task, None)
             if gone is not None:
-                self._room += len(gone) + _EACH
+                self._room += len(gone) + _ENTRY_OVERHEAD_BYTES
 
 
-_EACH: Final = 200
+_ENTRY_OVERHEAD_BYTES: Final = 200
 
 
 class CompiledWorkflow:
@@ -75,15 +75,15 @@ class CompiledWorkflow:
         self._prepared: dict[int, PreparedStep] = {}
         self.payloads: dict[int, bytes] = {}
         """JSON-encoded arguments of the steps whose arguments are the same in every run."""
-        self._hearers: dict[str, list[int]] = {}
+        self._by_event: dict[str, list[int]] = {}
 
-    def hearers(self, event: str) -> list[int]:
+    def steps_waiting_for(self, event: str) -> list[int]:
         """Return the numbers of the steps whose `wait_for` names this event."""
-        if not self._hearers:
+        if not self._by_event:
             for number, step in enumerate(self.plan.steps):
                 if step.wait_for is not None:
-                    self._hearers.setdefault(step.wait_for.event, []).append(number)
-        return self._hearers.get(event, [])
+                    self._by_event.setdefault(step.wait_for.event, []).append(number)
+        return self._by_event.get(event, [])
 
     def prepared(self, number: int, language: Expressions) -> PreparedStep:
         """Return a compiled step, compiling it on first use."""
@@ -200,16 +200,16 @@ class LiveRun:
         return sum(self.sizes.get(index[name], 0) for name in reads)
 
     def read(
-        self, reads: frozenset[str], memory: ResultCache, told: dict[int, bytes] | None
+        self, reads: frozenset[str], cache: ResultCache, fetched: dict[int, bytes] | None
     ) -> tuple[dict[str, Any], list[int]]:
         """Return these steps as expressions see them, and the ids of the task results that must be fetched first."""
         found: dict[str, Any] = {}
         missing: list[int] = []
 
         def result(task: int) -> Any:
-            data = memory.get(task)
-            if data is None and told is not None:
-                data = told.get(task)
+            data = cache.get(task)
+            if data is None and fetched is not None:
+                data = fetched.get(task)
             if data is None:
                 missing.append(task)
                 return None
@@ -220,10 +220,10 @@ class LiveRun:
             state = self.states[number]
             fan_out, value = self.fan_outs.get(number), None
             if fan_out is not None:
-                places = range(len(fan_out.items))
-                value = [result(fan_out.tasks[item]) if fan_out.tasks.get(item, 0) > 0 else None for item in places]
+                indexes = range(len(fan_out.items))
+                value = [result(fan_out.tasks[item]) if fan_out.tasks.get(item, 0) > 0 else None for item in indexes]
             elif state == StepState.SUCCEEDED:
-                said = self.data.get(number)
-                value = result(self.tasks[number]) if said is None else msgspec.json.decode(said)
+                encoded = self.data.get(number)
+                value = result(self.tasks[number]) if encoded is None else msgspec.json.decode(encoded)
             found[name] = {"result": value, "state": _READ_AS.get(state, "pending")}
         return found, missing

@@ -11,7 +11,7 @@ from wsaios.planning.workflow.order import Links
 from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, LiveRun
 
-_BAD = {StepState.FAILED, StepState.CANCELLED}
+_UNSUCCESSFUL = {StepState.FAILED, StepState.CANCELLED}
 
 
 def state_of(row: StepRow) -> StepState:
@@ -21,7 +21,7 @@ def state_of(row: StepRow) -> StepState:
     return StepState(row.state)
 
 
-def recalled(live_run: LiveRun, rows: Iterable[StepRow]) -> list[tuple[int, int]]:
+def restore(live_run: LiveRun, rows: Iterable[StepRow]) -> list[tuple[int, int]]:
     """Restore a new `LiveRun` from its rows, in O(V + E). Return (step number, since µs) for each waiting step."""
     items: list[StepRow] = []
     waiting: list[tuple[int, int]] = []
@@ -41,8 +41,8 @@ def recalled(live_run: LiveRun, rows: Iterable[StepRow]) -> list[tuple[int, int]
             if row.data is not None:
                 live_run.events[number] = row.data
         elif state == StepState.LIST:
-            said = msgspec.json.decode(row.data or "{}")
-            live_run.fan_outs[number] = FanOut(said["items"], said.get("event"))
+            stored = msgspec.json.decode(row.data or "{}")
+            live_run.fan_outs[number] = FanOut(stored["items"], stored.get("event"))
         elif state == StepState.WAITING:
             waiting.append((number, row.at_us))
         elif state == StepState.TOLD:
@@ -50,12 +50,12 @@ def recalled(live_run: LiveRun, rows: Iterable[StepRow]) -> list[tuple[int, int]
         elif state == StepState.SUCCEEDED:
             live_run.data[number] = row.data or "null"
             live_run.sizes[number] = len(row.data or "")
-    _recall_items(live_run, items)
+    _restore_items(live_run, items)
     _count(live_run)
     return waiting
 
 
-def _recall_items(live_run: LiveRun, rows: list[StepRow]) -> None:
+def _restore_items(live_run: LiveRun, rows: list[StepRow]) -> None:
     begun: dict[int, set[int]] = {}
     for row in rows:
         fan_out, state = live_run.fan_outs.get(row.number), state_of(row)
@@ -68,13 +68,13 @@ def _recall_items(live_run: LiveRun, rows: list[StepRow]) -> None:
             live_run.open += 1
             continue
         fan_out.done += 1
-        fan_out.bad += state in _BAD
+        fan_out.bad += state in _UNSUCCESSFUL
         if row.task:
-            fan_out.tasks[row.item] = -row.task if state in _BAD else row.task
+            fan_out.tasks[row.item] = -row.task if state in _UNSUCCESSFUL else row.task
             live_run.sizes[row.number] = live_run.sizes.get(row.number, 0) + row.size
     for number, fan_out in live_run.fan_outs.items():
-        there = begun.get(number, set())
-        fan_out.todo = deque(item for item in range(len(fan_out.items)) if item not in there)
+        started = begun.get(number, set())
+        fan_out.todo = deque(item for item in range(len(fan_out.items)) if item not in started)
         if fan_out.done == len(fan_out.items):
             live_run.states[number] = StepState.FAILED if fan_out.bad else StepState.SUCCEEDED
 
@@ -90,9 +90,9 @@ def _count(live_run: LiveRun) -> None:
             left[child] -= 1
     for number, state in enumerate(live_run.states):
         fan_out = live_run.fan_outs.get(number)
-        failed = state in _BAD or (fan_out is not None and fan_out.bad)
+        failed = state in _UNSUCCESSFUL or (fan_out is not None and fan_out.bad)
         if failed and steps[number].on_failure == "fail" and live_run.failure is None:
-            word = StepState(state).word if state in _BAD else StepState.FAILED.word
+            word = StepState(state).word if state in _UNSUCCESSFUL else StepState.FAILED.word
             # Needed only for runs stored by a version that recorded the failure when the run finished.
             live_run.run.failure = Failure("StepFailed", f"step {steps[number].id!r} {word}")
 
@@ -120,7 +120,7 @@ def waiting_at_once(run: Run, plan: WorkflowPlan) -> list[StepRow]:
     ]
 
 
-def done_again(
+def rows_for_retry(
     plan: WorkflowPlan, rows: list[StepRow], start: int | None, *, tolerated: bool
 ) -> tuple[list[StepRow], list[StepRow]]:
     """Split the rows of a run that is being retried into those to keep and those to delete.
@@ -129,7 +129,7 @@ def done_again(
     with `tolerated`. Step `start` and its descendants run again too. A failed `foreach` step keeps the items that
     succeeded, and a failed step that received its event does not wait for it again.
     """
-    failed = {row.number for row in rows if state_of(row) in _BAD}
+    failed = {row.number for row in rows if state_of(row) in _UNSUCCESSFUL}
     if not tolerated:
         failed -= _reached(plan.parents, {row.number for row in rows if state_of(row) == StepState.SUCCEEDED})
     wholly = _reached(plan.children, failed if start is None else failed | {start})
@@ -137,7 +137,7 @@ def done_again(
         wholly.add(start)
     kept, gone = [], []
     for row in rows:
-        if row.number in wholly or (row.number in failed and state_of(row) in _BAD):
+        if row.number in wholly or (row.number in failed and state_of(row) in _UNSUCCESSFUL):
             if row.number not in wholly and row.item == WHOLE and row.data is not None:
                 kept.append(StepRow(row.run, row.number, WHOLE, 0, StepState.TOLD, row.at_us, row.data))
             gone.append(row)

@@ -30,18 +30,18 @@ from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.workflows.event_listener import RunEventListener
 from wsaios.scheduler.core.workflows.event_waits import EventWaits
 from wsaios.scheduler.core.workflows.live_run import CompiledWorkflow, LiveRun
-from wsaios.scheduler.core.workflows.recovery import done_again, ready_again, recalled, waiting_at_once
-from wsaios.scheduler.core.workflows.steps import Steps, Told
+from wsaios.scheduler.core.workflows.recovery import ready_again, restore, rows_for_retry, waiting_at_once
+from wsaios.scheduler.core.workflows.steps import FetchedResults, Steps
 
 OUTPUT_BYTES: Final = 16 << 20
-_LOADED: Final = 32
+_LOADS_PER_STEP: Final = 32
 _ALL: Final = 1 << 40
 
 
 class Runs:
     """Manages all unfinished workflow runs. After a crash, their counters are rebuilt from the ledger."""
 
-    def __init__(self, table: TaskTable, intake: Admission, control: TaskControl, *, serves: bool) -> None:
+    def __init__(self, table: TaskTable, admission: Admission, control: TaskControl, *, serves: bool) -> None:
         """Create the manager. With `serves=False` it only accepts runs, and the next owner executes them.
 
         `event_listener` receives emitted events for waiting steps, and `matcher` evaluates their filters. `some_held`
@@ -52,22 +52,22 @@ class Runs:
         self._serves = serves
         self._live_runs: dict[int, LiveRun] = {}
         self._compiled_workflows: dict[str, CompiledWorkflow] = {}
-        self._steps = Steps(table, intake, control, self._finish)
+        self._steps = Steps(table, admission, control, self._finish)
         self._waits = EventWaits(table, self._steps, self._live_runs, self._absent)
         self._steps.waits = self._waits.begin
         self.matcher = self._waits.matcher
-        self.event_listener = RunEventListener(self._waits, lambda: bool(self._later))
+        self.event_listener = RunEventListener(self._waits, lambda: bool(self._deferred))
         self._touched = self._steps.touched
         self._definitions: dict[str, StoredDefinition] = {}
         self._loading: deque[Run] = deque()
-        self._left: dict[int, Run] = {}
+        self._recovered: dict[int, Run] = {}
         self.some_held = False
-        self._later: dict[int, list[Act | Signal]] = {}
+        self._deferred: dict[int, list[Act | Signal]] = {}
         self._parked: dict[int, str] = {}
-        self._unheard: list[Signal] = []
+        self._deferred_signals: list[Signal] = []
         self._keys: dict[Pair, IdempotencyRow] = {}
         self._effects: object = None
-        self._heard = 0
+        self._outcomes_seen = 0
 
     def speak(self, language: Expressions) -> None:
         """Set the language in which expressions are evaluated."""
@@ -76,9 +76,9 @@ class Runs:
     def recover(self, runs: Sequence[Run]) -> None:
         """Queue the previous owner's unfinished runs for loading, a few per step."""
         self._loading.extend(runs)
-        self._left = {run.id: run for run in runs}
+        self._recovered = {run.id: run for run in runs}
         self.some_held = any(run.stopping or run.state == RunState.PAUSED for run in runs)
-        self._later.update((run.id, []) for run in runs)
+        self._deferred.update((run.id, []) for run in runs)
 
     def start(self, event: StartRun) -> None:
         """Start a run, unless its idempotency key or client token already identifies one."""
@@ -87,34 +87,36 @@ class Runs:
         sent = [(CLIENT, event.client_token)] if event.client_token else []
         if pairs or (sent and event.again):
             asked = (*pairs, *sent)
-            self._table.ask(IdempotencyOf(asked, self._table.now_us), partial(self._known, event, pairs, sent))
+            self._table.ask(IdempotencyOf(asked, self._table.now_us), partial(self._keys_found, event, pairs, sent))
         else:
             self._begin(event, pairs, sent)
 
     def begin(self, new: NewRun, client_token: str, compiled: CompiledWorkflow) -> int:
         """Start a run of an already stored version from inside the core, as triggers do, and return its id."""
         self._table.effects.begun.append(compiled.plan.version)
-        return self._born(
+        return self._create(
             new, [], [(CLIENT, client_token)], self._compiled_workflows.get(compiled.plan.version) or compiled
         )
 
     def refuse(self, new: NewRun, failure: Failure) -> int:
         """Record a run that cannot start as failed, and return its id."""
         number = self._next()
-        run = self._made(new, number)
+        run = self._new_run(new, number)
         self._close(run, RunState.FAILED, failure)
         return number
 
-    def lives(self, number: int) -> bool:
+    def is_unfinished(self, number: int) -> bool:
         """Return whether a run is unfinished."""
-        return number in self._live_runs or number in self._left
+        return number in self._live_runs or number in self._recovered
 
     def end(self, number: int, reason: str) -> None:
         """Cancel an unfinished run in the current commit."""
-        run, live_run = self._left.get(number), self._live_runs.get(number)
+        run, live_run = self._recovered.get(number), self._live_runs.get(number)
         if run is not None:
             if number in self._parked and run.state != RunState.CANCELLING:
-                self._table.ask(StepsOf(number, -1, -1, _ALL), lambda answer: self._give_up(run, answer.steps, reason))
+                self._table.ask(
+                    StepsOf(number, -1, -1, _ALL), lambda answer: self._cancel_unreadable(run, answer.steps, reason)
+                )
             run.state = int(RunState.CANCELLING)
             self._touched[number] = run
         elif live_run is not None and live_run.run.state != RunState.CANCELLING:
@@ -126,9 +128,9 @@ class Runs:
         live_run = self._live_runs.get(number)
         if not self._serves:
             self._table.reply(event.token, error=NoOwner("this ledger", f"to {event.verb} a run"))
-        elif number in self._later:
-            self._later[number].append(event)
-        elif event.verb == "cancel" and number in self._parked and self._left[number].state != RunState.CANCELLING:
+        elif number in self._deferred:
+            self._deferred[number].append(event)
+        elif event.verb == "cancel" and number in self._parked and self._recovered[number].state != RunState.CANCELLING:
             self.end(number, event.reason)
             self._table.reply(event.token, int(RunState.CANCELLING))
         elif live_run is None:
@@ -138,15 +140,15 @@ class Runs:
         elif event.verb == "cancel":
             self._cancel(event, live_run)
         else:
-            self._switch(event, live_run)
+            self._pause_or_resume(event, live_run)
 
     def signal(self, event: Signal) -> None:
         """Deliver a signal, or defer it until the runs that it may concern are loaded."""
-        if event.run in self._later:
-            self._later[event.run].append(event)
-        elif not event.run and self._later:
+        if event.run in self._deferred:
+            self._deferred[event.run].append(event)
+        elif not event.run and self._deferred:
             # A run that waits for it may not be loaded yet.
-            self._unheard.append(event)
+            self._deferred_signals.append(event)
         else:
             self._waits.signal(event)
 
@@ -158,48 +160,48 @@ class Runs:
         table = self._table
         if self._loading:
             self._load()
-        if self._unheard and not self._later:
-            unheard, self._unheard = self._unheard, []
-            for event in unheard:
+        if self._deferred_signals and not self._deferred:
+            deferred, self._deferred_signals = self._deferred_signals, []
+            for event in deferred:
                 self._waits.signal(event)
-        if table.onward:
-            self._lead_on()
+        if table.requeued_steps:
+            self._update_requeued()
         if self._effects is not table.effects:
-            self._effects, self._heard = table.effects, 0
+            self._effects, self._outcomes_seen = table.effects, 0
         if not self._live_runs and not self._steps.more():
-            self._heard = len(table.effects.closed)
+            self._outcomes_seen = len(table.effects.closed)
             return
-        if not self._later:
+        if not self._deferred:
             # Apply timeouts only after loading, so that events which arrived in time are delivered first.
             self._waits.run()
-        self._hear_ends()
+        self._apply_outcomes()
         self._steps.run()
         # A step that failed to start may have cancelled other tasks.
-        self._hear_ends()
+        self._apply_outcomes()
 
-    def _hear_ends(self) -> None:
+    def _apply_outcomes(self) -> None:
         closed = self._table.effects.closed
-        while self._heard < len(closed):
-            each = closed[self._heard]
-            self._heard += 1
+        while self._outcomes_seen < len(closed):
+            each = closed[self._outcomes_seen]
+            self._outcomes_seen += 1
             step = each.outcome.body.step
             live_run = self._live_runs.get(step[0]) if step is not None else None
             if live_run is not None:
                 self._steps.ended(live_run, each.outcome, each.result)
 
-    def _lead_on(self) -> None:
+    def _update_requeued(self) -> None:
         """Cancel or pause requeued tasks, and tasks at a new stage, if their run is now stopping or paused."""
-        onward, self._table.onward = self._table.onward, []
-        for task in onward:
+        requeued, self._table.requeued_steps = self._table.requeued_steps, []
+        for task in requeued:
             number = task.body.step[0] if task.body.step is not None else 0
             live_run = self._live_runs.get(number)
-            run = self._left.get(number) if live_run is None else live_run.run
+            run = self._recovered.get(number) if live_run is None else live_run.run
             if run is None or task.id in self._table.ended_now:
                 continue
             if run.stopping:
                 self._control.cancel(task, f"{encode(number, 'run')} is stopping")
             elif run.state == RunState.PAUSED:
-                self._pause(task, _paused(run))
+                self._pause(task, _pause_reason(run))
 
     def next_us(self) -> int | None:
         """Return when the runs next need a core step if no event arrives, or None."""
@@ -224,7 +226,7 @@ class Runs:
             commit.steps.extend(rows.values())
             self._steps.rows = {}
 
-    def _known(self, event: StartRun, pairs: list[Pair], sent: list[Pair], answer: Answer) -> None:
+    def _keys_found(self, event: StartRun, pairs: list[Pair], sent: list[Pair], answer: Answer) -> None:
         for row in answer.keys:
             self._keys.setdefault((row.tenant, row.key), row)
         again = next((self._keys[pair] for pair in sent if pair in self._keys), None)
@@ -244,11 +246,11 @@ class Runs:
         compiled = self._compiled_workflows.get(plan.version)
         if compiled is None:
             self._definitions[plan.version] = StoredDefinition(plan.version, plan.name, table.now_us, plan.content)
-        table.reply(event.token, self._born(event.run, pairs, sent, compiled or CompiledWorkflow(plan)))
+        table.reply(event.token, self._create(event.run, pairs, sent, compiled or CompiledWorkflow(plan)))
 
-    def _born(self, new: NewRun, pairs: list[Pair], sent: list[Pair], compiled: CompiledWorkflow) -> int:
+    def _create(self, new: NewRun, pairs: list[Pair], sent: list[Pair], compiled: CompiledWorkflow) -> int:
         table, number = self._table, self._next()
-        run = self._made(new, number)
+        run = self._new_run(new, number)
         rows = [IdempotencyRow(*pair, number, new.digest, table.now_us + _WINDOW_US) for pair in pairs]
         rows += [IdempotencyRow(*pair, number, "", table.now_us + CLIENT_WINDOW_US) for pair in sent]
         for row in rows:
@@ -266,18 +268,18 @@ class Runs:
         self._table.id_high = max(self._table.id_high, number)
         return number
 
-    def _made(self, new: NewRun, number: int) -> Run:
+    def _new_run(self, new: NewRun, number: int) -> Run:
         plan, now = new.plan, self._table.now_us
-        made = Run(number, int(RunState.RUNNING), plan.version, plan.name, new.tenant, new.priority, now)
-        made.input, made.callback = new.input, new.callback
-        return made
+        run = Run(number, int(RunState.RUNNING), plan.version, plan.name, new.tenant, new.priority, now)
+        run.input, run.callback = new.input, new.callback
+        return run
 
     def _open(self, run: Run, compiled: CompiledWorkflow, rows: list[StepRow]) -> None:
         """Build a run's in-memory state from its rows and continue it."""
         live_run = LiveRun(run, compiled)
-        self._go_on(live_run, recalled(live_run, rows) if rows else [])
+        self._activate(live_run, restore(live_run, rows) if rows else [])
 
-    def _go_on(self, live_run: LiveRun, waiting: list[tuple[int, int]]) -> None:
+    def _activate(self, live_run: LiveRun, waiting: list[tuple[int, int]]) -> None:
         run, compiled = live_run.run, live_run.compiled
         self._live_runs[run.id] = live_run
         self._compiled_workflows[run.version] = compiled
@@ -292,14 +294,14 @@ class Runs:
                 self._steps.offer(live_run, number)
             # A crash may have come between the commit of a pause or resume and the commit that applies it to the tasks.
             switch = self._pause if live_run.paused else self._resume
-            self._steps.each_task(live_run.live_tasks(), partial(switch, reason=_paused(live_run.run)))
+            self._steps.each_task(live_run.live_tasks(), partial(switch, reason=_pause_reason(live_run.run)))
             for number, _ in waiting:
-                self._waits.look(live_run, number)
-        self._steps.look(live_run)
+                self._waits.check_buffer(live_run, number)
+        self._steps.finish_if_done(live_run)
 
     def _load(self) -> None:
         """Query the next few recovered runs."""
-        for _ in range(min(_LOADED, len(self._loading))):
+        for _ in range(min(_LOADS_PER_STEP, len(self._loading))):
             run = self._loading.popleft()
             self._fetch(run, partial(self._loaded, run))
 
@@ -320,12 +322,12 @@ class Runs:
                 except Exception as error:  # noqa: BLE001  # a bad definition must not crash the scheduler
                     found = f"its definition cannot be read: {type(error).__name__}: {error}"
 
-        def told(answer: Answer) -> None:
+        def steps_found(answer: Answer) -> None:
             then(compiled_workflows.get(version) or found, answer.steps)
 
         if version not in compiled_workflows:
             self._table.ask(DefinitionOf(version), defined)
-        self._table.ask(StepsOf(run.id, -1, -1, _ALL), told)
+        self._table.ask(StepsOf(run.id, -1, -1, _ALL), steps_found)
 
     def _loaded(self, run: Run, compiled: CompiledWorkflow | str, rows: list[StepRow]) -> None:
         if isinstance(compiled, str):
@@ -336,10 +338,10 @@ class Runs:
             except Exception as error:  # noqa: BLE001  # the other runs must continue
                 self._park(run, rows, f"its steps cannot be read: {type(error).__name__}: {error}")
             else:
-                del self._left[run.id]
-                self.some_held = self.some_held and bool(self._left)
-        for event in self._later.pop(run.id, ()):
-            self._take_up(event)
+                del self._recovered[run.id]
+                self.some_held = self.some_held and bool(self._recovered)
+        for event in self._deferred.pop(run.id, ()):
+            self._handle(event)
 
     def _park(self, run: Run, rows: list[StepRow], why: str) -> None:
         """Leave an unreadable run unchanged until it is cancelled or a later owner can read it."""
@@ -349,25 +351,25 @@ class Runs:
             self._forget(live_run)
         self._parked[run.id] = why
         if run.state == RunState.CANCELLING:
-            self._give_up(run, rows, "")
+            self._cancel_unreadable(run, rows, "")
         else:
             self._table.warn("a run cannot continue and is left unchanged", run=encode(run.id, "run"), reason=why)
 
-    def _give_up(self, run: Run, rows: list[StepRow], reason: str) -> None:
+    def _cancel_unreadable(self, run: Run, rows: list[StepRow], reason: str) -> None:
         """Cancel an unreadable run, using its rows to find its tasks."""
 
-        def met(answer: Answer) -> None:
+        def tasks_found(answer: Answer) -> None:
             for task in self._table.adopt(answer.tasks):
                 self._control.cancel(task, reason or f"{encode(run.id, 'run')} was cancelled")
             for row in rows:
                 if row.state == StepState.WAITING:
                     self._steps.rows[row.key] = replace(row, state=int(StepState.CANCELLED))
-            del self._left[run.id], self._parked[run.id]
+            del self._recovered[run.id], self._parked[run.id]
             self._close(run, RunState.CANCELLED, None)
 
-        self._table.ask(ById(tuple(row.task for row in rows if row.task and not row.ended)), met)
+        self._table.ask(ById(tuple(row.task for row in rows if row.task and not row.ended)), tasks_found)
 
-    def _take_up(self, event: Act | Signal) -> None:
+    def _handle(self, event: Act | Signal) -> None:
         if isinstance(event, Act):
             self.act(event)
         else:
@@ -375,48 +377,49 @@ class Runs:
 
     def _absent(self, event: Act | Signal) -> None:
         self._table.ask(
-            RunsById((event.scope.number if isinstance(event, Act) else event.run,)), partial(self._learned, event)
+            RunsById((event.scope.number if isinstance(event, Act) else event.run,)),
+            partial(self._run_looked_up, event),
         )
 
-    def _learned(self, event: Act | Signal, answer: Answer) -> None:
+    def _run_looked_up(self, event: Act | Signal, answer: Answer) -> None:
         """Continue a request for a run that was not in memory, using the ledger's answer."""
         number = event.scope.number if isinstance(event, Act) else event.run
-        if number in self._live_runs or number in self._later:
-            self._take_up(event)
+        if number in self._live_runs or number in self._deferred:
+            self._handle(event)
         elif not answer.runs:
             self._table.reply(event.token, error=UnknownRun(encode(number, "run")))
         elif isinstance(event, Act) and event.verb == "replay" and RunState(answer.runs[0].state).ended:
-            self._later[number] = []
-            self._fetch(answer.runs[0], partial(self._tried, event, answer.runs[0]))
+            self._deferred[number] = []
+            self._fetch(answer.runs[0], partial(self._retry, event, answer.runs[0]))
         else:
             self._refuse(event, answer.runs[0], self._parked.get(number, "it has ended"))
 
-    def _tried(self, event: Act, run: Run, compiled: CompiledWorkflow | str, rows: list[StepRow]) -> None:
-        later = self._later.pop(run.id, [])
+    def _retry(self, event: Act, run: Run, compiled: CompiledWorkflow | str, rows: list[StepRow]) -> None:
+        deferred = self._deferred.pop(run.id, [])
         try:
-            kept, gone = self._again(event, run, compiled, rows)
+            kept, gone = self._plan_retry(event, run, compiled, rows)
             assert not isinstance(compiled, str)  # checked by the call above
             alive = replace(
                 run, state=int(RunState.RUNNING), ended_us=0, tries=run.tries + 1, failure=None, output=None
             )
             live_run = LiveRun(alive, compiled)
-            waiting = recalled(live_run, kept)
+            waiting = restore(live_run, kept)
         except WsaiosError as error:
             self._table.reply(event.token, error=error)
         except Exception as error:  # noqa: BLE001  # the other runs must continue
             why = f"its steps cannot be read: {type(error).__name__}: {error}"
             self._refuse(event, run, why)
         else:
-            there = {row.key for row in kept if row.state == StepState.TOLD}
-            self._steps.gone += [row.key for row in gone if row.key not in there]
-            self._steps.rows.update((row.key, row) for row in kept if row.key in there)
+            delivered = {row.key for row in kept if row.state == StepState.TOLD}
+            self._steps.gone += [row.key for row in gone if row.key not in delivered]
+            self._steps.rows.update((row.key, row) for row in kept if row.key in delivered)
             self._touched[run.id] = alive
             self._table.reply(event.token, alive.state)
-            self._go_on(live_run, waiting)
-        for each in later:
-            self._take_up(each)
+            self._activate(live_run, waiting)
+        for each in deferred:
+            self._handle(each)
 
-    def _again(
+    def _plan_retry(
         self, event: Act, run: Run, compiled: CompiledWorkflow | str, rows: list[StepRow]
     ) -> tuple[list[StepRow], list[StepRow]]:
         """Validate a retry, and return the run's rows to keep and its rows to delete."""
@@ -426,7 +429,9 @@ class Runs:
         if not rows and run.state == RunState.FAILED:
             raise NotPossible("retry", name, word, "it never started; start a new run")
         start = self._start_of(event, run, compiled)
-        kept, gone = done_again(compiled.plan, rows, start, tolerated=start is None and run.state == RunState.SUCCEEDED)
+        kept, gone = rows_for_retry(
+            compiled.plan, rows, start, tolerated=start is None and run.state == RunState.SUCCEEDED
+        )
         if not gone and run.state == RunState.SUCCEEDED:
             raise NotPossible("retry", name, word, "name a step to begin from")
         return kept, gone
@@ -449,19 +454,19 @@ class Runs:
         if live_run.run.state == RunState.CANCELLING:
             self._refuse(event, live_run.run, "it is already being cancelled")
             return
-        self._turn(live_run, RunState.CANCELLING)
+        self._set_state(live_run, RunState.CANCELLING)
         live_run.held.clear()
         self._steps.stop(live_run, event.reason or f"{live_run.name} was cancelled", running=True)
-        self._steps.look(live_run)
+        self._steps.finish_if_done(live_run)
         self._table.reply(event.token, live_run.run.state)
 
-    def _switch(self, event: Act, live_run: LiveRun) -> None:
+    def _pause_or_resume(self, event: Act, live_run: LiveRun) -> None:
         """Pause or resume a run. A pause lets running tasks continue and holds back the rest."""
-        paused, reason = event.verb == "pause", _paused(live_run.run)
+        paused, reason = event.verb == "pause", _pause_reason(live_run.run)
         if live_run.run.state != (RunState.RUNNING if paused else RunState.PAUSED):
             self._refuse(event, live_run.run, "")
             return
-        self._turn(live_run, RunState.PAUSED if paused else RunState.RUNNING)
+        self._set_state(live_run, RunState.PAUSED if paused else RunState.RUNNING)
         if paused:
             self._steps.each_task(live_run.live_tasks(), partial(self._pause, reason=reason))
         else:
@@ -479,11 +484,11 @@ class Runs:
         if task.state == State.PAUSED and task.body.reason == reason:
             self._control.resume(task)
 
-    def _turn(self, live_run: LiveRun, state: RunState) -> None:
+    def _set_state(self, live_run: LiveRun, state: RunState) -> None:
         live_run.run.state = int(state)
         self._touched[live_run.run.id] = live_run.run
 
-    def _finish(self, live_run: LiveRun, told: Told = None) -> None:
+    def _finish(self, live_run: LiveRun, fetched: FetchedResults = None) -> None:
         """Record the outcome of a run that has no work left."""
         run = live_run.run
         if run.state == RunState.CANCELLING:
@@ -493,14 +498,16 @@ class Runs:
         elif live_run.plan.definition.output is None:
             self._end(live_run, RunState.SUCCEEDED, None)
         else:
-            self._give_back(live_run, told)
+            self._compute_output(live_run, fetched)
 
-    def _give_back(self, live_run: LiveRun, told: Told) -> None:
+    def _compute_output(self, live_run: LiveRun, fetched: FetchedResults) -> None:
         try:
             output = live_run.compiled.output(self._steps.language)
-            context, missing = self._steps.read(live_run, output.reads, told)
+            context, missing = self._steps.read(live_run, output.reads, fetched)
             if missing:
-                self._table.ask(ResultsOf(tuple(sorted(set(missing)))), partial(self._told, live_run, missing, told))
+                self._table.ask(
+                    ResultsOf(tuple(sorted(set(missing)))), partial(self._results_fetched, live_run, missing, fetched)
+                )
                 return
             text = msgspec.json.encode(output.value(context))
         except Exception as error:  # noqa: BLE001  # a failing expression must not crash the scheduler
@@ -513,7 +520,7 @@ class Runs:
         live_run.run.output = text.decode()
         self._end(live_run, RunState.SUCCEEDED, None)
 
-    def _told(self, live_run: LiveRun, missing: list[int], before: Told, answer: Answer) -> None:
+    def _results_fetched(self, live_run: LiveRun, missing: list[int], before: FetchedResults, answer: Answer) -> None:
         found = {payload.id: payload.data for payload in answer.results}
         self._finish(live_run, {**(before or {}), **dict.fromkeys(missing, b"null"), **found})
 
@@ -531,19 +538,19 @@ class Runs:
         self._touched[run.id] = run
         self._table.effects.runs.append(run)
         if run.callback:
-            self._table.owed.append(run)
+            self._table.callbacks_due.append(run)
 
     def _forget(self, live_run: LiveRun) -> None:
         run = live_run.run
         del self._live_runs[run.id]
         self._waits.forget(live_run)
-        self._steps.memory.drop(live_run.all_tasks())
+        self._steps.cache.drop(live_run.all_tasks())
         live_run.compiled.users -= 1
         if not live_run.compiled.users:
             self._compiled_workflows.pop(run.version, None)
 
 
-def _paused(run: Run) -> str:
+def _pause_reason(run: Run) -> str:
     """Return the reason given to the tasks of a paused run. Resuming compares it with stored ones: do not reword."""
     return f"{encode(run.id, 'run')} is paused"
 

@@ -21,14 +21,14 @@ from wsaios.ports.ledger import Answer, ById, ResultsOf
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.control import TaskControl
-from wsaios.scheduler.core.workflows.event_matching import ROOM
+from wsaios.scheduler.core.workflows.event_matching import STEP_BUDGET
 from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, LiveRun, ResultCache
 
-_AT_ONCE: Final = 4096
+_MAX_PER_STEP: Final = 4096
 """Maximum number of workflow steps and items started per core step. Expensive expressions lower the number."""
-_BYTES: Final = 8
+_BYTES_PER_UNIT: Final = 8
 """Bytes of results and arguments that count as one expression cost unit."""
-_PIECE: Final = 1000
+_CHUNK: Final = 1000
 _SHORTEST_US: Final = 1000
 READ_BYTES: Final = 32 << 20
 ARGUMENT_BYTES: Final = 16 << 20
@@ -36,7 +36,7 @@ MAX_ITEMS: Final = 1_000_000
 _TASK: Final = int(StepState.TASK)
 _SUCCEEDED: Final = int(State.SUCCEEDED)
 _encode: Final = msgspec.json.Encoder().encode
-Told = dict[int, bytes] | None
+FetchedResults = dict[int, bytes] | None
 
 
 class NoLanguage:
@@ -61,28 +61,28 @@ class Steps:
     """Advances runs: records finished tasks and starts the steps that depend on them."""
 
     def __init__(
-        self, table: TaskTable, intake: Admission, control: TaskControl, finished: Callable[[LiveRun], None]
+        self, table: TaskTable, admission: Admission, control: TaskControl, finished: Callable[[LiveRun], None]
     ) -> None:
         """Create the step runner. `finished` is called with each run that has no work left."""
         self._table = table
-        self._intake = intake
+        self._admission = admission
         self._control = control
         self._finished = finished
         self.language: Expressions = NoLanguage()
-        self.memory = ResultCache()
+        self.cache = ResultCache()
         self.waits: Callable[[LiveRun, int], None]
         self.rows: dict[tuple[int, int, int], StepRow] = {}
         self.gone: list[tuple[int, int, int]] = []
         self.touched: dict[int, Run] = {}
-        self._ready: deque[tuple[LiveRun, int, Told]] = deque()
-        self._wanting: list[tuple[LiveRun, int, list[int], Told]] = []
+        self._ready: deque[tuple[LiveRun, int, FetchedResults]] = deque()
+        self._wanting: list[tuple[LiveRun, int, list[int], FetchedResults]] = []
         self._moved = 0
         self._until = 0
 
     @property
     def spent(self) -> int:
         """The cumulative cost of expressions and of the data they read and produced, in `Expressions.spent` units."""
-        return self.language.spent + self._moved // _BYTES
+        return self.language.spent + self._moved // _BYTES_PER_UNIT
 
     def offer(self, live_run: LiveRun, number: int) -> None:
         """Queue a step to start as soon as its run allows."""
@@ -99,14 +99,14 @@ class Steps:
 
     def run(self) -> None:
         """Start queued steps, up to the budget of one core step."""
-        room, ready = _AT_ONCE, self._ready
-        self._until = self.spent + ROOM
+        room, ready = _MAX_PER_STEP, self._ready
+        self._until = self.spent + STEP_BUDGET
         while ready and room > 0 and self.spent < self._until:
-            live_run, number, told = ready.popleft()
+            live_run, number, fetched = ready.popleft()
             if live_run.paused:
                 live_run.held[number] = None
             elif not live_run.stopping and not live_run.over:
-                room -= self._advance(live_run, number, told, room)
+                room -= self._advance(live_run, number, fetched, room)
         if self._wanting:
             self._ask()
 
@@ -130,7 +130,7 @@ class Steps:
             if outcome.state != _SUCCEEDED:
                 fan_out.bad += 1
                 fan_out.tasks[item] = -outcome.id
-            self._item_over(live_run, number, fan_out, outcome)
+            self._item_finished(live_run, number, fan_out, outcome)
 
     def over(self, live_run: LiveRun, number: int, state: StepState, why: str = "") -> None:
         """Mark a step as finished, fail the run if required, and queue the steps that become ready."""
@@ -143,14 +143,14 @@ class Steps:
             left[child] -= 1
             if not left[child]:
                 self.offer(live_run, child)
-        self.look(live_run)
+        self.finish_if_done(live_run)
 
     def _fail(self, live_run: LiveRun, number: int, state: StepState, why: str) -> None:
         """Mark the run as failed. Running tasks may finish, and the others are cancelled."""
         if live_run.stopping:
             return
-        told = f"step {live_run.id_of(number)!r} {state.word}"
-        live_run.run.failure = Failure("StepFailed", f"{told}: {why}" if why else told)
+        summary = f"step {live_run.id_of(number)!r} {state.word}"
+        live_run.run.failure = Failure("StepFailed", f"{summary}: {why}" if why else summary)
         self.touched[live_run.run.id] = live_run.run
         reason = f"{live_run.name} failed at step {live_run.id_of(number)!r}"
         # Cancel in-memory tasks now, or one of them would take the freed slot before the ledger answers for the rest.
@@ -158,7 +158,7 @@ class Steps:
             self._end(task, reason, running=False)
         self.stop(live_run, reason, running=False)
 
-    def look(self, live_run: LiveRun) -> None:
+    def finish_if_done(self, live_run: LiveRun) -> None:
         """Finish the run if it has no work left."""
         if not live_run.over and (live_run.ended == len(live_run.states) or (live_run.stopping and not live_run.open)):
             live_run.over = True
@@ -176,12 +176,12 @@ class Steps:
     def each_task(self, tasks: list[int], act: Callable[[Any], None]) -> None:
         """Load these tasks in chunks and call `act` on each one that is unfinished."""
 
-        def met(answer: Answer) -> None:
+        def tasks_found(answer: Answer) -> None:
             for task in self._table.adopt(answer.tasks):
                 act(task)
 
-        for place in range(0, len(tasks), _PIECE):
-            self._table.ask(ById(tuple(tasks[place : place + _PIECE])), met)
+        for first in range(0, len(tasks), _CHUNK):
+            self._table.ask(ById(tuple(tasks[first : first + _CHUNK])), tasks_found)
 
     def put(self, live_run: LiveRun, number: int, state: StepState, item: int = WHOLE, **fields: Any) -> None:
         """Write the row of a step that has no task."""
@@ -201,7 +201,7 @@ class Steps:
             self.put(live_run, number, StepState.FAILED, failure=Failure("StepFailed", why), data=event)
             self.over(live_run, number, StepState.FAILED, why)
             return
-        for _ in range(min(len(fan_out.todo), _AT_ONCE)):
+        for _ in range(min(len(fan_out.todo), _MAX_PER_STEP)):
             if live_run.stopping:
                 break
             self._refuse_item(live_run, number, fan_out, fan_out.todo.popleft(), why)
@@ -209,7 +209,9 @@ class Steps:
         if fan_out.queued:
             self._ready.append((live_run, number, None))
 
-    def read(self, live_run: LiveRun, reads: frozenset[str], told: Told) -> tuple[dict[str, Any], list[int]]:
+    def read(
+        self, live_run: LiveRun, reads: frozenset[str], fetched: FetchedResults
+    ) -> tuple[dict[str, Any], list[int]]:
         """Return a context for expressions, and the ids of the task results that must be fetched first.
 
         Raises:
@@ -221,7 +223,7 @@ class Steps:
             raise StepRefused(f"it reads {size:,} bytes of results, but {most}; pass a reference to the data instead")
         self._moved += size
         try:
-            steps, missing = live_run.read(reads, self.memory, told)
+            steps, missing = live_run.read(reads, self.cache, fetched)
             return live_run.context(steps), missing
         except msgspec.DecodeError as error:
             raise StepRefused(f"the data that it reads is damaged in the ledger: {error}") from error
@@ -233,9 +235,9 @@ class Steps:
     def _keep(self, live_run: LiveRun, number: int, outcome: Outcome, result: bytes) -> None:
         if result:
             live_run.sizes[number] = live_run.sizes.get(number, 0) + len(result)
-            self.memory.keep(outcome.id, result)
+            self.cache.keep(outcome.id, result)
 
-    def _item_over(self, live_run: LiveRun, number: int, fan_out: FanOut, outcome: Outcome) -> None:
+    def _item_finished(self, live_run: LiveRun, number: int, fan_out: FanOut, outcome: Outcome) -> None:
         if outcome.state != _SUCCEEDED and live_run.plan.steps[number].on_failure == "fail":
             item = outcome.body.step[2] if outcome.body.step else 0
             why = str(outcome.failure or outcome.body.reason or "")
@@ -245,11 +247,11 @@ class Steps:
         elif fan_out.todo and not fan_out.queued:
             fan_out.queued = True
             self.offer(live_run, number)
-        self.look(live_run)
+        self.finish_if_done(live_run)
 
     def _ask(self) -> None:
         """Query the results that are not in memory, for as many steps as fit in one read."""
-        wanting: list[tuple[LiveRun, int, list[int], Told]] = []
+        wanting: list[tuple[LiveRun, int, list[int], FetchedResults]] = []
         tasks: dict[int, None] = {}
         room = 2 * READ_BYTES
         for live_run, number, missing, before in self._wanting:
@@ -263,15 +265,15 @@ class Steps:
         self._wanting = []
 
         def found(answer: Answer) -> None:
-            told = {payload.id: payload.data for payload in answer.results}
+            fetched = {payload.id: payload.data for payload in answer.results}
             for live_run, number, missing, before in wanting:
                 # Keep the results fetched earlier, which the cache may not hold.
-                mine = {task: told.get(task, b"null") for task in missing}
+                mine = {task: fetched.get(task, b"null") for task in missing}
                 self._ready.appendleft((live_run, number, {**(before or {}), **mine}))
 
         self._table.ask(ResultsOf(tuple(sorted(tasks))), found)
 
-    def _advance(self, live_run: LiveRun, number: int, told: Told, room: int) -> int:
+    def _advance(self, live_run: LiveRun, number: int, fetched: FetchedResults, room: int) -> int:
         """Advance one step as far as possible, and return how much of `room` it used."""
         state = live_run.states[number]
         if state >= ENDED or state in {_TASK, StepState.WAITING}:
@@ -287,8 +289,8 @@ class Steps:
                 return 1
             prepared = compiled.prepared(number, self.language)
             if state == StepState.LIST:
-                return self._pump(live_run, number, prepared, told, room)
-            return self._begin(live_run, number, prepared, told, room)
+                return self._start_items(live_run, number, prepared, fetched, room)
+            return self._begin(live_run, number, prepared, fetched, room)
         except StepRefused as refused:
             self._refuse(live_run, number, f"{self._where(live_run, number)}{refused}")
         except (InvalidExpression, MissingExtra) as error:
@@ -298,14 +300,14 @@ class Steps:
     def _where(self, live_run: LiveRun, number: int) -> str:
         return f"step {live_run.id_of(number)!r}, "
 
-    def _begin(self, live_run: LiveRun, number: int, prepared: PreparedStep, told: Told, room: int) -> int:
-        context, missing = self.read(live_run, prepared.reads, told)
+    def _begin(self, live_run: LiveRun, number: int, prepared: PreparedStep, fetched: FetchedResults, room: int) -> int:
+        context, missing = self.read(live_run, prepared.reads, fetched)
         if missing:
-            self._wanting.append((live_run, number, missing, told))
+            self._wanting.append((live_run, number, missing, fetched))
             return 1
         step = prepared.step
         if live_run.states[number] != StepState.TOLD:
-            if not _valued("when", partial(prepared.runs, context)):
+            if not _evaluate("when", partial(prepared.runs, context)):
                 self.put(live_run, number, StepState.SKIPPED)
                 self.over(live_run, number, StepState.SKIPPED)
                 return 1
@@ -314,13 +316,13 @@ class Steps:
                 live_run.states[number] = StepState.WAITING
                 self.waits(live_run, number)
                 return 1
-        said = live_run.events.get(number)
-        if said is not None:
-            context["event"] = _heard(prepared, said)
-        items = _valued("foreach", partial(prepared.items, context))
+        event_json = live_run.events.get(number)
+        if event_json is not None:
+            context["event"] = _decode_event(prepared, event_json)
+        items = _evaluate("foreach", partial(prepared.items, context))
         if items is None:
-            arguments = _valued(_field(step), partial(prepared.arguments, context))
-            self._task(live_run, number, WHOLE, self._encoded(step, arguments), said)
+            arguments = _evaluate(_field(step), partial(prepared.arguments, context))
+            self._task(live_run, number, WHOLE, self._encoded(step, arguments), event_json)
             return 1
         if len(items) > MAX_ITEMS:
             raise StepRefused(f"foreach: the list has {len(items):,} elements, but the limit is {MAX_ITEMS:,}")
@@ -329,25 +331,27 @@ class Steps:
             self.put(live_run, number, StepState.SUCCEEDED, data="[]")
             self.over(live_run, number, StepState.SUCCEEDED)
             return 1
-        fan_out = live_run.fan_outs[number] = FanOut(items, said)
+        fan_out = live_run.fan_outs[number] = FanOut(items, event_json)
         live_run.states[number] = StepState.LIST
-        data = {"items": items} if said is None else {"items": items, "event": said}
+        data = {"items": items} if event_json is None else {"items": items, "event": event_json}
         self.put(live_run, number, StepState.LIST, data=_encode(data).decode())
         fan_out.context = None if prepared.argument_reads != prepared.reads else context
-        return self._pump(live_run, number, prepared, told, room)
+        return self._start_items(live_run, number, prepared, fetched, room)
 
-    def _pump(self, live_run: LiveRun, number: int, prepared: PreparedStep, told: Told, room: int) -> int:
+    def _start_items(
+        self, live_run: LiveRun, number: int, prepared: PreparedStep, fetched: FetchedResults, room: int
+    ) -> int:
         """Start as many `foreach` items as `max_parallel` and the budget allow."""
         fan_out, step = live_run.fan_outs[number], prepared.step
         fan_out.queued = False
         if fan_out.context is None:
-            context, missing = self.read(live_run, prepared.argument_reads, told)
+            context, missing = self.read(live_run, prepared.argument_reads, fetched)
             if missing:
                 fan_out.queued = True
-                self._wanting.append((live_run, number, missing, told))
+                self._wanting.append((live_run, number, missing, fetched))
                 return 1
             if fan_out.event is not None:
-                context["event"] = _heard(prepared, fan_out.event)
+                context["event"] = _decode_event(prepared, fan_out.event)
             fan_out.context = context
         begun = 0
         most = step.max_parallel or len(fan_out.items)
@@ -355,7 +359,7 @@ class Steps:
             item = fan_out.todo.popleft()
             context = {**fan_out.context, "item": fan_out.items[item], "index": item}
             try:
-                arguments = _valued(_field(step), partial(prepared.arguments, context))
+                arguments = _evaluate(_field(step), partial(prepared.arguments, context))
                 self._task(live_run, number, item, self._encoded(step, arguments), None)
             except StepRefused as refused:
                 self._refuse_item(
@@ -377,7 +381,7 @@ class Steps:
             self._fail(live_run, number, StepState.FAILED, why)
         if fan_out.done == len(fan_out.items):
             self.over(live_run, number, StepState.FAILED)
-        self.look(live_run)
+        self.finish_if_done(live_run)
 
     def _encoded(self, step: Step, arguments: dict[str, Any]) -> bytes:
         spec = self._table.executor.handlers.get(handler_of(step))
@@ -405,21 +409,21 @@ class Steps:
             live_run.heights = heights(plan.order, plan.children, times)
         return int(live_run.heights[number])
 
-    def _task(self, live_run: LiveRun, number: int, item: int, payload: bytes, said: str | None) -> None:
+    def _task(self, live_run: LiveRun, number: int, item: int, payload: bytes, event_json: str | None) -> None:
         """Create the task of a step or a `foreach` item in the current commit."""
         table, run, step = self._table, live_run.run, live_run.plan.steps[number]
         name = handler_of(step)
         spec = table.executor.handlers.get(name)
-        usual = {} if spec is None else spec.calls
-        priority = usual.get("priority", 0) if step.priority is None else step.priority
+        defaults = {} if spec is None else spec.calls
+        priority = defaults.get("priority", 0) if step.priority is None else step.priority
         new = NewTask(name, payload, 0, step.lane, run.tenant, run.priority + priority)
-        new.options, new.concurrency_key = step.options, step.concurrency_key or usual.get("concurrency_key", "")
+        new.options, new.concurrency_key = step.options, step.concurrency_key or defaults.get("concurrency_key", "")
         if step.deadline_s is not None:
             new.deadline_us = run.created_us + round(step.deadline_s * 1e6)
         if step.then:
             new.then = tuple(Stage(handler) for handler in step.then)
         new.path_us, new.elapsed_us = self._ahead_us(live_run, number), table.now_us - run.created_us
-        task = self._intake.accept(new, live_run.plan.depth[number], (run.id, number, item))
+        task = self._admission.accept(new, live_run.plan.depth[number], (run.id, number, item))
         live_run.open += 1
         if item == WHOLE:
             live_run.tasks[number] = task
@@ -427,7 +431,7 @@ class Steps:
         else:
             fan_out = live_run.fan_outs[number]
             fan_out.tasks[item] = fan_out.live[item] = task
-        row = StepRow(run.id, number, item, task, _TASK, table.now_us, said)
+        row = StepRow(run.id, number, item, task, _TASK, table.now_us, event_json)
         self.rows[row.key] = row
 
 
@@ -435,19 +439,19 @@ def _field(step: Step) -> str:
     return "http" if step.http is not None else "args"
 
 
-def _heard(prepared: PreparedStep, said: str) -> Any:
+def _decode_event(prepared: PreparedStep, event_json: str) -> Any:
     """Decode the event that was delivered to a step.
 
     Raises:
         StepRefused: The stored event is not valid JSON.
     """
     try:
-        return prepared.heard(msgspec.json.decode(said))
+        return prepared.heard(msgspec.json.decode(event_json))
     except msgspec.DecodeError as error:
         raise StepRefused(f"the event that it received is damaged in the ledger: {error}") from error
 
 
-def _valued(field: str, compute: Callable[[], Any]) -> Any:
+def _evaluate(field: str, compute: Callable[[], Any]) -> Any:
     """Evaluate the expression in a field of a step.
 
     Raises:

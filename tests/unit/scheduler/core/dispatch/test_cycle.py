@@ -219,7 +219,7 @@ def test_what_was_at_hand_at_several_deaths_of_the_owner_runs_alone_only_if_it_h
     assert len([task for task in rig.core.table.tasks.values() if task.body.deaths > 1]) == 2
     for _ in ids:
         rig.end()
-    assert [said["tasks"] for message, said in rig.warnings if "nothing else beside them" in message] == [1, 1]
+    assert [said["tasks"] for message, said in rig.warnings if "running tasks in quarantine" in message] == [1, 1]
     assert {rig.ledger.tables.outcomes[task].state for task in ids} == {State.SUCCEEDED}
 
 

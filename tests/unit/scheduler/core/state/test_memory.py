@@ -170,7 +170,7 @@ def test_what_left_memory_is_forgotten_although_something_is_always_asked(monkey
     for depth in range(200):
         # Of some there are more, so that their windows do not all run low at once.
         rig.submit(*[copy(each) for place, each in enumerate(tenants) for _ in range(1 + (place > depth))])
-    left, open_questions = rig.core.table.left, []
+    left, open_questions = rig.core.table.evicted, []
     ahead = rig.launch(_ends(rig, shards))
     for _ in range(150):
         # Another commit is decided and sent behind the one on its way.

@@ -91,7 +91,7 @@ def test_a_filter_chooses_among_what_was_kept_also_when_it_reads_what_is_not_in_
     run = alarm.start(asks("event.data > steps.first.result"))
     for data in ("1", "5", "6"):
         send(alarm, run, data)
-    alarm.core.runs._steps.memory = ResultCache(memory)  # noqa: SLF001  # no setting says it
+    alarm.core.runs._steps.cache = ResultCache(memory)  # noqa: SLF001  # no setting says it
     alarm.end()
     assert only(alarm).output == "[5,1]"
 
@@ -100,7 +100,7 @@ def test_what_was_kept_is_taken_although_the_time_passes_before_its_filter_can_b
     alarm = Alarm()
     run = alarm.start(asks("event.data > steps.first.result", timeout_s=10))
     send(alarm, run, "5")
-    alarm.core.runs._steps.memory = ResultCache(0)  # noqa: SLF001  # as above
+    alarm.core.runs._steps.cache = ResultCache(0)  # noqa: SLF001  # as above
     answer = alarm.ledger.commit(alarm.core.step([alarm.ended()], alarm.now_us).commit)
     alarm.ledger.commit(alarm.core.step([], alarm.now_us, answer).commit)
     assert alarm.steps()["one"] == "waiting"
@@ -125,7 +125,7 @@ def test_what_no_step_will_ever_take_is_refused_and_says_what_the_run_waits_for(
     for event, step in (("come", ""), ("go", "first")):
         told = str(send(alarm, run, "1", event, step))
         assert told.endswith("; it waits for 'go' (step 'one'), 'go' (step 'two')")
-        assert f"nothing of it will wait for {'step' if step else 'event'} '{step or event}'" in told
+        assert f"it will not wait for {'step' if step else 'event'} '{step or event}'" in told
     alarm.end()
     send(alarm, run, "2")
     assert send(alarm, run, "3") == 1
@@ -161,10 +161,10 @@ def test_so_much_is_kept_for_a_run_and_no_more(monkeypatch: pytest.MonkeyPatch) 
     run = alarm.start(asks())
     monkeypatch.setattr(event_waits, "EARLY_EVENTS", 2)
     large = f'"{"é" * (event_waits.EARLY_BYTES // 2)}"'
-    assert "4 MiB of events are kept for its steps at most" in str(send(alarm, run, large))
+    assert "it can buffer at most 4 MiB of events" in str(send(alarm, run, large))
     for data in ("1", "2"):
         send(alarm, run, data)
-    assert "2 events are kept for its steps, and no more until they take some" in str(send(alarm, run, "3"))
+    assert "its buffer is full at 2 events; send more after its steps consume some" in str(send(alarm, run, "3"))
     alarm.end()
     assert only(alarm).output == "[1,2]"
 

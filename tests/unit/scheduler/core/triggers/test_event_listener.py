@@ -112,7 +112,7 @@ def test_what_is_emitted_while_runs_are_being_loaded_reaches_all_of_them(monkeyp
     alarm = Alarm()
     for _ in range(5):
         alarm.start(waits())
-    monkeypatch.setattr(runs, "_LOADED", 2)
+    monkeypatch.setattr(runs, "_LOADS_PER_STEP", 2)
     reopen(alarm)
     alarm.step(Emit("early", "go", 1), Emit("token", "go", 2))
     assert ended(alarm) == [("succeeded", "1")] * 5
@@ -125,7 +125,7 @@ def test_what_comes_too_late_is_not_taken_by_steps_whose_time_was_over_while_no_
     asked, *_ = [alarm.start(flow) for _ in range(3)]
     reopen(alarm, 2_000_001)
     alarm.step(Signal("one", "go", "1", asked), Signal("all", "go"), Emit("token", "go", 1))
-    assert "the time to wait for event 'go' is over" in str(alarm.replies["one"])
+    assert "the wait for event 'go' has timed out" in str(alarm.replies["one"])
     assert alarm.replies["all"] == 0
     assert [state for state, _ in ended(alarm)] == ["failed"] * 3
 
@@ -134,7 +134,7 @@ def test_nobody_is_told_that_an_event_is_durable_before_it_reached_who_waits(mon
     alarm = Alarm()
     for _ in range(5):
         alarm.start(waits())
-    monkeypatch.setattr(runs, "_LOADED", 2)
+    monkeypatch.setattr(runs, "_LOADS_PER_STEP", 2)
     reopen(alarm)
     effects = alarm.core.step([Emit("token", "go", 1)], alarm.now_us)
     assert effects.replies == []
@@ -165,7 +165,7 @@ def test_an_event_that_came_in_time_is_told_although_the_time_passes_before_all_
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     alarm = Alarm()
-    monkeypatch.setattr(runs, "_LOADED", 2)
+    monkeypatch.setattr(runs, "_LOADS_PER_STEP", 2)
     flow = Workflow("timed", output="${steps.told.result}")
     flow.step("told", wait_for={"event": "go", "timeout_s": 10})
     for _ in range(5):
@@ -192,7 +192,7 @@ def test_an_event_that_came_in_time_is_told_although_what_a_filter_reads_comes_a
 
 def test_who_waits_until_the_time_has_passed_is_ended_once_all_runs_are_read(monkeypatch: pytest.MonkeyPatch) -> None:
     alarm = Alarm()
-    monkeypatch.setattr(runs, "_LOADED", 2)
+    monkeypatch.setattr(runs, "_LOADS_PER_STEP", 2)
     flow = Workflow("timed")
     flow.step("told", wait_for={"event": "go", "timeout_s": 10})
     for _ in range(5):
@@ -234,7 +234,7 @@ def test_a_filter_that_reads_what_is_not_in_memory_delays_the_event_and_what_it_
     flow.step("told", wait_for={"event": "go", "filter": "event.data.n == steps.first.result"}, depends_on="first")
     alarm.start(flow)
     alarm.end()
-    alarm.core.runs._steps.memory = ResultCache(0)  # noqa: SLF001  # no setting says it
+    alarm.core.runs._steps.cache = ResultCache(0)  # noqa: SLF001  # no setting says it
     effects = alarm.core.step([Emit("token", "go", {"n": 1})], alarm.now_us)
     assert (effects.replies, effects.commit.accepted, effects.commit.steps) == ([], [], [])
     answered = alarm.ledger.commit(effects.commit)
@@ -262,7 +262,7 @@ def test_a_run_is_read_although_the_last_other_one_of_its_version_ends_meanwhile
     flow.step("told", wait_for={"event": "go"}, when="input.waits")
     for waits_ in (False, True):
         alarm.start(flow, {"waits": waits_})
-    monkeypatch.setattr(runs, "_LOADED", 1)
+    monkeypatch.setattr(runs, "_LOADS_PER_STEP", 1)
     alarm.ledger.crash()
     alarm.ledger = type(alarm.ledger)(alarm.ledger.tables)
     alarm.core = alarm._core()  # noqa: SLF001  # its second step has the end of one run, and asks for the other
@@ -295,7 +295,7 @@ def test_a_step_that_waits_again_has_its_whole_time_again() -> None:
 
 
 def test_steps_that_went_on_leave_no_times_behind(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(waiting, "_AT_ONCE", 5)
+    monkeypatch.setattr(waiting, "_MAX_PER_STEP", 5)
     alarm = Alarm()
     alarm.start(timed("other", 50))
     for _ in range(20):

@@ -104,7 +104,7 @@ class Ear:
         """Whether it hears."""
         return self.can
 
-    def hear(self, event: EmittedEvent) -> None:
+    def receive(self, event: EmittedEvent) -> None:
         """It hears."""
         self.heard.append(event)
 

@@ -102,7 +102,7 @@ def test_the_end_and_the_next_start_are_one_commit() -> None:
 def test_events_that_were_acknowledged_where_nothing_fires_wait_beyond_the_bound(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(firing, "MOST_WAITING", 2)
+    monkeypatch.setattr(firing, "MAX_QUEUED_FIRINGS", 2)
     alarm = Alarm()
     alarm.put(OnEvent("e"), start=NUMBER, overlap="queue")
     alarm.restart(fires=False)
@@ -114,7 +114,7 @@ def test_events_that_were_acknowledged_where_nothing_fires_wait_beyond_the_bound
 
 
 def test_a_queue_is_bounded_and_its_events_are_refused_not_lost(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(firing, "MOST_WAITING", 2)
+    monkeypatch.setattr(firing, "MAX_QUEUED_FIRINGS", 2)
     alarm = Alarm()
     alarm.put(OnEvent("e"), start=NUMBER, overlap="queue")
     alarm.put(OnEvent("e"), "other", start=NUMBER)
@@ -139,7 +139,7 @@ def test_cancel_running_ends_what_runs_and_starts_anew_in_one_commit() -> None:
     alarm.land(launched)
     assert alarm.states() == ["cancelled", "running"]
     first = alarm.ledger.tables.outcomes[work.attempts[0].task]
-    assert first.body.reason == "trigger t started another one in its place"
+    assert first.body.reason == "replaced by a newer firing of trigger t"
     alarm.end()
     assert not alarm.view().running
 

@@ -158,7 +158,7 @@ def test_what_is_replaced_while_it_is_being_read_is_cancelled_also_when_the_owne
     alarm = alarm_with()
     alarm.put(OnCron("* * * * *", catch_up="all"), start=StartWorkflow("flow"), overlap="cancel_running")
     alarm.until(alarm.now_us + MINUTE_US)
-    monkeypatch.setattr(runs, "_LOADED", 0)
+    monkeypatch.setattr(runs, "_LOADS_PER_STEP", 0)
     alarm.now_us += MINUTE_US
     alarm.ledger.crash()
     alarm.ledger = type(alarm.ledger)(alarm.ledger.tables)
@@ -256,7 +256,7 @@ def test_input_that_does_not_fit_is_a_failed_run_that_says_why_and_holds_nothing
     assert (view.fired, view.waiting, view.running, view.fault) == (4, 1, True, "")
     told = alarm.ask(lambda token: Act(token, "replay", Scope("run", alarm.runs()[0].id)))
     assert isinstance(told, NotPossible)
-    assert "it never began" in str(told)
+    assert "it never started" in str(told)
 
 
 def test_an_expression_without_a_value_is_a_failed_run() -> None:
@@ -302,8 +302,8 @@ def test_a_definition_that_cannot_be_read_starts_nothing_says_so_once_and_harms_
     view = alarm.view()
     assert (alarm.runs(), view.state, view.skipped, len(alarm.started())) == ([], "broken", 2, 2)
     assert "'flow': its definition cannot be read (" in view.fault
-    told = [message for message, _ in alarm.warnings if "cannot be read" in message]
-    assert told == ["the definition of a workflow that a trigger starts cannot be read"]
+    told = [message for message, _ in alarm.warnings if "cannot read" in message]
+    assert told == ["cannot read the definition of a trigger's workflow"]
     alarm.publish(flow("another"))
     alarm.emit("e", {"n": 3})
     assert ([each["n"] for each in inputs(alarm)], alarm.view().fault) == ([3], "")
@@ -325,7 +325,7 @@ def test_a_version_that_cannot_be_read_takes_only_its_share_of_new_runs_with_it(
 
 
 def test_what_waits_for_a_workflow_is_bounded_and_its_events_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(firing, "MOST_WAITING", 2)
+    monkeypatch.setattr(firing, "MAX_QUEUED_FIRINGS", 2)
     alarm = alarm_with()
     alarm.put(OnEvent("e"), start=START)
     alarm.ledger.crash()
