@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 from wsaios import AsyncClient, Scheduler, Settings, errors
-from wsaios.scheduler.core.tasks.admission import NOT_YET
+from wsaios.scheduler.core.tasks.admission import WAITING_FOR_TIME
 
 
 async def test_a_key_stands_for_its_task_also_when_what_that_waited_for_was_pruned(url: str) -> None:
@@ -37,7 +37,7 @@ async def test_a_task_that_is_submitted_while_its_parent_is_pruned_is_refused_or
                 await asyncio.sleep(0)
             await scheduler._parts.pruning.round()  # noqa: SLF001  # its rounds come every ten minutes
             with suppress(errors.InvalidInput):
-                assert (await (await submitting).status()).reason == NOT_YET
+                assert (await (await submitting).status()).reason == WAITING_FOR_TIME
 
 
 async def test_a_key_whose_task_was_pruned_runs_nothing_again_and_the_error_names_pruning(url: str) -> None:

@@ -53,7 +53,7 @@ class RoomCheck:
             require(needed, Check.MEMORY, "batch {} is over and in memory", batch)
         stray = table.notes.keys() - table.tasks.keys()
         require(not stray, Check.MEMORY, "there are notes of {}, which are not in memory", stray)
-        told = table.telling.keys() - tables.releases.keys()
+        told = table.propagations.keys() - tables.releases.keys()
         require(not told, Check.MEMORY, "dependents of {} are told, and it is over", told)
         live = {row.shard for row in tables.live.values()}
         live |= {shard.id for shard in tables.shards.values() if shard.batch in unfinished}

@@ -233,15 +233,15 @@ def _any_run() -> Iterator[None]:
 
 
 def _told_twice(self: Any) -> None:
-    self._table.owed *= 2
+    self._table.callbacks_due *= 2
     _TELL(self)
 
 
 def _told_too_early(self: Any, event: Any) -> bool:
     if self._event is not event:
-        self._event, self._takers = event, None
-        self._waits.hear(event, self._found)
-    return self._takers is not None
+        self._event, self._recipients = event, None
+        self._waits.find_recipients(event, self._found)
+    return self._recipients is not None
 
 
 def _one_of_many(*asked: Any) -> Due:
@@ -264,7 +264,11 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
         "wild",
         _patched(reports, "exhausted", lambda options, attempts: attempts > options.max_attempts),
     ),
-    "what is sent again is taken again": ({Check.IDEMPOTENCY}, "lossy", _patched(admission, "_sent_as", lambda _: [])),
+    "what is sent again is taken again": (
+        {Check.IDEMPOTENCY},
+        "lossy",
+        _patched(admission, "_resend_keys", lambda _: []),
+    ),
     "what has just ended is pruned": ({Check.PLACE}, "wild", _pruned_too_early),
     "a slot is freed twice": ({Check.SLOTS}, "lossy", _patched(Slots, "leave", _leave_twice)),
     "what may run once waits beyond the slots": ({Check.SLOTS}, "calm", _any_run),
@@ -287,7 +291,11 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
     "a freed key wakes nobody": ({Check.IDLE}, "calm", _patched(Cycle, "wake_key", lambda *_: None)),
     "timers are late": ({Check.TIMERS}, "calm", _late_timers),
     "a paused batch starts": ({Check.PAUSES}, "batches", _patched(Cycle, "_blocked", lambda *_: False)),
-    "at most once is forgotten at a death": ({Check.ONCE}, "deadly", _patched(Core, "_again", _once_forgotten)),
+    "at most once is forgotten at a death": (
+        {Check.ONCE},
+        "deadly",
+        _patched(Core, "_requeue_or_lose", _once_forgotten),
+    ),
     "suspects run beside others": ({Check.ALONE}, "deadly", _patched(Quarantine, "run", _start_suspects)),
     "rows exist before their seal": ({Check.MEMORY}, "batches", _patched(TaskTable, "_staged", lambda *_: False)),
     "a batch counts nothing": ({Check.BATCHES}, "batches", _patched(TaskTable, "_count", lambda *_, **__: None)),
@@ -297,7 +305,11 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
         _patched(Dependencies, "recover", lambda *_: None),
     ),
     "sweeps of a dead owner are forgotten": ({Check.DRAIN}, "verbs", _patched(TaskControl, "recover", lambda *_: None)),
-    "attempts of a dead owner are forgotten": ({Check.DRAIN}, "deadly", _patched(Core, "_revive", lambda *_: None)),
+    "attempts of a dead owner are forgotten": (
+        {Check.DRAIN},
+        "deadly",
+        _patched(Core, "_recover_task", lambda *_: None),
+    ),
     "a cancelled attempt keeps its fence": (
         {Check.HISTORY},
         "verbs",
@@ -308,10 +320,10 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
         "lossy",
         _patched(TaskTable, "reply", _forget_who_asked),
     ),
-    "checkpoints are thrown away": ({Check.EFFECTS}, "calm", _patched(Reports, "_noted", lambda *_: None)),
+    "checkpoints are thrown away": ({Check.EFFECTS}, "calm", _patched(Reports, "_progress", lambda *_: None)),
     "plans of a dead owner are forgotten": ({Check.GOALS}, "deadly", _patched(GoalLoop, "recover", lambda *_: None)),
     "what is over stays in memory": ({Check.MEMORY}, "batches", _patched(ShardCleanup, "sweep", lambda *_: None)),
-    "a verb on many tasks meets none": ({Check.EFFECTS}, "verbs", _patched(TaskControl, "_meets", lambda *_: False)),
+    "a verb on many tasks meets none": ({Check.EFFECTS}, "verbs", _patched(TaskControl, "_in_scope", lambda *_: False)),
     "a core that is held wakes all the time": (
         {Check.TIMERS},
         "ways",
@@ -330,13 +342,13 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
     "an attempt that was cancelled before it left leaves": (
         {Check.EFFECTS},
         "meanwhile",
-        _patched(TaskTable, "_take_back", lambda *_: False),
+        _patched(TaskTable, "_withdraw", lambda *_: False),
     ),
-    "firings of a trigger overlap": ({Check.TRIGGERS}, "alarms", _patched(Firing, "_await", lambda *_: None)),
+    "firings of a trigger overlap": ({Check.TRIGGERS}, "alarms", _patched(Firing, "_track", lambda *_: None)),
     "a run that a trigger began is believed to be over at a death": (
         {Check.TRIGGERS},
         "alarms",
-        _patched(Runs, "lives", lambda *_: False),
+        _patched(Runs, "is_unfinished", lambda *_: False),
     ),
     "of several times that are due one fires": ({Check.TRIGGERS}, "alarms", _patched(triggers, "due", _one_of_many)),
     "steps begin before what they depend on": (
@@ -347,7 +359,7 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
     "work of a run that does not go on is tried again": (
         {Check.STEPS},
         "flows",
-        _patched(Runs, "_lead_on", lambda *_: None),
+        _patched(Runs, "_update_requeued", lambda *_: None),
     ),
     "runs of a dead owner are forgotten": ({Check.DRAIN}, "flows", _patched(Runs, "recover", lambda *_: None)),
     "events are told before every run is loaded": (
@@ -355,7 +367,11 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
         "flows",
         _patched(RunEventListener, "ready", _told_too_early),
     ),
-    "what is kept for a run reaches no step": ({Check.STEPS}, "flows", _patched(EventWaits, "look", lambda *_: None)),
+    "what is kept for a run reaches no step": (
+        {Check.STEPS},
+        "flows",
+        _patched(EventWaits, "check_buffer", lambda *_: None),
+    ),
     "a limit leaks a task": ({Check.LIMITS}, "limits", _patched(Limiter, "release", _rise_in_part)),
     "a limit counts nothing": ({Check.LIMITS}, "limits", _patched(Limiter, "acquire", lambda *_: None)),
     "what was taken of rates is forgotten at a death": (

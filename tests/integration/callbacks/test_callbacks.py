@@ -149,7 +149,7 @@ async def test_an_address_that_is_not_public_is_called_only_where_that_is_allowe
         await scheduler.result(call.id, timeout_s=30)
     assert receiver.quiet()
     (line,) = capfd.readouterr().err.splitlines()
-    assert all(word in line for word in ("a callback is given up", call.id, "loopback", "http_allow_private=True"))
+    assert all(word in line for word in ("callback failed permanently", call.id, "loopback", "http_allow_private=True"))
 
 
 async def test_clients_give_the_same_callbacks(site: Site, receiver: Receiver) -> None:

@@ -197,15 +197,15 @@ async def test_later_batches_do_not_stand_behind_a_large_one_and_single_tasks_do
     later = await client.submit_many("echo", [{}] * 3_000, delay_s=3600)
     small = await client.submit_many("echo", [{}] * 3, delay_s=3600)
     await client.submit("echo", delay_s=3600)
-    take_in, order, over = Admission.take_in, list[int](), asyncio.Event()
+    admit_tasks, order, over = Admission.admit_tasks, list[int](), asyncio.Event()
 
     def noted(self: Admission, event: AdmitTasks) -> None:
-        take_in(self, event)
+        admit_tasks(self, event)
         order.extend([event.batch] * len(event.tasks))
         if len(order) == 33_004:
             over.set()
 
-    monkeypatch.setattr(Admission, "take_in", noted)
+    monkeypatch.setattr(Admission, "admit_tasks", noted)
     async with scheduler:
         await asyncio.wait_for(over.wait(), 60)
     last = {batch: place for place, batch in enumerate(order)}
@@ -219,13 +219,13 @@ async def test_a_batch_that_is_worked_on_does_not_take_turns_with_those_that_wai
     monkeypatch.setattr(intake_reader, "_TASKS", 100)
     waiting = [await client.submit_many("nobody knows it", [{}] * 400) for _ in range(10)]
     worked_on = await client.submit_many("echo", [{}] * 400)
-    take_in, order = Admission.take_in, list[int]()
+    admit_tasks, order = Admission.admit_tasks, list[int]()
 
     def noted(self: Admission, event: AdmitTasks) -> None:
-        take_in(self, event)
+        admit_tasks(self, event)
         order.extend([event.batch] * len(event.tasks))
 
-    monkeypatch.setattr(Admission, "take_in", noted)
+    monkeypatch.setattr(Admission, "admit_tasks", noted)
     async with scheduler:
         await worked_on.wait(timeout_s=60)
     last = {batch: place for place, batch in enumerate(order)}
@@ -260,7 +260,7 @@ async def test_what_ended_before_it_was_taken_in_is_not_replayed_before_its_pare
         for child in (called_off, refused):
             with pytest.raises(TaskFailed):
                 await child.result(timeout_s=30)
-            with pytest.raises(NotPossible, match="not all that it depends on had succeeded"):
+            with pytest.raises(NotPossible, match="some of its dependencies had not succeeded"):
                 await client.replay(child.id)
 
 

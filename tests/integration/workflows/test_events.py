@@ -48,7 +48,7 @@ async def test_an_approval_before_its_step_is_kept_also_behind_a_restart(site: S
         assert await client.signal("approved", 1, run=run.id) == 0
         assert await run.signal("approved", 2) == 0
         assert await run.signal(step="two", data=3) == 0
-        told = r"nothing of it will wait for event 'refused'; it waits for 'approved' \(step 'one'\), 'approved' \("
+        told = r"it will not wait for event 'refused'; it waits for 'approved' \(step 'one'\), 'approved' \("
         with pytest.raises(NotPossible, match=told):
             await client.signal("refused", run=run.id)
         await first.stop()

@@ -136,7 +136,7 @@ async def test_a_run_that_cannot_be_read_does_not_keep_others_from_going_on(
         with pytest.raises(NotPossible, match=told):
             await second.pause(bad)
         assert (await second.run_status(bad)).state == "running"
-        assert f"a run cannot go on, and stays where it is run='{bad}' reason='{told}" in capsys.readouterr().err
+        assert f"a run cannot continue and is left unchanged run='{bad}' reason='{told}" in capsys.readouterr().err
     finally:
         await site.close()
 
@@ -238,7 +238,7 @@ async def test_an_event_that_is_damaged_in_the_ledger_fails_its_step_alone(
         await second.resume(run.id)
         ended = await second.run_end(run.id, timeout_s=SOON)
         assert ended.failure is not None
-        assert "step 'told', the event that came for it is damaged in the ledger" in ended.failure.message
+        assert "step 'told', the event that it received is damaged in the ledger" in ended.failure.message
         assert second._parts.loop.core is core  # noqa: SLF001  # as above
     finally:
         await site.close()

@@ -231,7 +231,7 @@ async def test_an_event_goes_to_the_step_that_waits_for_it(site: Site) -> None:
     )
     run = await scheduler.run_workflow(flow)
     await until(run, lambda steps: steps["approve"].state == "waiting")
-    with pytest.raises(NotPossible, match="the filter of the step refuses it"):
+    with pytest.raises(NotPossible, match="the step's filter rejects the event"):
         await run.signal("approval", {"level": 1, "by": "eve"})
     with pytest.raises(
         NotPossible, match=r"will wait for event 'third'; it waits for 'approval' \(step 'approve'\), 's"
@@ -465,7 +465,7 @@ async def test_results_are_read_again_however_little_memory_there_is(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     scheduler = await site.open()
-    monkeypatch.setattr(runs_of(scheduler)._steps, "memory", ResultCache(1_000))  # noqa: SLF001  # no setting says it
+    monkeypatch.setattr(runs_of(scheduler)._steps, "cache", ResultCache(1_000))  # noqa: SLF001  # no setting says it
     flow = Workflow("little", output="${steps.all.result}")
     for name in "abcdef":
         flow.step(name, handler="echo", args={"value": f"{name * 900}"})

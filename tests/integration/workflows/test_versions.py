@@ -44,7 +44,7 @@ async def test_a_route_shares_new_runs_and_goes_back(site: Site) -> None:
     assert {(await run.status()).version for run in runs} == {flow("one").check().version, flow("two").check().version}
     assert (await scheduler.route("named", {1: 100, 2: 0})).route == {1: 100}
     assert (await (await scheduler.run_workflow("named")).status()).version == flow("one").check().version
-    with pytest.raises(UnknownWorkflow, match="no version 3; there are v1, v2"):
+    with pytest.raises(UnknownWorkflow, match="no version 3; available versions: v1, v2"):
         await scheduler.route("named", {3: 100})
     with pytest.raises(InvalidInput, match="not 90"):
         await scheduler.route("named", {1: 90})
