@@ -33,7 +33,7 @@ class StageCounts:
         spec = self._working_set.executor.handlers.get(handlers[handlers.index(queue.handler) - 1])
         return spec is not None and queue.room >= queue.least(spec.batch_size)
 
-    def stand(self, shard: Shard, by: int) -> None:
+    def add_rows(self, shard: Shard, by: int) -> None:
         """Add `by` to the number of rows at the shard's stage, running rows included."""
         batch = self._working_set.batches[shard.batch]
         queue = queue_of(batch.meta, shard.handler) if THEN in batch.meta else None
@@ -43,7 +43,7 @@ class StageCounts:
             if by < 0:
                 self.freed((shard.batch, queue.handler))
 
-    def pause(self, shard: Shard, by: int) -> None:
+    def add_paused(self, shard: Shard, by: int) -> None:
         """Add `by` to the number of paused rows at the shard's stage."""
         batch = self._working_set.batches[shard.batch]
         queue = queue_of(batch.meta, shard.handler) if THEN in batch.meta else None
@@ -54,7 +54,7 @@ class StageCounts:
             if by > 0:
                 self.freed((shard.batch, queue.handler))
 
-    def come(self, shard: Shard, by: int) -> None:
+    def add_incoming(self, shard: Shard, by: int) -> None:
         """Add `by` to the number of running rows that will enter the queue after this shard."""
         queue = self.after(shard) if shard.batch else None
         if queue is not None:

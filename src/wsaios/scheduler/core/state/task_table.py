@@ -67,7 +67,7 @@ class TaskTable(WorkingSet):
         self._record_state(task, reason)
         self._dirty[task.id] = task
         if was == _RUNNING:
-            self.standing.come(self.shards[task.shard], -1)
+            self.standing.add_incoming(self.shards[task.shard], -1)
             if task.body.step is not None:
                 self.requeued_steps.append(task)
         if _PAUSED in {was, state}:
@@ -115,7 +115,7 @@ class TaskTable(WorkingSet):
                 codec, data = payload.codec, payload.data
             attempts.append(Attempt(number, fence, body.attempts, codec, data, tenant, batch, None, body.traceparent))
         if batch:
-            self.standing.come(shard, len(tasks))
+            self.standing.add_incoming(shard, len(tasks))
         return attempts
 
     def pass_on(self, task: Task, shard: Shard, result: bytes) -> Task:
@@ -140,9 +140,9 @@ class TaskTable(WorkingSet):
         )
         self._record_state(advanced, f"{before.handler}{PASSED_ON}{shard.handler}")
         if shard.batch:
-            self.standing.come(before, -1)
-            self.standing.stand(before, -1)
-            self.standing.stand(shard, 1)
+            self.standing.add_incoming(before, -1)
+            self.standing.add_rows(before, -1)
+            self.standing.add_rows(shard, 1)
         elif body.step is not None:
             self.requeued_steps.append(advanced)
         return advanced
@@ -338,16 +338,16 @@ class TaskTable(WorkingSet):
     def _pause(self, task: Task, by: int) -> None:
         shard = self.shards[task.shard]
         if shard.batch:
-            self.standing.pause(shard, by)
+            self.standing.add_paused(shard, by)
 
     def _count(self, shard: Shard, state: State, by: int = 1, *, ran: bool = False) -> None:
         batch = self._touched_batches[shard.batch] = self.batches[shard.batch]
         number = int(state)
         batch.ended[number] = batch.ended.get(number, 0) + by
         if THEN in batch.meta:
-            self.standing.stand(shard, -by)
+            self.standing.add_rows(shard, -by)
             if ran:
-                self.standing.come(shard, -1)
+                self.standing.add_incoming(shard, -1)
         if by > 0 and "callback" in batch.meta:
             self.queue_batch_callback(batch)
 
