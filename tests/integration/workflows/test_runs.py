@@ -234,7 +234,7 @@ async def test_an_event_goes_to_the_step_that_waits_for_it(site: Site) -> None:
     with pytest.raises(NotPossible, match="the step's filter rejects the event"):
         await run.signal("approval", {"level": 1, "by": "eve"})
     with pytest.raises(
-        NotPossible, match=r"will wait for event 'third'; it waits for 'approval' \(step 'approve'\), 's"
+        NotPossible, match=r"will not wait for event 'third'; it waits for 'approval' \(step 'approve'\), 's"
     ):
         await run.signal("third", {"by": "eve"})
     with pytest.raises(InvalidInput, match="no step 'nobody'"):

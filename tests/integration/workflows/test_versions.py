@@ -46,7 +46,7 @@ async def test_a_route_shares_new_runs_and_goes_back(site: Site) -> None:
     assert (await (await scheduler.run_workflow("named")).status()).version == flow("one").check().version
     with pytest.raises(UnknownWorkflow, match="no version 3; available versions: v1, v2"):
         await scheduler.route("named", {3: 100})
-    with pytest.raises(InvalidInput, match="not 90"):
+    with pytest.raises(InvalidInput, match="the total is 90"):
         await scheduler.route("named", {1: 90})
     with pytest.raises(InvalidInput, match="names no version"):
         await scheduler.route("named", {})
