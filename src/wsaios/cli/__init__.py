@@ -1,4 +1,4 @@
-"""The command line: it speaks to the faces in `wsaios.sdk`, and says in words and exit statuses what they answer."""
+"""The command line: it calls `wsaios.sdk` and turns the results into output and exit statuses."""
 
 import sys
 from typing import NoReturn
@@ -7,9 +7,9 @@ from wsaios.cli.exit_codes import INTERRUPTED
 
 
 def main() -> NoReturn:
-    """Run the command of this process and leave with its exit status."""
+    """Run the command line and exit with its status."""
     try:
-        # Whoever stops it while this is imported is told no more than later.
+        # Import inside the try block, so that Ctrl-C during the import prints no traceback.
         from wsaios.cli.root import run
 
         run()

@@ -1,4 +1,4 @@
-"""A client for one command, and its errors told."""
+"""Opens the client that a command uses, and reports its errors."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 @contextmanager
 def asking(ledger: str | None, *, as_json: bool) -> "Iterator[Client]":
-    """The ledger's live scheduler, or the ledger itself while there is none."""
+    """Yield a client for the ledger, which works with or without a running scheduler, and report any error."""
     with told(as_json=as_json):
         from wsaios.sdk.remote.client import Client
 
@@ -23,9 +23,9 @@ def asking(ledger: str | None, *, as_json: bool) -> "Iterator[Client]":
 
 
 def heed_owner(ledger: str | None, view: "RunView") -> None:
-    """Say so where a run has not ended and nobody is there who could go on with it."""
+    """Warn if a run is unfinished and no scheduler is running to continue it."""
     from wsaios.sdk.remote.owner_lookup import live_owner
 
     if not view.ended and live_owner(ledger) is None:
-        does = f"this goes on with it: wsaios workflow run {view.id}"
-        complain(f"no scheduler runs on this ledger, so nothing of it begins; {does}")
+        hint = f"continue it with: wsaios workflow run {view.id}"
+        complain(f"no scheduler is running on this ledger, so no step will start; {hint}")

@@ -1,4 +1,4 @@
-"""The one table from errors to exit statuses, and how they are told."""
+"""Maps errors to exit statuses and prints them."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -11,16 +11,16 @@ from wsaios.cli.terminal.streams import UNWRITABLE, complain
 from wsaios.kernel import errors
 
 MEANINGS: Final = (
-    (OK, "done"),
-    (SOME_FAILED, "some rows failed; `doctor` and `ledger check`: something is wrong"),
-    (BAD_USAGE, "refused: bad usage, bad input, or a ledger that cannot be used"),
-    (UNEXPECTED, "a defect of the program, with a traceback"),
-    (UNWRITABLE, "standard output cannot be written; what was asked for is done"),
-    (TRY_AGAIN, "not now; trying again later may help"),
+    (OK, "success"),
+    (SOME_FAILED, "some rows failed, or `doctor` or `ledger check` found a problem"),
+    (BAD_USAGE, "bad usage, bad input, or a ledger that cannot be used"),
+    (UNEXPECTED, "a bug in WSAIOS; a traceback is printed"),
+    (UNWRITABLE, "the operation was performed, but standard output cannot be written"),
+    (TRY_AGAIN, "temporary failure; try again later"),
     (INTERRUPTED, "stopped by SIGINT (Ctrl-C)"),
     (TERMINATED, "stopped by SIGTERM"),
 )
-"""What each exit status says, for the reference."""
+"""The meaning of each exit status, for the command-line reference."""
 
 STATUSES: Final[tuple[tuple[type[errors.WsaiosError], int], ...]] = (
     (errors.TaskFailed, SOME_FAILED),
@@ -30,20 +30,20 @@ STATUSES: Final[tuple[tuple[type[errors.WsaiosError], int], ...]] = (
     (errors.OperatorError, BAD_USAGE),
     (errors.WsaiosError, TRY_AGAIN),
 )
-"""The first class that fits counts. Whatever is no WsaiosError is a defect: a traceback, and `UNEXPECTED`.
+"""The first matching class applies. Any other exception is a bug: it prints a traceback and exits with `UNEXPECTED`.
 
-Source: 70 and 75 are EX_SOFTWARE and EX_TEMPFAIL of sysexits.h; 130 is what shells make of SIGINT.
+Source: 70 and 75 are EX_SOFTWARE and EX_TEMPFAIL in sysexits.h; shells report SIGINT as 130.
 """
 
 
 def status_of(error: errors.WsaiosError) -> int:
-    """The exit status for an error."""
+    """Return the exit status for an error."""
     return next(status for kind, status in STATUSES if isinstance(error, kind))
 
 
 @contextmanager
 def told(*, as_json: bool = False) -> Iterator[None]:
-    """Turn errors into a line on standard error, with `as_json` also an object on standard output, and a status."""
+    """Turn a `WsaiosError` or Ctrl-C inside the block into a message and an exit status."""
     try:
         yield
     except errors.WsaiosError as error:
@@ -54,7 +54,7 @@ def told(*, as_json: bool = False) -> Iterator[None]:
 
 
 def refuse(error: errors.WsaiosError, *, as_json: bool) -> NoReturn:
-    """Tell an error and leave with its status."""
+    """Print an error to standard error, with `as_json` also as JSON to standard output, and exit with its status."""
     if as_json:
         from wsaios.cli.terminal.output import print_json
 

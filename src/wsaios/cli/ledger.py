@@ -1,4 +1,4 @@
-"""``wsaios ledger``: look into the ledger itself."""
+"""``wsaios ledger``: check, back up, copy and prune a ledger."""
 
 from shlex import quote
 from typing import Annotated
@@ -10,12 +10,12 @@ from wsaios.cli.exit_codes import OK, SOME_FAILED
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import print_json, print_lines
 
-ledger_app = typer.Typer(name="ledger", help="Look into the ledger itself.", no_args_is_help=True)
+ledger_app = typer.Typer(name="ledger", help="Check, back up, copy and prune a ledger.", no_args_is_help=True)
 
 
 @ledger_app.command()
 def check(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Read all of the ledger and say where it contradicts itself; exit status 1 if it does."""
+    """Check the whole ledger for inconsistencies. Exits with status 1 if there are any."""
     with told(as_json=as_json):
         from wsaios.sdk.admin.health import contradictions
 
@@ -23,18 +23,18 @@ def check(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
         if as_json:
             print_json({"sound": not found, "contradictions": found})
         else:
-            print_lines(found or ["the ledger is sound"])
+            print_lines(found or ["the ledger is consistent"])
         raise typer.Exit(SOME_FAILED if found else OK)
 
 
 @ledger_app.command()
 def backup(
-    file: Annotated[str, typer.Argument(metavar="FILE", help="Where the copy goes; a file that is not there yet.")],
+    file: Annotated[str, typer.Argument(metavar="FILE", help="The backup file, which must not exist yet.")],
     ledger: LedgerOption = None,
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Copy the ledger to a file, also while a scheduler runs; the copy is a ledger as of the moment this began."""
+    """Write a snapshot of the ledger, as of the start of the command, to a file. A scheduler may keep running."""
     with told(as_json=as_json):
         from wsaios.cli.terminal.progress import progress_for
         from wsaios.sdk.admin.maintenance import backup as copied
@@ -55,22 +55,20 @@ def backup(
         if as_json:
             print_json({"file": file, "bytes": size})
         else:
-            print_lines(
-                [f"{file}: {size:,} bytes; `wsaios ledger check --ledger {quote(file)}` looks whether it is sound"]
-            )
+            print_lines([f"{file}: {size:,} bytes; verify it with `wsaios ledger check --ledger {quote(file)}`"])
         raise typer.Exit(OK)
 
 
 @ledger_app.command()
 def copy(
-    source: Annotated[str, typer.Argument(metavar="FROM", help="The ledger that is copied: a path or a URL.")],
-    target: Annotated[str, typer.Argument(metavar="TO", help="Where to: not there yet, empty, or half a copy of it.")],
+    source: Annotated[str, typer.Argument(metavar="FROM", help="The source ledger: a path or a URL.")],
+    target: Annotated[str, typer.Argument(metavar="TO", help="The target ledger: new, empty, or an unfinished copy.")],
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Move a project to another ledger, on either database, while no scheduler runs on either.
+    """Copy a ledger to another one, on SQLite or PostgreSQL. No scheduler may be running on either.
 
-    After a crash or Ctrl-C the same command goes on where it was; at the end both sides are compared.
+    After a crash or Ctrl-C, run the same command to resume. The two ledgers are compared at the end.
     """
     with told(as_json=as_json):
         from wsaios.cli.terminal.progress import progress_for
@@ -90,8 +88,8 @@ def copy(
             print_lines(
                 [
                     f"{amount(done.rows, 'row')} copied{earlier}{': ' if tables else ''}{tables}",
-                    "every table is the same on both sides, and the copy is sound",
-                    "start schedulers on the copy from now on, and none on the original: what waits would run in both",
+                    "all tables match, and the copy is consistent",
+                    "from now on, start schedulers only on the copy; otherwise waiting tasks would run in both ledgers",
                 ]
             )
         raise typer.Exit(OK)
@@ -102,16 +100,20 @@ def prune(
     older_than_days: Annotated[
         float | None,
         typer.Option(
-            "--older-than-days", metavar="DAYS", help="How long ago it must have ended; else the retention time."
+            "--older-than-days",
+            metavar="DAYS",
+            help="Minimum days since the work finished. Default: the retention time.",
         ),
     ] = None,
     ledger: LedgerOption = None,
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Remove what ended long ago, but no row of a kept batch; only while no scheduler runs, which does it by itself.
+    """Delete old finished work, except the rows of kept batches.
 
-    An idempotency key outlasts a task that is removed: nothing runs again under it, but the result is gone.
+    No scheduler may be running; a running scheduler prunes automatically.
+
+    An idempotency key outlives its pruned task: the task does not run again, but its result is gone.
     """
     with told(as_json=as_json):
         from wsaios.kernel.views import amount

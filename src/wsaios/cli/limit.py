@@ -1,4 +1,4 @@
-"""``wsaios limit``: how many run at a time, and how much starts in a time."""
+"""``wsaios limit``: show and change concurrency and rate limits."""
 
 from typing import Annotated
 
@@ -9,18 +9,18 @@ from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import plain, print_json, print_lines
 from wsaios.kernel.limit import LimitView
 
-limit = typer.Typer(name="limit", help="Bound what runs at a time, and what starts in a time.", no_args_is_help=True)
+limit = typer.Typer(name="limit", help="Show and change concurrency and rate limits.", no_args_is_help=True)
 OnArgument = Annotated[
     str,
     typer.Argument(
-        metavar="ON", help="lane:NAME, handler:NAME, tenant:NAME or key:NAME; with * for NAME, for each by itself."
+        metavar="ON", help="lane:NAME, handler:NAME, tenant:NAME or key:NAME. Use * as NAME to limit each separately."
     ),
 ]
 
 
 @limit.command("list")
 def list_limits(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """List all limits, with what is taken of each now."""
+    """List all limits and their current usage."""
     from wsaios.cli.views import limit_lines
 
     with asking(ledger, as_json=as_json) as client:
@@ -33,7 +33,7 @@ def list_limits(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> 
 
 @limit.command()
 def show(on: OnArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Show one limit, and what is taken of it now."""
+    """Show one limit and its current usage."""
     from wsaios.cli.views import limit_fields
     from wsaios.kernel.errors import InvalidInput
 
@@ -41,8 +41,8 @@ def show(on: OnArgument, ledger: LedgerOption = None, *, as_json: JsonOption = F
         views = client.limit()
         found = [each for each in views if each.limit.on == on]
         if not found:
-            there = ", ".join(each.limit.on for each in views) or "none"
-            raise InvalidInput("on", f"there is no limit for {on!r}; there are {there}")
+            known = ", ".join(each.limit.on for each in views) or "none"
+            raise InvalidInput("on", f"there is no limit for {on!r}; known limits: {known}")
         if as_json:
             print_json(plain(found[0]))
         else:
@@ -57,7 +57,7 @@ def set_limit(
         typer.Option(
             "--running",
             metavar="[UNIT=]NUMBER",
-            help="How many tasks run at a time, or how much of a resource there is.",
+            help="Maximum concurrent tasks or, with UNIT, the capacity of a resource.",
         ),
     ] = None,
     rate: Annotated[
@@ -65,33 +65,37 @@ def set_limit(
         typer.Option(
             "--rate",
             metavar="[UNIT=]AMOUNT/TIME",
-            help="How much starts in a time: 60/m, tokens=100000/30s, usd=5/d; as a token bucket: 60/m,burst=10.",
+            help="Maximum rate, such as 60/m, tokens=100000/30s or usd=5/d. For a token bucket: 60/m,burst=10.",
         ),
     ] = None,
     learn: Annotated[
         list[str] | None,
         typer.Option(
-            "--learn", metavar="NAME=NUMBER", help="Find out how many may run: start=10, least=1, most=1000, cut=0.5."
+            "--learn",
+            metavar="NAME=NUMBER",
+            help="Adapt concurrency automatically: start=10, least=1, most=1000, cut=0.5.",
         ),
     ] = None,
     ledger: LedgerOption = None,
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Have this limit from now on, in place of the one for the same. It is kept in the ledger."""
+    """Save a limit in the ledger, replacing the previous one for the same target."""
     from wsaios.kernel.errors import InvalidInput
     from wsaios.planning.limits import given
 
     with asking(ledger, as_json=as_json) as client:
         wanted = given(on, running or [], rate or [], learn)
         if not wanted.bounds:
-            raise InvalidInput("limit", "say --running, --rate or --learn; `wsaios limit remove` takes one away")
+            raise InvalidInput(
+                "limit", "give --running, --rate or --learn; to remove a limit, use `wsaios limit remove`"
+            )
         _tell(client.limit(wanted), on, as_json=as_json)
 
 
 @limit.command()
 def remove(on: OnArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Take a limit away; what a lane or handler says of itself in code holds again."""
+    """Remove a saved limit. A limit that the lane or handler declares in code applies again."""
     from wsaios.planning.limits import given
 
     with asking(ledger, as_json=as_json) as client:

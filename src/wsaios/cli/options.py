@@ -1,4 +1,4 @@
-"""Options that many commands have."""
+"""Options and arguments that several commands share."""
 
 import re
 from typing import Annotated, Final
@@ -6,12 +6,12 @@ from typing import Annotated, Final
 import typer
 
 RUN_ID: Final = re.compile(r"run_[0-9][0-9a-z]*")
-"""What is meant as the id of a run where a file or a name may stand too."""
+"""Recognises a run id in an argument that also accepts a file or a workflow name."""
 LedgerOption = Annotated[
-    str | None, typer.Option("--ledger", help="Default: WSAIOS_LEDGER, else sqlite:///wsaios.db in this folder.")
+    str | None, typer.Option("--ledger", help="Ledger path or URL. Default: WSAIOS_LEDGER, else sqlite:///wsaios.db.")
 ]
-JsonOption = Annotated[bool, typer.Option("--json", help="JSON on one line, for programs.")]
-MostOption = Annotated[int, typer.Option("--limit", min=1, max=1000, help="How many at most.")]
+JsonOption = Annotated[bool, typer.Option("--json", help="Print JSON on one line.")]
+MostOption = Annotated[int, typer.Option("--limit", min=1, max=1000, help="Maximum number to list.")]
 TaskArgument = Annotated[str, typer.Argument(metavar="ID", help="The id of a task, such as task_0s9vgx7540800.")]
 TasksArgument = Annotated[
     list[str], typer.Argument(metavar="ID...", help="Ids of tasks, such as task_0s9vgx7540800.", show_default=False)

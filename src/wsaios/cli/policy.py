@@ -1,4 +1,4 @@
-"""``wsaios policy``: what starts next, and by which measure."""
+"""``wsaios policy``: show or change the scheduling policy."""
 
 from typing import Annotated, Any
 
@@ -14,30 +14,30 @@ def policy(
         str | None,
         typer.Argument(
             metavar="POLICY",
-            help="fcfs, priority, balanced, response, resource, deadline, critical_path or mlfq; "
-            "without it, what holds is shown.",
+            help="fcfs, priority, balanced, response, resource, deadline, critical_path or mlfq. "
+            "Omit it to show the current policy.",
         ),
     ] = None,
     values: Annotated[
         list[str] | None,
-        typer.Option("--set", metavar="NAME=VALUE", help="A value of the policy, such as point_s=60; may be repeated."),
+        typer.Option("--set", metavar="NAME=VALUE", help="Set a policy parameter, such as point_s=60. Repeatable."),
     ] = None,
     fair_share: Annotated[
-        bool | None, typer.Option("--fair-share/--no-fair-share", help="Whether tenants take turns.")
+        bool | None, typer.Option("--fair-share/--no-fair-share", help="Turn fair sharing between tenants on or off.")
     ] = None,
     weights: Annotated[
         list[str] | None,
         typer.Option(
-            "--weight", metavar="TENANT=NUMBER", help="How much a tenant gets beside others; may be repeated."
+            "--weight", metavar="TENANT=NUMBER", help="A tenant's relative weight in fair sharing. Repeatable."
         ),
     ] = None,
     ledger: LedgerOption = None,
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Show by which policy work is ordered, or order it by another one from now on.
+    """Show or change the scheduling policy.
 
-    What waits gets its new place step by step. The choice is kept in the ledger.
+    The choice is saved in the ledger. Tasks that are already waiting are reordered gradually.
     """
     import msgspec
 

@@ -1,4 +1,4 @@
-"""All commands under one name, and the one place where a failure of the program itself is told."""
+"""The root command, which registers all subcommands and reports unexpected exceptions."""
 
 import sys
 import traceback
@@ -24,7 +24,7 @@ from wsaios.cli.workflow.versions import published
 
 app = typer.Typer(
     name="wsaios",
-    help="One scheduler for AI work: it decides what runs next, and never loses it.",
+    help="A durable scheduler for AI work: it decides what runs next, and never loses accepted work.",
     no_args_is_help=True,
     add_completion=False,
     pretty_exceptions_enable=False,
@@ -46,11 +46,11 @@ app.command()(doctor)
 
 
 def run() -> NoReturn:
-    """Run the command of this process and leave with its exit status."""
+    """Run the command line and exit with its status."""
     prepare()
     try:
         app(prog_name="wsaios")
-    except Exception:  # noqa: BLE001  # whatever nobody expected is told in full
+    except Exception:  # noqa: BLE001  # any unexpected exception gets a full traceback
         traceback.print_exc()
         sys.exit(UNEXPECTED)
     sys.exit(0)
@@ -68,8 +68,8 @@ def _version(asked: bool) -> None:
 def _common(
     *,
     version: Annotated[
-        bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version and leave.")
+        bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version and exit.")
     ] = False,
 ) -> None:
-    """One scheduler for AI work: it decides what runs next, and never loses it."""
-    del version  # its callback has answered
+    """Declare the options of the root command."""
+    del version  # handled by its callback

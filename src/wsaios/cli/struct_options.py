@@ -1,4 +1,4 @@
-"""Commands with more options than a function should have parameters: the options are fields of a Struct."""
+"""Support for commands with many options, which are declared as the fields of a Struct."""
 
 import inspect
 from collections.abc import Callable
@@ -10,13 +10,13 @@ T = TypeVar("T", bound=msgspec.Struct)
 
 
 def command_of(run: Callable[[T], None], kind: type[T], name: str) -> Callable[..., None]:
-    """A function with a parameter for each field, as typer wants it."""
+    """Build a typer command that has one parameter per field of `kind` and passes the filled Struct to `run`."""
 
     def command(**given: Any) -> None:
         run(kind(**given))
 
     by_name = inspect.Parameter.KEYWORD_ONLY
-    # The fields of a Struct forget what stands beside their types.
+    # msgspec's field info drops the `Annotated` metadata that typer needs.
     hints = inspect.get_annotations(kind)
     found = [
         inspect.Parameter(
@@ -27,7 +27,7 @@ def command_of(run: Callable[[T], None], kind: type[T], name: str) -> Callable[.
         )
         for field in msgspec.structs.fields(kind)
     ]
-    command.__signature__ = inspect.Signature(found)  # type: ignore[attr-defined]  # inspect asks for it
+    command.__signature__ = inspect.Signature(found)  # type: ignore[attr-defined]  # read by inspect.signature
     command.__annotations__ = hints
     command.__doc__ = run.__doc__
     command.__name__ = name

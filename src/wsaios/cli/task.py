@@ -1,4 +1,4 @@
-"""``wsaios task``: look at tasks, and act on one."""
+"""``wsaios task``: inspect and control tasks."""
 
 from typing import TYPE_CHECKING, Annotated
 
@@ -13,25 +13,25 @@ if TYPE_CHECKING:
 
     from wsaios.sdk.remote.client import Client
 
-ReasonOption = Annotated[str, typer.Option("--reason", help="What their history will say.")]
+ReasonOption = Annotated[str, typer.Option("--reason", help="Reason to record in each task's history.")]
 
-task = typer.Typer(name="task", help="Look at tasks, and act on one.", no_args_is_help=True)
+task = typer.Typer(name="task", help="Inspect and control tasks.", no_args_is_help=True)
 
 
 @task.command("list")
 def list_tasks(
     state: Annotated[
-        list[str] | None, typer.Option("--state", help="Only those in this state, such as failed; may be given again.")
+        list[str] | None, typer.Option("--state", help="Only tasks in this state, such as failed. Repeatable.")
     ] = None,
     after: Annotated[
-        str | None, typer.Option("--after", metavar="ID", help="Only those that were accepted after this one.")
+        str | None, typer.Option("--after", metavar="ID", help="Only tasks accepted after this one.")
     ] = None,
     ledger: LedgerOption = None,
     limit: MostOption = 50,
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """List tasks in the order of their acceptance."""
+    """List tasks in the order in which they were accepted."""
     from wsaios.cli.views import task_lines
 
     with asking(ledger, as_json=as_json) as client:
@@ -41,12 +41,12 @@ def list_tasks(
             return
         print_lines(task_lines(found))
         if len(found) == limit:
-            print_lines([f"… perhaps more: --after {found[-1].id}"])
+            print_lines([f"… there may be more; use --after {found[-1].id}"])
 
 
 @task.command()
 def show(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Show where a task stands, its result or why it has none."""
+    """Show the status of a task, with its result or error."""
     from wsaios.cli.views import task_fields
 
     with asking(ledger, as_json=as_json) as client:
@@ -63,7 +63,7 @@ def show(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOpt
 
 @task.command()
 def history(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Show every change of a task, oldest first."""
+    """Show the state transitions of a task, oldest first."""
     from wsaios.cli.views import transition_lines
 
     with asking(ledger, as_json=as_json) as client:
@@ -76,7 +76,7 @@ def history(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: Json
 
 @task.command()
 def why(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Say what a task waits for, since when, and how many stand before it."""
+    """Explain what a task is waiting for, since when, and how many tasks are ahead of it."""
     with asking(ledger, as_json=as_json) as client:
         found = client.why(task_id)
         if as_json:
@@ -89,7 +89,7 @@ def why(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOpti
 def cancel(
     task_ids: TasksArgument, reason: ReasonOption = "", ledger: LedgerOption = None, *, as_json: JsonOption = False
 ) -> None:
-    """End tasks; what runs is told to stop and can no longer commit."""
+    """Cancel tasks. A running attempt is asked to stop and can no longer commit a result."""
     _each(task_ids, ledger, lambda client, task_id: client.cancel(task_id, reason=reason), as_json=as_json)
 
 
@@ -97,24 +97,24 @@ def cancel(
 def pause(
     task_ids: TasksArgument, reason: ReasonOption = "", ledger: LedgerOption = None, *, as_json: JsonOption = False
 ) -> None:
-    """Hold tasks until they are resumed; what runs is told to stop, and begins anew then."""
+    """Pause tasks. A running attempt is asked to stop, and starts over when the task is resumed."""
     _each(task_ids, ledger, lambda client, task_id: client.pause(task_id, reason=reason), as_json=as_json)
 
 
 @task.command()
 def resume(task_ids: TasksArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Let tasks go on that were paused."""
+    """Resume paused tasks."""
     _each(task_ids, ledger, lambda client, task_id: client.resume(task_id), as_json=as_json)
 
 
 @task.command()
 def replay(task_ids: TasksArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Run tasks again that failed, were lost or were cancelled."""
+    """Run failed, lost or cancelled tasks again."""
     _each(task_ids, ledger, lambda client, task_id: client.replay(task_id), as_json=as_json)
 
 
 def _each(task_ids: list[str], ledger: str | None, act: "Callable[[Client, str], str | int]", *, as_json: bool) -> None:
-    """Do it to each task, once it is sure that there are such."""
+    """Check that all the tasks exist, then apply `act` to each and print its new state."""
     with asking(ledger, as_json=as_json) as client:
         for task_id in task_ids:
             client.status(task_id)

@@ -1,4 +1,4 @@
-"""Batches and tasks as people and programs read them."""
+"""Text and JSON output for batches, tasks, policies and limits."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
@@ -22,13 +22,13 @@ _SHORT: Final = 100
 
 
 def batch_json(view: BatchView) -> dict[str, Any]:
-    """A batch with its counts."""
+    """Return a batch as a JSON object, including `done` and `finished`."""
     found: dict[str, Any] = plain(view)
     return found | {"done": view.done, "finished": view.finished}
 
 
 def batch_lines(views: Iterable[BatchView]) -> Iterator[str]:
-    """A table of batches."""
+    """Format batches as a table."""
     header = ("batch", "state", "name", "handler", "rows", "done", "without result", "created (UTC)")
     rows = [
         (
@@ -47,7 +47,7 @@ def batch_lines(views: Iterable[BatchView]) -> Iterator[str]:
 
 
 def batch_fields(view: BatchView) -> Iterator[str]:
-    """One batch, a line for each thing."""
+    """Format one batch, one field per line."""
     meta = view.meta
     yield from fields(
         [
@@ -70,39 +70,39 @@ def batch_fields(view: BatchView) -> Iterator[str]:
 def _stand(queue: Queue) -> str:
     word = "rejected" if queue.overflow == "reject" else "dropped"
     paused = f", {queue.paused:,} of them paused" if queue.paused else ""
-    return f"{amount(queue.rows, 'row')} there{paused}" + (f", {queue.lost:,} {word}" if queue.lost else "")
+    return f"{amount(queue.rows, 'row')} at this stage{paused}" + (f", {queue.lost:,} {word}" if queue.lost else "")
 
 
 def batch_state(view: BatchView) -> str:
-    """The state in a word that people expect."""
+    """Return the state of a batch as shown to users."""
     if view.finished:
         return "finished"
     if view.paused:
         return "paused"
-    return {"staging": "accepting", "sealed": "open", "aborted": "taken back"}.get(view.state, view.state)
+    return {"staging": "accepting", "sealed": "open"}.get(view.state, view.state)
 
 
 def missing(view: BatchView) -> int:
-    """How many rows ended without a result."""
+    """Count the rows that finished without a result."""
     return sum(view.ended.get(word, 0) for word in UNSUCCESSFUL)
 
 
 def staying(view: BatchView, replayed: int) -> Iterator[str]:
-    """Which rows a replay left as they were, and why."""
+    """Yield lines that explain which rows a replay skipped, and why."""
     given_up, expired = view.ended.get("cancelled", 0), view.ended.get("expired", 0)
     if given_up:
-        yield f"{amount(given_up, 'row')} made room for newer ones and stay cancelled; `wsaios task replay ID` runs one"
+        yield f"{amount(given_up, 'row')} dropped by drop_oldest, not replayed; use `wsaios task replay ID` for each"
     if expired:
-        yield f"{amount(expired, 'row')} had not begun by their time and stay expired; submit them again"
+        yield f"{amount(expired, 'row')} expired before starting, not replayed; submit them again"
     if not (replayed or given_up or expired):
-        yield "none has failed, was lost or was cancelled"
+        yield "no row is failed, lost or cancelled"
 
 
 def unsuccessful(client: "Client", view: BatchView, limit: int) -> list[Status]:
-    """The first rows of a batch that ended without a result, in input order."""
+    """Return up to `limit` rows of a batch that finished without a result, in input order."""
     wanted = min(limit, missing(view))
     found: list[Status] = []
-    # A batch gets its number before its rows do.
+    # A batch's id is smaller than the ids of its rows, so the scan can start there.
     after: str | None = encode(decode(view.id, "batch"))
     while len(found) < wanted and after is not None:
         page = client.tasks(UNSUCCESSFUL, after=after, limit=_PAGE)
@@ -112,16 +112,16 @@ def unsuccessful(client: "Client", view: BatchView, limit: int) -> list[Status]:
 
 
 def error_json(status: Status, row_id: "RowId | None") -> dict[str, Any]:
-    """Why a row has no result, as in the file of errors, and the task that stands for it."""
+    """Return a row's entry as in the errors file, plus its handler, task id and state."""
     kind, message = told(status)
     row = {"id": row_id, "row": status.row, "type": kind, "message": message}
     return row | {"handler": status.handler, "task": status.id, "state": status.state}
 
 
 def error_lines(view: BatchView, found: Sequence[Status], ids: "Mapping[int, RowId]") -> Iterator[str]:
-    """A table of rows without a result, and where all of them are."""
+    """Format the rows without a result as a table, and say how many more there are."""
     if not found:
-        yield f"every row of {view.id} that has ended has a result" if view.done else f"no row of {view.id} has ended"
+        yield f"every finished row of {view.id} has a result" if view.done else f"no row of {view.id} has finished"
         return
     header, way = ("id", "row", "type", "message", "task", "state"), ("handler",) if view.then else ()
     rows = [
@@ -141,14 +141,14 @@ def error_lines(view: BatchView, found: Sequence[Status], ids: "Mapping[int, Row
 
 
 def told(status: Status) -> tuple[str, str]:
-    """Type and message of why a task has no result."""
+    """Return the error type and message of a task without a result."""
     if status.failure is not None:
         return status.failure.kind, status.failure.message
     return status.state.capitalize(), status.reason or ""
 
 
 def task_lines(found: Sequence[Status]) -> Iterator[str]:
-    """A table of tasks."""
+    """Format tasks as a table."""
     header = ("task", "state", "handler", "lane", "attempt", "accepted (UTC)", "reason")
     rows = [
         (each.id, each.state, each.handler, each.lane, each.attempt, each.accepted_at, shortened(each.reason))
@@ -158,7 +158,7 @@ def task_lines(found: Sequence[Status]) -> Iterator[str]:
 
 
 def task_fields(status: Status) -> Iterator[str]:
-    """One task, a line for each thing."""
+    """Format one task, one field per line, followed by its traceback if it has one."""
     times = ("accepted_at", "due_at", "deadline", "expires_at", "ended_at")
     progress = None if status.progress is None else f"{status.progress:.0%}"
     yield from fields(
@@ -183,7 +183,7 @@ def task_fields(status: Status) -> Iterator[str]:
 
 
 def transition_lines(history: Iterable[Transition]) -> Iterator[str]:
-    """The changes of a task, oldest first."""
+    """Format a task's state transitions as a table."""
     rows = [
         (f"{each.at:%Y-%m-%d %H:%M:%S.%f}"[:-3], each.from_state, each.to_state, each.fence, each.reason or "")
         for each in history
@@ -192,29 +192,29 @@ def transition_lines(history: Iterable[Transition]) -> Iterator[str]:
 
 
 def policy_lines(found: Ordering) -> Iterator[str]:
-    """What starts next, a line for each value."""
+    """Format the scheduling policy, one parameter per line."""
     shared = None
     if found.fair is not None:
         weights = ", ".join(f"{tenant} {weight:g}" for tenant, weight in sorted(found.fair.weights.items()))
         shared = f"tenants take turns{': ' + weights if weights else ''}"
     policy = msgspec.to_builtins(found.policy)
-    yield from fields([*policy.items(), ("fair_share", shared or "no, tenants do not matter")])
+    yield from fields([*policy.items(), ("fair_share", shared or "off")])
     aged = "; a step is as old as its run" if isinstance(found.policy, CriticalPath) else ""
-    yield f"nothing younger goes first by more than {about(found.policy.longest_wait_us() / 1e6)}{aged}"
+    yield f"a task can be overtaken only by tasks up to {about(found.policy.longest_wait_us() / 1e6)} younger{aged}"
 
 
 def limit_lines(views: Sequence[LimitView]) -> Iterator[str]:
-    """A table of limits."""
+    """Format limits as a table."""
     rows = [(each.limit.on, _bounds(each), each.waiting or "", _learned(each)) for each in views]
-    return table(("limit", "taken", "waiting", "learned"), rows) if rows else iter(("no limits",))
+    return table(("limit", "usage", "waiting", "learned"), rows) if rows else iter(("no limits",))
 
 
 def limit_fields(view: LimitView) -> Iterator[str]:
-    """One limit, a line for each thing."""
+    """Format one limit, one field per line."""
     yield from fields(
         [
             ("limit", view.limit.on),
-            ("taken", _bounds(view)),
+            ("usage", _bounds(view)),
             ("learned", _learned(view)),
             ("waiting", view.waiting or ""),
         ]
@@ -222,7 +222,7 @@ def limit_fields(view: LimitView) -> Iterator[str]:
 
 
 def _bounds(view: LimitView) -> str:
-    """How much of each unit is taken, of how much."""
+    """Format the usage and the capacity of each unit."""
     running = [f"{view.running.get(unit, 0):g}/{most:g} {unit}" for unit, most in view.limit.running.items()]
     if view.limit.learn is not None and "tasks" not in view.limit.running:
         running.append(f"{view.running.get('tasks', 0):g} tasks")
@@ -233,12 +233,12 @@ def _bounds(view: LimitView) -> str:
 def _learned(view: LimitView) -> str:
     if view.allowed is None:
         return ""
-    closed = f", closed for {about(view.closed_s)}" if view.closed_s else ""
+    closed = f", blocked for {about(view.closed_s)}" if view.closed_s else ""
     return f"{view.allowed} at a time{closed}"
 
 
 def shortened(text: str | None) -> str:
-    """The first line of a text, cut where a terminal would be full."""
+    """Return the first line of a string, truncated to 100 characters."""
     line = (text or "").partition("\n")[0]
     return line if len(line) <= _SHORT else f"{line[: _SHORT - 1]}…"
 

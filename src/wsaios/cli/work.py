@@ -1,4 +1,4 @@
-"""``wsaios work``: a scheduler without a program of one's own."""
+"""``wsaios work``: run a standalone scheduler."""
 
 from pathlib import Path
 from typing import Annotated
@@ -14,25 +14,25 @@ from wsaios.kernel.errors import InputError, InvalidInput
 def work(
     handler: Annotated[
         list[str] | None,
-        typer.Option("--handler", metavar="MODULE:FUNCTION", help="One that clients submit to; once for each."),
+        typer.Option("--handler", metavar="MODULE:FUNCTION", help="Register a handler for clients to use. Repeatable."),
     ] = None,
     lane: Annotated[
         str | None,
         typer.Option(
             "--lane",
-            help="Where those of --handler run; unless given, coroutines in default, functions in thread; process is "
-            "there too.",
+            help="Lane for the --handler functions, such as process. "
+            "By default coroutines use the lane default, and functions thread.",
         ),
     ] = None,
     watch: Annotated[
-        str | None, typer.Option("--watch", metavar="FOLDER", help="Publish its workflows, and again when they change.")
+        str | None,
+        typer.Option("--watch", metavar="FOLDER", help="Publish the workflows in this folder whenever they change."),
     ] = None,
     ledger: LedgerOption = None,
 ) -> None:
-    """Run what waits in a ledger and what comes, and fire its triggers, until SIGINT or SIGTERM.
+    """Run a scheduler that executes the ledger's tasks and fires its triggers, until SIGINT or SIGTERM.
 
-    Functions that workflows and triggers name as MODULE:FUNCTION are imported when they are needed, each module once:
-    start it again after changing one.
+    A MODULE:FUNCTION named by a workflow or trigger is imported on first use. Restart after changing its module.
     """
     from wsaios.cli.workflow.follow import run_loop
 
@@ -40,7 +40,7 @@ def work(
         if watch is not None and not Path(watch).is_dir():
             raise InputError(watch, "", "there is no such folder")
         if lane is not None and not handler:
-            raise InvalidInput("--lane", "it is for those of --handler; name one")
+            raise InvalidInput("--lane", "it applies only to --handler functions; give at least one --handler")
         run_loop(_work(handler or [], lane, watch, ledger))
 
 

@@ -1,17 +1,17 @@
-"""The small ports that the core is given: time and chance."""
+"""The ports through which the core reads the time and random numbers."""
 
 from typing import Protocol
 
 
 class Clock(Protocol):
-    """Microseconds UTC that never step back."""
+    """A clock in microseconds UTC that never goes backwards."""
 
     def now_us(self) -> int:
-        """The present."""
+        """Return the current time."""
 
 
 class Rng(Protocol):
-    """Uniform numbers in [0, 1)."""
+    """A source of uniform random numbers in [0, 1)."""
 
     def random(self) -> float:
-        """The next one."""
+        """Return the next random number."""

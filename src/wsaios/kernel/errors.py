@@ -1,30 +1,30 @@
-"""Every error that WSAIOS raises, by who can act.
+"""All errors that WSAIOS raises, grouped by who can fix the cause.
 
 WsaiosError
-├── CallerError            the call was wrong; nothing changed
-│   ├── InvalidInput       a field, a line or a row
-│   │   ├── InputError     a place in an input file
-│   │   ├── InvalidExpression   a place in an expression
-│   │   └── InvalidDefinition   all that is wrong with the definition of a workflow
+├── CallerError            the call was invalid; nothing changed
+│   ├── InvalidInput       an invalid field, line or row
+│   │   ├── InputError     an error in an input file
+│   │   ├── InvalidExpression   an error in an expression
+│   │   └── InvalidDefinition   all flaws in a workflow definition
 │   ├── UnknownTask · UnknownBatch · UnknownRun · UnknownWorkflow · UnknownHandler · UnknownLane
 │   ├── UnknownModel · UnknownGoal · UnknownTrigger
 │   ├── IdempotencyConflict
-│   ├── NotPossible        the verb does not fit the state
+│   ├── NotPossible        the operation is not allowed in the current state
 │   ├── QueueFull          try again after `retry_after_s`
-│   ├── ExpressionFailed   an expression has no value over these values
+│   ├── ExpressionFailed   an expression cannot be evaluated with the given values
 │   ├── RunFailed          `result()` of a run that did not succeed
 │   └── TaskFailed         `result()` of a task that did not succeed
-├── OperatorError          the installation needs a hand
-│   ├── LedgerOwned        another live scheduler holds the ledger
+├── OperatorError          an operator must fix the installation
+│   ├── LedgerOwned        another running scheduler owns the ledger
 │   ├── LedgerTooNew · LedgerBroken · LedgerUnavailable
-│   ├── WrongVersion       a client and the scheduler that it found do not speak the same protocol
+│   ├── WrongVersion       the client and the scheduler use incompatible protocols
 │   └── MissingExtra · ModelUnavailable
-├── Unacknowledged         nobody knows whether it was committed: ask again with the same key
-├── Interrupted            scheduler or ledger went away while the rows of a batch were sent; nothing was accepted
-├── NotRunning             the scheduler is not started or already stopped, or had to end by itself
-│   └── NoOwner            a client asked for what only a live scheduler can give, and none runs
-├── IllegalTransition      a defect of ours
-└── Fenced                 someone else owns the ledger now; this owner stands down
+├── Unacknowledged         the write may or may not be committed; retry with the same idempotency key
+├── Interrupted            the scheduler or ledger became unavailable during a batch upload; no row was accepted
+├── NotRunning             the scheduler has not started, was stopped, or shut itself down
+│   └── NoOwner            the request needs a running scheduler, and there is none
+├── IllegalTransition      a bug in WSAIOS
+└── Fenced                 another scheduler has taken over the ledger; this one gives up ownership
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _TOLD = 100
 
 
 class WsaiosError(Exception):
-    """The root of all errors of this package."""
+    """Base class of all WSAIOS errors."""
 
     def __reduce__(self) -> tuple[object, ...]:
         return _revive, (type(self), self.args, self.__dict__.copy())
@@ -51,11 +51,11 @@ def _revive(kind: type[WsaiosError], args: tuple[object, ...], attributes: dict[
 
 
 class CallerError(WsaiosError):
-    """The call was wrong; nothing changed."""
+    """The call was invalid; nothing changed."""
 
 
 class InvalidInput(CallerError, ValueError):
-    """A value that was passed cannot be used."""
+    """An argument or field has an invalid value."""
 
     def __init__(self, field: str, reason: str) -> None:
         super().__init__(f"{field}: {reason}")
@@ -64,7 +64,7 @@ class InvalidInput(CallerError, ValueError):
 
 
 class InputError(InvalidInput):
-    """A place in an input that cannot be used."""
+    """An input file has an error; `where` gives its location in `source`."""
 
     def __init__(self, source: str, where: str, reason: str) -> None:
         place = f"{source}, {where}" if where else source
@@ -74,9 +74,9 @@ class InputError(InvalidInput):
 
 
 class InvalidExpression(InvalidInput):
-    """A text is no expression, or one that could cost too much.
+    """An expression is invalid, or could exceed the cost limit.
 
-    `position` counts characters from 0; None where nobody knows. `name` is the word that is wrong, or empty.
+    `position` is a 0-based character offset, or None if unknown. `name` is the offending word, or empty.
     """
 
     def __init__(self, source: str, reason: str, position: int | None = None, name: str = "") -> None:
@@ -89,13 +89,13 @@ class InvalidExpression(InvalidInput):
 
 
 class InvalidDefinition(InvalidInput):
-    """The definition of a workflow cannot be used; `flaws` are all reasons, in the order of the text."""
+    """A workflow definition is invalid; `flaws` lists every problem in source order."""
 
     def __init__(self, source: str, flaws: tuple[Flaw, ...]) -> None:
         self.flaws = flaws
         left = len(self.flaws) - _TOLD
         lines = [*map(str, self.flaws[:_TOLD]), *([f"… and {left:,} more"] if left > 0 else [])]
-        count = f"{len(self.flaws):,} flaws" if len(self.flaws) > 1 else "a flaw"
+        count = f"{len(self.flaws):,} flaws" if len(self.flaws) > 1 else "1 flaw"
         super().__init__(source, "\n".join([f"{count} in this definition", *lines]))
         self.source = source
 
@@ -112,12 +112,12 @@ class UnknownBatch(CallerError, LookupError):
     """No batch has this id."""
 
     def __init__(self, batch_id: str) -> None:
-        super().__init__(f"no batch {batch_id} in this ledger; `wsaios batch list` shows those there are")
+        super().__init__(f"no batch {batch_id} in this ledger; run `wsaios batch list` to see the batches")
         self.batch_id = batch_id
 
 
 class UnknownRun(CallerError, LookupError):
-    """There is no run of a workflow with this id (or it was pruned)."""
+    """No workflow run has this id; it may have been pruned."""
 
     def __init__(self, run_id: str) -> None:
         super().__init__(f"there is no run {run_id}; it may be older than the retention time")
@@ -125,7 +125,7 @@ class UnknownRun(CallerError, LookupError):
 
 
 class UnknownWorkflow(CallerError, LookupError):
-    """No workflow of this name was published, or it has no such version."""
+    """No workflow was published under this name, or it has no such version."""
 
     def __init__(self, name: str, reason: str = "no workflow of this name was published") -> None:
         super().__init__(f"workflow {name!r}: {reason}")
@@ -145,7 +145,7 @@ class UnknownLane(CallerError, LookupError):
     """No lane has this name."""
 
     def __init__(self, name: str, known: list[str]) -> None:
-        super().__init__(f"no lane {name!r}; there are {', '.join(sorted(known))}")
+        super().__init__(f"no lane {name!r}; known lanes: {', '.join(sorted(known))}")
         self.name = name
         self.known = known
 
@@ -154,7 +154,7 @@ class UnknownModel(CallerError, LookupError):
     """No model has this name."""
 
     def __init__(self, name: str, known: list[str]) -> None:
-        super().__init__(f"no model {name!r}; there are {', '.join(sorted(known))}")
+        super().__init__(f"no model {name!r}; known models: {', '.join(sorted(known))}")
         self.name = name
         self.known = known
 
@@ -163,7 +163,7 @@ class UnknownGoal(CallerError, LookupError):
     """No goal has this id."""
 
     def __init__(self, goal_id: str) -> None:
-        super().__init__(f"no goal {goal_id!r}; `add` returns the ids that there are")
+        super().__init__(f"no goal {goal_id!r}; use an id that `add` returned")
         self.goal_id = goal_id
 
 
@@ -171,26 +171,26 @@ class UnknownTrigger(CallerError, LookupError):
     """No trigger has this name."""
 
     def __init__(self, name: str, known: list[str]) -> None:
-        there = f"there are {', '.join(sorted(known)[:20])}" if known else "there are none"
-        super().__init__(f"no trigger {name!r:.80}; {there}")
+        names = ", ".join(sorted(known)[:20]) if known else "none"
+        super().__init__(f"no trigger {name!r:.80}; known triggers: {names}")
         self.name = name
         self.known = known
 
 
 class IdempotencyConflict(CallerError):
-    """The same key was used before with another handler, other arguments or another callback."""
+    """The idempotency key was already used with a different handler, arguments or callback."""
 
     def __init__(self, key: str, task_id: str) -> None:
         super().__init__(
-            f"idempotency_key {key!r} already stands for {task_id}, "
-            "which has another handler, other arguments or another callback; use a new key"
+            f"idempotency_key {key!r} was already used for {task_id}, "
+            "which has a different handler, arguments or callback; use a new key"
         )
         self.key = key
         self.task_id = task_id
 
 
 class NotPossible(CallerError):
-    """The verb does not fit the state of what it was called on."""
+    """The operation (`verb`) is not allowed in the current `state` of its target (`what`)."""
 
     def __init__(self, verb: str, what: str, state: str, hint: str = "") -> None:
         super().__init__(f"cannot {verb} {what}: it is {state}{'; ' + hint if hint else ''}")
@@ -200,11 +200,11 @@ class NotPossible(CallerError):
 
 
 class QueueFull(CallerError):
-    """More was accepted than the ledger has committed; nothing of this call was taken."""
+    """Too much work is waiting to be committed; nothing from this call was accepted."""
 
     def __init__(self, pending_rows: int, pending_bytes: int, retry_after_s: float) -> None:
         super().__init__(
-            f"{pending_rows} rows ({pending_bytes} bytes) wait for their commit; try again in {retry_after_s:g} s"
+            f"{pending_rows} rows ({pending_bytes} bytes) are waiting to be committed; try again in {retry_after_s:g} s"
         )
         self.pending_rows = pending_rows
         self.pending_bytes = pending_bytes
@@ -212,7 +212,7 @@ class QueueFull(CallerError):
 
 
 class ExpressionFailed(CallerError):
-    """An expression has no value over the values that it was given, or would cost too much."""
+    """An expression cannot be evaluated with the given values, or would exceed the cost limit."""
 
     def __init__(self, source: str, reason: str) -> None:
         super().__init__(f"expression {source[:200]!r}: {reason}")
@@ -221,7 +221,7 @@ class ExpressionFailed(CallerError):
 
 
 class RunFailed(CallerError):
-    """A run of a workflow ended without success."""
+    """A workflow run finished without succeeding."""
 
     def __init__(self, run_id: str, state: str, kind: str, message: str) -> None:
         super().__init__(f"{run_id} {state}: {message}" if message else f"{run_id} {state}")
@@ -232,7 +232,7 @@ class RunFailed(CallerError):
 
 
 class TaskFailed(CallerError):
-    """The task ended without a result."""
+    """A task finished without a result."""
 
     def __init__(self, task_id: str, state: str, kind: str, message: str, traceback: str = "") -> None:
         super().__init__(f"{task_id} {state}: {': '.join(part for part in (kind, message) if part)}")
@@ -244,25 +244,25 @@ class TaskFailed(CallerError):
 
 
 class OperatorError(WsaiosError):
-    """The installation needs a hand."""
+    """An operator must fix the installation."""
 
 
 class LedgerOwned(OperatorError):
-    """Another live scheduler holds the ledger."""
+    """Another running scheduler owns the ledger."""
 
     def __init__(self, ledger: str, owner: str, advice: str = "") -> None:
-        advice = advice or "stop that one, or use another ledger (--ledger, WSAIOS_LEDGER)"
+        advice = advice or "stop that scheduler, or use another ledger (--ledger, WSAIOS_LEDGER)"
         super().__init__(f"{ledger} is owned by {owner}; {advice}")
         self.ledger = ledger
         self.owner = owner
 
 
 class LedgerTooNew(OperatorError):
-    """A newer version wrote this ledger."""
+    """A newer version of WSAIOS wrote this ledger."""
 
     def __init__(self, ledger: str, found: int, known: int) -> None:
         super().__init__(
-            f"{ledger} has schema {found}, this version knows {known} at most; "
+            f"{ledger} has schema {found}, but this version supports only up to {known}; "
             "install the version that wrote it, or a newer one"
         )
         self.found = found
@@ -270,7 +270,7 @@ class LedgerTooNew(OperatorError):
 
 
 class LedgerBroken(OperatorError):
-    """The ledger contradicts itself or is not a ledger."""
+    """The ledger is inconsistent, or the database is not a ledger."""
 
     def __init__(self, ledger: str, reason: str) -> None:
         super().__init__(f"{ledger}: {reason}")
@@ -279,10 +279,11 @@ class LedgerBroken(OperatorError):
 
 
 class LedgerUnavailable(OperatorError):
-    """The ledger cannot be opened, read or written now.
+    """The ledger cannot be opened, read or written at the moment.
 
-    `unmade`: it is not there, or has an older schema (`schema`, 0: none); an owner changes that when it starts.
-    `still`: its scheduler listens and does not answer; it may go on at any time.
+    `unmade` is true if the ledger does not exist or has an older `schema` (0 if it has none); starting a scheduler
+    creates or migrates it. `still` is true if its scheduler is listening but not responding; it may recover at any
+    time.
     """
 
     def __init__(self, ledger: str, reason: str, *, unmade: bool = False, still: bool = False, schema: int = 0) -> None:
@@ -295,31 +296,32 @@ class LedgerUnavailable(OperatorError):
 
     @classmethod
     def missing(cls, ledger: str) -> Self:
-        """There is no such ledger."""
-        return cls(ledger, "there is no such ledger; a scheduler makes it when it starts", unmade=True)
+        """Return the error for a ledger that does not exist."""
+        return cls(ledger, "there is no such ledger; a scheduler creates it when it starts", unmade=True)
 
     @classmethod
     def unwritable(cls, ledger: str, folder: object, why: str | None) -> Self:
-        """Nothing can be written where the file is; reading a ledger needs that as well."""
-        return cls(ledger, f"cannot write in {folder}: {why}; a ledger keeps files beside it there")
+        """Return the error for a ledger in a folder that is not writable, which even reading requires."""
+        return cls(ledger, f"cannot write in {folder}: {why}; the ledger needs to create files in that folder")
 
     @classmethod
     def older(cls, ledger: str, schema: int, known: int) -> Self:
-        """An older version wrote it."""
+        """Return the error for a ledger with an older schema."""
         reason = (
-            f"it has schema {schema}, this version reads {known}; start a scheduler on it once, and stop an older one"
+            f"it has schema {schema}, but this version needs {known}; "
+            "stop any older scheduler, then start a scheduler on it once to migrate it"
         )
         return cls(ledger, reason, unmade=True, schema=schema)
 
     @classmethod
     def renamed(cls, ledger: str, schema: str) -> Self:
-        """Its schema on PostgreSQL had another name."""
+        """Return the error for a ledger whose PostgreSQL schema was renamed."""
         reason = f"schema {schema!r} was renamed, and work would go to its old name; start a scheduler on it once"
         return cls(ledger, reason)
 
 
 class WrongVersion(OperatorError):
-    """A client and the scheduler that it found are of versions that do not understand each other."""
+    """The client and the scheduler run incompatible versions of WSAIOS."""
 
     def __init__(self, scheduler: str, client: str) -> None:
         super().__init__(
@@ -340,10 +342,10 @@ class ModelUnavailable(OperatorError):
 
 
 class MissingExtra(OperatorError, ImportError):
-    """An optional part is not installed; `command` brings all of `extra`, and what no extra can bring."""
+    """An optional dependency is not installed; `command` installs `extra` and anything else that is needed."""
 
     def __init__(self, what: str, extra: str, then: str = "") -> None:
-        # This package is on no index: what stands in its place is for the reader to fill in.
+        # WSAIOS is not on a package index, so the user must replace the placeholder path.
         self.command = " && ".join([f"pip install '/path/to/the/clone[{extra}]'", *([then] if then else [])])
         super().__init__(f"{what} is not installed; run: {self.command}")
         self.what = what
@@ -351,46 +353,48 @@ class MissingExtra(OperatorError, ImportError):
 
 
 class Unacknowledged(WsaiosError):
-    """The commit failed or its end is unknown; repeat the call with the same idempotency_key."""
+    """The commit failed or its outcome is unknown; repeat the call with the same `idempotency_key`."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(
-            f"not acknowledged: {reason}; it may or may not be done, repeat it with the same key if it has one"
+            f"not acknowledged: {reason}; it may or may not have taken effect, "
+            "so retry with the same idempotency key if it has one"
         )
         self.reason = reason
 
 
 class NotRunning(WsaiosError):
-    """The scheduler is not started, or already stopped, or had to end by itself: then `reason` says why."""
+    """The scheduler has not started, was stopped, or shut itself down; in the last case `reason` says why."""
 
     def __init__(self, what: str = "the scheduler", reason: str = "", *, stopped: bool = False) -> None:
         hint = "is not running; call start() first, or use `async with scheduler:`"
         if stopped:
-            hint = "was stopped; what it had accepted is kept, and goes on with a new Scheduler on the same ledger"
+            hint = "was stopped; accepted work is kept, and a new Scheduler on the same ledger will continue it"
         if reason:
-            hint = f"has ended by itself, and a new one is needed: {reason}"
+            hint = f"shut itself down and must be replaced by a new one: {reason}"
         super().__init__(f"{what} {hint}")
         self.what = what
         self.reason = reason
 
 
 class NoOwner(NotRunning):
-    """No live scheduler owns the ledger, and what was asked needs one."""
+    """The request needs a running scheduler, and none owns the ledger."""
 
     def __init__(self, ledger: str, what: str) -> None:
-        WsaiosError.__init__(self, f"{what}, and no scheduler runs on {ledger}; start one, or wait with timeout_s")
+        message = f"{what}, and no scheduler is running on {ledger}; start one, or wait with timeout_s"
+        WsaiosError.__init__(self, message)
         self.ledger = ledger
         self.what = what
 
 
 class Interrupted(WsaiosError):
-    """Scheduler or ledger went away while rows of a batch were sent; nothing of it was accepted, submit it again."""
+    """The scheduler or ledger became unavailable during a batch upload; no row was accepted, so submit it again."""
 
     def __init__(self, ledger: str, rows: int, reason: str = "") -> None:
         why = f" ({reason})" if reason else ""
         super().__init__(
-            f"{ledger} or its scheduler went away after {rows} rows of a batch{why}; "
-            "nothing of it was accepted, submit it again"
+            f"{ledger} or its scheduler became unavailable after {rows} rows of a batch{why}; "
+            "no row was accepted, so submit the batch again"
         )
         self.ledger = ledger
         self.reason = reason
@@ -398,7 +402,7 @@ class Interrupted(WsaiosError):
 
 
 class IllegalTransition(WsaiosError):
-    """A change of state that the table does not have: a defect of this program."""
+    """A task state transition that is not allowed was attempted. This is a bug in WSAIOS."""
 
     def __init__(self, task_id: str, source: str, target: str) -> None:
         super().__init__(f"{task_id} cannot go from {source} to {target}; please report this")
@@ -408,9 +412,9 @@ class IllegalTransition(WsaiosError):
 
 
 class Fenced(WsaiosError):
-    """Someone else owns the ledger now; this owner stands down."""
+    """Another scheduler has taken over the ledger; this one gives up ownership."""
 
     def __init__(self, ledger: str, epoch: int) -> None:
-        super().__init__(f"{ledger}: epoch {epoch} is over, another owner took the ledger")
+        super().__init__(f"{ledger}: epoch {epoch} has ended because another scheduler took over the ledger")
         self.ledger = ledger
         self.epoch = epoch

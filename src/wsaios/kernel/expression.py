@@ -1,4 +1,4 @@
-"""The port of expressions: compiled once, evaluated over JSON values at a bounded cost."""
+"""The port for expressions, which are compiled once and evaluated over JSON values at a bounded cost."""
 
 from collections.abc import Mapping
 from typing import NamedTuple, Protocol
@@ -7,9 +7,10 @@ from wsaios.kernel.codec.json_value import JsonValue
 
 
 class Reference(NamedTuple):
-    """A value that an expression reads: the names on the way to it, and where in the expression it stands.
+    """A context value that an expression reads.
 
-    ``steps.a.result.rows[0]`` is ``("steps", "a", "result", "rows")``; `position` counts characters from 0.
+    The `path` of ``steps.a.result.rows[0]`` is ``("steps", "a", "result", "rows")``. `position` is the 0-based
+    character offset of the reference in the expression.
     """
 
     path: tuple[str, ...]
@@ -17,34 +18,34 @@ class Reference(NamedTuple):
 
 
 class Expression(Protocol):
-    """One expression that can be evaluated."""
+    """A compiled expression."""
 
     @property
     def source(self) -> str:
-        """Its text."""
+        """The source text."""
 
     @property
     def references(self) -> tuple[Reference, ...]:
-        """All that it reads of its context, in the order of the text."""
+        """The context values that the expression reads, in source order."""
 
     def evaluate(self, context: Mapping[str, JsonValue]) -> JsonValue:
-        """Its value.
+        """Return the value of the expression in `context`.
 
         Raises:
-            ExpressionFailed: it has none over this context, or would cost too much.
+            ExpressionFailed: it cannot be evaluated in this context, or would exceed the cost limit.
         """
 
 
 class Expressions(Protocol):
-    """A language of expressions."""
+    """An expression language."""
 
     @property
     def spent(self) -> int:
-        """How long all evaluations so far may have taken together, in steps of some 50 ns."""
+        """The estimated total cost of all evaluations so far, in units of about 50 ns."""
 
     def compile(self, source: str) -> Expression:
-        """The expression that a text says.
+        """Compile an expression.
 
         Raises:
-            InvalidExpression: it is none, or one that could cost too much.
+            InvalidExpression: the source is invalid, or evaluating it could exceed the cost limit.
         """

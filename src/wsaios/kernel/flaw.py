@@ -1,4 +1,4 @@
-"""One thing that is wrong in a text that somebody wrote, with its place."""
+"""A flaw: one error in a workflow definition, with its location."""
 
 from typing import Literal, NamedTuple
 
@@ -19,9 +19,9 @@ FlawKind = Literal[
 
 
 class Flaw(NamedTuple):
-    """What is wrong at `line` and `column` of `source`, both from 1; 0 where there is no such place.
+    """An error at `line` and `column` of `source`; both are 1-based, and 0 if there is no location.
 
-    `name` is the word that is wrong, `suggestion` one that may have been meant; both may be empty.
+    `name` is the offending word and `suggestion` a likely correction; either may be empty.
     """
 
     source: str
@@ -33,7 +33,7 @@ class Flaw(NamedTuple):
     suggestion: str = ""
 
     def __str__(self) -> str:
-        """As compilers write it: file:line:column: what is wrong; did you mean …?"""
+        """Format the flaw like a compiler message: ``file:line:column: message; did you mean …?``."""
         place = ":".join([self.source, *(str(each) for each in (self.line, self.column) if each)])
         hint = f"; did you mean {self.suggestion!r}?" if self.suggestion else ""
         return f"{place}: {self.message}{hint}"

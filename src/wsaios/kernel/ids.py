@@ -1,9 +1,9 @@
-"""Identifiers: 63 bits inside, opaque prefixed strings outside.
+"""Identifiers: 63-bit integers internally, opaque prefixed strings for users.
 
-An id is 41 bits of milliseconds since 2020-01-01 UTC, 10 bits of slot and 12 bits of sequence. A slot is leased from
-the ledger by whoever makes ids, so two makers never meet; slot 0 belongs to the ledger itself and serves clients that
-write while no owner lives. Runs of ids are consecutive in (millisecond, sequence), so a batch of any length is a
-handful of ranges.
+An id consists of 41 bits of milliseconds since 2020-01-01 UTC, a 10-bit slot and a 12-bit sequence number. Each process
+that generates ids leases a slot from the ledger, so ids never collide. Slot 0 belongs to the ledger itself and serves
+clients that write while no scheduler is running. Ids reserved together are consecutive in (millisecond, sequence), so a
+few ranges describe a batch of any length.
 """
 
 from collections.abc import Iterator, Sequence
@@ -23,27 +23,27 @@ Prefix = Literal["task", "batch", "event", "run"]
 
 
 class IdRange(NamedTuple):
-    """`length` consecutive ids of one slot, beginning at `first`."""
+    """A range of `length` consecutive ids in one slot, starting at `first`."""
 
     first: int
     length: int
 
     def at(self, index: int) -> int:
-        """The id at `index` (0-based), without any table."""
+        """Return the id at the 0-based `index`."""
         return join(*_advance(self.first, index))
 
     def span(self, start: int, count: int) -> list[int]:
-        """The ids at `start`, `start` + 1, … (0-based), `count` of them."""
+        """Return `count` consecutive ids, beginning at the 0-based index `start`."""
         found: list[int] = []
         while len(found) < count:
             number = self.at(start + len(found))
-            # Within a millisecond ids are consecutive numbers.
+            # Ids are consecutive integers only within one millisecond.
             same = min(count - len(found), _SEQUENCES - (number & (_SEQUENCES - 1)))
             found.extend(range(number, number + same))
         return found
 
     def place_of(self, number: int) -> int | None:
-        """The place of an id in this range, or None when it is not part of it."""
+        """Return the 0-based index of an id in this range, or None if the range does not contain it."""
         slot = (self.first >> SEQUENCE_BITS) & (SLOTS - 1)
         if (number >> SEQUENCE_BITS) & (SLOTS - 1) != slot:
             return None
@@ -57,10 +57,10 @@ class IdRange(NamedTuple):
 
 
 class IdMaker:
-    """Makes ids of one slot that grow and never repeat, also across restarts that hand on `high`."""
+    """Generates increasing, unique ids for one slot. Pass `high` to keep them unique across restarts."""
 
     def __init__(self, slot: int, high: int = 0) -> None:
-        """`high` is the largest id that the ledger has ever held."""
+        """Start above `high`, the largest id that the ledger has ever held."""
         if not 0 <= slot < SLOTS:
             msg = f"slot {slot} is outside 0…{SLOTS - 1}"
             raise ValueError(msg)
@@ -83,17 +83,17 @@ class IdMaker:
 
 
 def join(millisecond: int, slot: int, sequence: int) -> int:
-    """One id from its three parts."""
+    """Build an id from its three parts."""
     return millisecond << (SLOT_BITS + SEQUENCE_BITS) | slot << SEQUENCE_BITS | sequence
 
 
 def of_ledger(number: int) -> bool:
-    """Whether an id was made in the slot of the ledger itself, by a client."""
+    """Return whether a client generated the id in slot 0, the ledger's own slot."""
     return not (number >> SEQUENCE_BITS) & (SLOTS - 1)
 
 
 def walk(ranges: Sequence[IdRange]) -> Iterator[int]:
-    """Every id of the ranges, in their order."""
+    """Yield every id of the ranges, in order."""
     for part in ranges:
         for index in range(part.length):
             yield part.at(index)
@@ -110,7 +110,7 @@ def _advance(first: int, index: int) -> tuple[int, int, int]:
 
 
 def encode(number: int, prefix: Prefix = "task") -> str:
-    """The string that users see, such as ``task_01hx…``; it sorts like the number."""
+    """Return the string form of an id, such as ``task_01hx…``. The strings sort like the integers."""
     pairs = _PAIRS
     return (
         f"{prefix}_{_DIGITS[number >> 60]}{pairs[number >> 50 & 1023]}{pairs[number >> 40 & 1023]}"
@@ -119,10 +119,10 @@ def encode(number: int, prefix: Prefix = "task") -> str:
 
 
 def decode(text: str, prefix: Prefix = "task") -> int:
-    """The number inside an id string.
+    """Return the integer that an id string encodes.
 
     Raises:
-        ValueError: the text is not an id with this prefix.
+        ValueError: the string is not an id with this prefix.
     """
     head, _, tail = text.partition("_")
     if head != prefix or len(tail) != _WIDTH or tail.strip(_DIGITS):
@@ -133,6 +133,6 @@ def decode(text: str, prefix: Prefix = "task") -> int:
     except ValueError:
         number = 1 << 63
     if number >= 1 << 63:
-        msg = f"{text!r} is not a {prefix} id; it has no such number"
+        msg = f"{text!r} is not a {prefix} id; its number is invalid or out of range"
         raise ValueError(msg)
     return number

@@ -1,4 +1,4 @@
-"""What clients leave in the intake of a ledger on a server, for its owner to take in."""
+"""Records that clients write to the intake table of a PostgreSQL ledger, for the scheduler to admit."""
 
 from collections.abc import Sequence
 from enum import IntEnum
@@ -9,13 +9,13 @@ import msgspec
 from wsaios.kernel.task import NewTask
 
 LANE_OF: str = "lane of:"
-"""Before the name of a handler: the scope of its tasks that have no lane of their own."""
+"""Prefix of a handler name that forms the cancellation scope of that handler's tasks without an explicit lane."""
 LEFT: str = "waits to be taken in by a scheduler"
-"""The reason of a task that is in the intake still."""
+"""The reason of a task that has not been admitted yet. It is stored and compared, so the text must not change."""
 
 
 class IntakeKind(IntEnum):
-    """What a row of the intake holds: tasks of their own, the head of a batch, or some of its rows."""
+    """What an intake row holds: individual tasks, a batch header, or a chunk of a batch's rows."""
 
     TASKS = 1
     BATCH = 2
@@ -23,22 +23,23 @@ class IntakeKind(IntEnum):
 
 
 class IntakeTask(msgspec.Struct, frozen=True, array_like=True):
-    """A call without its id; `given` names the options that the caller chose, the others are its handler's.
+    """A submitted task without its id.
 
-    With a `delay_s` among them the `due_us` of the task counts from the time at which it was left.
+    `given` names the options that the caller set; the others come from the handler. If it includes `delay_s`, the
+    task's `due_us` is relative to the time at which the task was enqueued.
     """
 
     task: NewTask
     given: tuple[str, ...] = ()
 
     def due_us(self, at_us: int) -> int | None:
-        """When it may start, if it was left at that time."""
+        """Return the earliest start time of the task if it was enqueued at `at_us`, or None if it has none."""
         due_us = self.task.due_us
         return due_us if due_us is None or "delay_s" not in self.given else at_us + due_us
 
 
 class IntakeBatch(msgspec.Struct, frozen=True, array_like=True):
-    """The head of a batch: `like` is one of its rows without arguments."""
+    """A batch header; `like` is the template for its rows, a task without arguments."""
 
     like: IntakeTask
     keep: bool
@@ -48,16 +49,17 @@ class IntakeBatch(msgspec.Struct, frozen=True, array_like=True):
 
 
 class IntakeRows(msgspec.Struct, frozen=True, array_like=True):
-    """Some rows of a batch: arguments as JSON, and what every one of them is like otherwise."""
+    """A chunk of a batch: the JSON arguments of each row, and the template (`like`) that all rows share."""
 
     like: IntakeTask
     rows: list[bytes]
 
 
 class IntakeRecord(msgspec.Struct, frozen=True):
-    """A row of the intake: it stands for `length` ids from `first`; `batch` 0 is none. `at_us` is when it came.
+    """A row of the intake table, covering `length` ids starting at `first`.
 
-    `called_off` has a (scope, reason) for each time that a lane or everything was cancelled since.
+    `batch` is 0 for individual tasks, and `at_us` is when the row was enqueued. `called_off` has a (scope, reason) pair
+    for each cancellation of a lane, or of all work, since then.
     """
 
     place: int

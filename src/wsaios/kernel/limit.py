@@ -1,6 +1,6 @@
-"""Limits on what runs: how many at a time, how much of a resource, how much in a time; values and nothing else.
+"""Value types for limits on concurrency, resources and rates.
 
-Amounts are kept as whole millionths, so that what is taken and given back adds up to nothing exactly.
+Amounts are kept as integer millionths, so that acquiring and releasing them causes no rounding error.
 """
 
 from collections.abc import Mapping
@@ -10,33 +10,33 @@ import msgspec
 
 MILLION: Final = 1_000_000
 TASKS: Final = "tasks"
-"""The unit of `Limit.running` that every running call takes one of, also a micro-batch."""
+"""The unit of `Limit.running` that counts running calls. A micro-batch is one call."""
 REQUESTS: Final = "requests"
-"""The unit of `Limit.rates` that every call takes one of, also a micro-batch."""
+"""The unit of `Limit.rates` that counts started calls. A micro-batch is one call."""
 EACH: Final = "*"
 REFUSALS: Final = frozenset({"RateLimitError", "TooManyRequests"})
-"""Exceptions, by the names of their classes, that say that a service refused a call because of too many."""
+"""Class names of exceptions that mean that a service rate-limited a call."""
 UNIT: Final = "[A-Za-z_][A-Za-z0-9_]{0,63}"
-"""The name of a unit, as a pattern."""
+"""Regular expression for the name of a unit."""
 MOST_AMOUNT: Final = 1e11
-"""In millionths, with a lot more taken by mistake, it still fits into 64 bits."""
+"""The largest amount. In millionths it fits into 64 bits even if usage overshoots it many times."""
 NEVER: Final = -1
 TOO_MUCH: Final = "raise the limit and resume it, or cancel it"
-"""What to do with a task that asks for more than there is; the reason for which it is paused ends with this."""
+"""Suffix of the pause reason of a task that needs more than a limit's capacity. Stored and compared: do not change."""
 MANY: Final = 1 << 40
-"""As many as one likes."""
+"""A count that is effectively unlimited."""
 
 Scope = Literal["lane", "handler", "tenant", "key"]
 SCOPES: Final[tuple[Scope, ...]] = get_args(Scope)
 Amounts = tuple[tuple[str, int], ...]
-"""Units with whole millionths of each, by name."""
+"""(unit, amount in millionths) pairs, sorted by unit."""
 
 
 class Rate(msgspec.Struct, frozen=True):
-    """At most `amount` in any `per_s` seconds: a sliding window.
+    """A rate limit: at most `amount` in any sliding window of `per_s` seconds.
 
-    With `burst` it is a token bucket instead, which holds so much, is full at first, and gains `amount` evenly in every
-    `per_s`: starts are spread, and in t seconds there are up to burst + amount × t / per_s.
+    With `burst` it is a token bucket of that capacity, which starts full and refills evenly by `amount` every `per_s`
+    seconds. Starts are then spread out: t seconds allow at most burst + amount × t / per_s.
     """
 
     amount: float
@@ -45,11 +45,12 @@ class Rate(msgspec.Struct, frozen=True):
 
 
 class Learn(msgspec.Struct, frozen=True):
-    """How many run at a time is found out: one more after each round that succeeds, `cut` times as many when refused.
+    """An adaptive concurrency limit, which begins at `start` and stays between `least` and `most`.
 
-    It begins with `start`, and stays within `least` and `most`. Refused is a call that ends with `RetryAfter`, or with
-    an exception that tells of status 429, or 503 with ``Retry-After``. Source: additive increase, multiplicative
-    decrease, as Chiu and Jain, "Analysis of the Increase and Decrease Algorithms for Congestion Avoidance" (1989).
+    It grows by one after each round of successful calls, and is multiplied by `cut` when a call is rate-limited: the
+    call raises `RetryAfter`, or an exception with status 429, or 503 with ``Retry-After``. Source: additive increase,
+    multiplicative decrease; Chiu and Jain, "Analysis of the Increase and Decrease Algorithms for Congestion Avoidance"
+    (1989).
     """
 
     start: int = 10
@@ -59,13 +60,16 @@ class Learn(msgspec.Struct, frozen=True):
 
 
 class Limit(msgspec.Struct, frozen=True):
-    """What may run at a time, and start in a time, for one lane, handler, tenant or concurrency key.
+    """Concurrency and rate limits for one lane, handler, tenant or concurrency key.
 
-    `on` is ``"lane:gpu"``, ``"handler:embed"``, ``"tenant:acme"`` or ``"key:door"``; ``"tenant:*"`` is a limit of its
-    own for each tenant that has none under its name. `running` bounds what runs at a time: ``"tasks"`` counts calls,
-    any other name is a resource that tasks ask for. `rates` bounds what starts in a time: ``"requests"`` counts calls,
-    any other name is a cost that tasks name. A micro-batch is one call. With `learn` the number at a time is found out
-    as well. One that bounds nothing is none.
+    A micro-batch counts as one call. A `Limit` without `running`, `rates` or `learn` means no limit.
+
+    Attributes:
+        on: ``"lane:gpu"``, ``"handler:embed"``, ``"tenant:acme"`` or ``"key:db"``. ``"tenant:*"`` applies separately to
+        each tenant that has no limit of its own.
+        running: Maximum in use at once. ``"tasks"`` counts calls; any other name is a resource that tasks request.
+        rates: Maximum started per period. ``"requests"`` counts calls; any other name is a cost that tasks declare.
+        learn: Also adapts the number of concurrent calls automatically.
     """
 
     on: str
@@ -79,7 +83,7 @@ class Limit(msgspec.Struct, frozen=True):
         return bool(self.running or self.rates or self.learn)
 
     def over(self, other: "Limit | None") -> "Limit":
-        """This one, and of the other what this one says nothing of."""
+        """Return this limit, with the settings that it lacks taken from `other`."""
         if other is None:
             return self
         return Limit(
@@ -88,10 +92,14 @@ class Limit(msgspec.Struct, frozen=True):
 
 
 class LimitView(msgspec.Struct, frozen=True):
-    """A limit and how much of it is taken now, by unit.
+    """A limit and its current usage.
 
-    `allowed` is how many it has learned to let run, `waiting` how many queues wait for it. `closed_s`: for so long
-    nothing starts, for the service asked for that.
+    Attributes:
+        running: Amount held by running calls, by unit.
+        used: Amount of each rate that is used up, by unit.
+        allowed: Current value of the adaptive limit, or None without `learn`.
+        closed_s: Seconds for which nothing starts, because the service asked for a pause.
+        waiting: Number of queues that this limit blocks.
     """
 
     limit: Limit
@@ -103,7 +111,7 @@ class LimitView(msgspec.Struct, frozen=True):
 
 
 class LimitBlock(msgspec.Struct, frozen=True):
-    """Why a limit lets a task wait: in words, and the tasks (by number) that hold what it waits for."""
+    """Why a limit blocks a task: an explanation, and the ids of the tasks that hold the capacity."""
 
     on: str
     detail: str
@@ -111,15 +119,15 @@ class LimitBlock(msgspec.Struct, frozen=True):
 
 
 def millionths(amount: float) -> int:
-    """The amount in whole millionths, never less than one for what is more than nothing."""
+    """Convert an amount to integer millionths; a positive amount gives at least 1."""
     return max(round(amount * MILLION), 1 if amount > 0 else 0)
 
 
 def amounts(given: Mapping[str, float]) -> Amounts:
-    """The same by name, in an order that does not matter to who compares them."""
+    """Convert amounts to millionths and sort them by unit, so that equal mappings give equal tuples."""
     return tuple(sorted((unit, millionths(amount)) for unit, amount in given.items()))
 
 
 def shown(amount: int) -> str:
-    """Millionths as people write them."""
+    """Format an amount in millionths as a decimal number."""
     return f"{amount / MILLION:.12g}"

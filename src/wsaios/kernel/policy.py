@@ -1,6 +1,6 @@
-"""What decides the order: policies, each of which gives a task its place from facts known when it comes in.
+"""Scheduling policies, which compute a task's sort key from what is known when it is accepted.
 
-Places are in µs where they can be, so that they can be read: two tasks with the same place are worth the same.
+Smaller keys run first, and equal keys rank equally. Where possible, keys are in µs, which makes them readable.
 """
 
 from collections.abc import Callable
@@ -17,13 +17,18 @@ _MS: Final = 1000
 
 
 class Facts(NamedTuple):
-    """A task as a policy sees it when it gives the task its place.
+    """What a policy knows about a task when it computes the sort key.
 
-    `enqueued_us` and `deadline_us` are µs UTC. `run_us` is how long its handler has taken lately, µs (0: never seen).
-    `cost` is the part of its lane that it takes and `share` the part of all slot time that its tenant used lately, both
-    in 0 … 1. `depth` is the longest chain of tasks that it waits for, `level` how often it used up its time.
-    `path_us` is how long the longest way from this step to the end of its run takes, itself included, and `elapsed_us`
-    how long before it that run came in (0: of no run).
+    Attributes:
+        enqueued_us: When the task was accepted, in µs UTC.
+        deadline_us: Its deadline, in µs UTC.
+        run_us: Recent run time of its handler, in µs; 0 if unknown.
+        cost: Fraction of its lane's capacity that it needs, 0 to 1.
+        depth: Length of the longest chain of tasks that it depends on.
+        share: Fraction of recent slot time that its tenant used, 0 to 1.
+        level: How many times it has used up its time quantum.
+        path_us: Duration of the longest path from this workflow step (included) to the end of its run.
+        elapsed_us: Age of its run when the task was accepted; 0 outside a workflow.
     """
 
     priority: int
@@ -39,79 +44,84 @@ class Facts(NamedTuple):
 
 
 class FairShare(msgspec.Struct, frozen=True):
-    """Tenants take turns by what each has had, as its weight allows (1 unless given here)."""
+    """Fair sharing between tenants: they take turns by past usage, in proportion to `weights` (default 1)."""
 
     weights: dict[str, float] = {}
 
 
 class Policy(Protocol):
-    """A pure function from facts to a place. A place is fixed at intake, stored, and orders a shard.
+    """A pure function from `Facts` to a sort key. The key is computed on admission, is stored, and orders a shard.
 
-    Time may enter it only linearly: what all places grow by together changes no order and is never written.
+    A policy may depend on time only linearly: a term that grows equally for all tasks does not change the order, so it
+    is never stored.
     """
 
     def key(self, facts: Facts) -> int:
-        """The place of a task within its shard; smaller first, an int64."""
+        """Return the task's sort key within its shard, an int64; smaller keys run first."""
 
     def longest_wait_us(self) -> int:
-        """By how much a younger task can have been enqueued and still go first.
+        """Return how much later another task can be enqueued and still overtake a waiting one.
 
-        Where a policy counts from when a run came in, its steps are as old as the run.
+        In a policy that counts from the start of a workflow run, each step is as old as its run.
         """
 
 
 Plain = Callable[[int, int], int]
-"""Priority and time accepted in, place out: for policies that ask for nothing else. Every task meets it."""
+"""Maps (priority, time accepted) to a sort key: the fast path for policies that need no other facts."""
 
 
 class Fcfs(msgspec.Struct, frozen=True, tag="fcfs", tag_field="policy"):
-    """First come, first served: place = time accepted. Priority counts for nothing; nothing overtakes."""
+    """First come, first served: sort key = time accepted. Priority is ignored."""
 
     def key(self, facts: Facts) -> int:
-        """When it was accepted."""
+        """Return the time at which the task was accepted."""
         return facts.enqueued_us
 
     def longest_wait_us(self) -> int:
-        """Nothing younger goes first."""
+        """Return 0: a later task never overtakes."""
         return 0
 
     def plain(self) -> Plain:
-        """The same from priority and time alone."""
+        """Return `key` as a function of priority and time accepted."""
         return lambda _, enqueued_us: enqueued_us
 
 
 class Priority(msgspec.Struct, frozen=True, tag="priority", tag_field="policy"):
-    """Larger priority first; a point of it is worth `point_s` of waiting: place = time accepted − priority × point_s.
+    """Higher priority first, with ageing: one priority point is worth `point_s` seconds of waiting.
 
-    Linear ageing: base − rate × time accepted never changes, so that nothing is sorted again as time goes by.
+    Sort key = time accepted − priority × point_s. Ageing is linear, so waiting tasks never need to be re-sorted.
     """
 
     point_s: float = 600.0
 
     def key(self, facts: Facts) -> int:
-        """Clamped to PRIORITY_MIN … PRIORITY_MAX before use."""
+        """Return the sort key, with the priority clamped to PRIORITY_MIN … PRIORITY_MAX."""
         return facts.enqueued_us - clamp_priority(facts.priority) * int(self.point_s * S)
 
     def longest_wait_us(self) -> int:
-        """(p_max − p_min) × point_s: what comes in later than that stands behind it, whatever it is."""
+        """Return (PRIORITY_MAX − PRIORITY_MIN) × point_s; a task accepted more than this later cannot overtake."""
         return PRIORITIES * int(self.point_s * S)
 
     def plain(self) -> Plain:
-        """The same from priority and time alone."""
+        """Return `key` as a function of priority and time accepted."""
         point_us = int(self.point_s * S)
         return lambda priority, enqueued_us: enqueued_us - clamp_priority(priority) * point_us
 
 
 class Multifactor(msgspec.Struct, frozen=True, tag="multifactor", tag_field="policy"):
-    """A weighted sum of what speaks for a task, each in 0 … 1, against its age.
+    """Orders tasks by a weighted sum of factors, each from 0 to 1, and by age.
 
-    score = w_u × urgency + w_r × (1 − cost) + w_d × depth / max_depth + w_s × slack + w_f × (1 − share)
-    place = time accepted − score / w_a × age_s
+    score = urgency × U + resource × R + depth × D + slack × S + share × F
+    sort key = time accepted − score / age × age_s
 
-    urgency: (priority + 100) / 200. cost: the part of the lane's capacity that it takes. depth: the longest chain of
-    tasks behind it. slack: 1 at its deadline, 0 when that is `slack_s` away or there is none. share: the part of the
-    slot time that its tenant used lately. The age, linear and without an end, is worth w_a for every `age_s`.
-    As Slurm's multifactor plugin adds them up, but with an age that does not stop at a maximum.
+    - U is (priority + 100) / 200.
+    - R is 1 minus the fraction of the lane's capacity that the task needs.
+    - D is the length of its longest dependency chain, divided by `max_depth`.
+    - S is 1 with no time to spare before its deadline, and 0 with `slack_s` to spare or without a deadline.
+    - F is 1 minus its tenant's fraction of recent slot time.
+
+    Every `age_s` seconds of waiting are worth `age` points. The sum follows Slurm's multifactor plugin, except that age
+    has no maximum.
     """
 
     urgency: float = 0.5
@@ -125,7 +135,7 @@ class Multifactor(msgspec.Struct, frozen=True, tag="multifactor", tag_field="pol
     max_depth: float = 10.0
 
     def score(self, facts: Facts) -> float:
-        """What speaks for the task but its age."""
+        """Return the weighted sum of all factors except age."""
         late_us = 0.0
         if facts.deadline_us is not None:
             late_us = 1.0 - (facts.deadline_us - facts.run_us - facts.enqueued_us) / (self.slack_s * S)
@@ -138,27 +148,27 @@ class Multifactor(msgspec.Struct, frozen=True, tag="multifactor", tag_field="pol
         )
 
     def key(self, facts: Facts) -> int:
-        """The time accepted, less what the score is worth in time."""
+        """Return the time accepted, minus the score converted to time."""
         return facts.enqueued_us - round(self.score(facts) / self.age * self.age_s * S)
 
     def longest_wait_us(self) -> int:
-        """The whole span of the score, in time."""
+        """Return the largest possible score, converted to time."""
         span = self.urgency + self.resource + self.depth + self.slack + self.share
         return round(span / self.age * self.age_s * S) + 1
 
 
 class Deadline(msgspec.Struct, frozen=True, tag="deadline", tag_field="policy"):
-    """Least slack first: place = deadline − how long its handler has taken lately; then the larger priority.
+    """Least slack first: sort key = deadline − recent run time of the handler. Higher priority breaks ties.
 
-    Slack is deadline − now − run time, and now is the same for all: so the order of what must start by when is the
-    order of slack, those that are late already in front. A task without a deadline, or with one further away, is
-    treated as if it were due `horizon_s` after it came in; one that is late when it comes in, as due then.
+    This orders tasks by their latest start time, with overdue tasks first. A task is treated as due at most `horizon_s`
+    seconds after it was accepted, even if it has no deadline. A task that is already late when it is accepted is
+    treated as due at that moment.
     """
 
     horizon_s: float = 86_400.0
 
     def key(self, facts: Facts) -> int:
-        """In ms, with the priority in the lowest bits."""
+        """Return the latest start time in ms, with the priority in the lowest bits."""
         came, due = facts.enqueued_us, facts.enqueued_us + int(self.horizon_s * S)
         if facts.deadline_us is not None:
             due = min(due, facts.deadline_us)
@@ -166,16 +176,16 @@ class Deadline(msgspec.Struct, frozen=True, tag="deadline", tag_field="policy"):
         return (latest_ms << _STEP_BITS) + PRIORITY_MAX - clamp_priority(facts.priority)
 
     def longest_wait_us(self) -> int:
-        """What comes in after a task had to start stands behind it."""
+        """Return the horizon: a task accepted after another's latest start time cannot overtake it."""
         return int(self.horizon_s * S) + _MS
 
 
 class CriticalPath(msgspec.Struct, frozen=True, tag="critical_path", tag_field="policy"):
-    """Of the steps of a run first the one that the longest work waits for; what is of no run goes as by `Priority`.
+    """Within a workflow run, the step with the longest remaining path first. Other tasks are ordered as by `Priority`.
 
-    place = time the run came in − priority × point_s − path, of which at most `horizon_s` count. The path is the
-    slowest steps from here to the end of the run, by what their handlers took lately: so a run stands where it came in,
-    however long it has waited for something, and within it what has the longest way to go is first.
+    Sort key = time the run was accepted − priority × point_s − min(path, horizon_s). The path is the slowest chain of
+    steps from this one to the end of the run, estimated from recent handler run times. A run keeps its position in the
+    queue however long its steps have waited.
     Source: upward rank, Topcuoglu, Hariri and Wu, "Performance-effective and low-complexity task scheduling for
     heterogeneous computing" (2002).
     """
@@ -184,45 +194,45 @@ class CriticalPath(msgspec.Struct, frozen=True, tag="critical_path", tag_field="
     horizon_s: float = 86_400.0
 
     def key(self, facts: Facts) -> int:
-        """Earlier by the length of the path."""
+        """Return the priority-based sort key of the run, minus the duration of the remaining path."""
         came_us, path_us = facts.enqueued_us - facts.elapsed_us, min(facts.path_us, int(self.horizon_s * S))
         return came_us - clamp_priority(facts.priority) * int(self.point_s * S) - path_us
 
     def longest_wait_us(self) -> int:
-        """As `Priority`, and the longest path that counts; a step is as old as its run."""
+        """Return the bound of `Priority` plus the horizon; each step is as old as its run."""
         return PRIORITIES * int(self.point_s * S) + int(self.horizon_s * S)
 
 
 class Mlfq(msgspec.Struct, frozen=True, tag="mlfq", tag_field="policy"):
-    """Multi-level feedback: who used up the time of his level sinks to the next one, which is longer.
+    """Multi-level feedback queue: a task that uses up its level's time quantum drops to the next, longer one.
 
-    `quanta_ms` are the times of the levels in ms, the top one first; a new task enters at the top. Within a level the
-    order is that of coming in. Every `boost_s` all that waits counts as being at the top: place = (period, level, time
-    within the period), where the period counts the boosts.
+    `quanta_ms` lists the quanta from the top level down. New tasks enter at the top, and each level is first come,
+    first served. Every `boost_s` seconds all waiting tasks return to the top: sort key = (boost period, level, time
+    within the period).
     """
 
     quanta_ms: tuple[float, ...] = (4.0, 8.0, 16.0)
     boost_s: float = 1.0
 
     def key(self, facts: Facts) -> int:
-        """Period, level and time in one number."""
+        """Return the boost period, level and time, packed into one integer."""
         span, levels = int(self.boost_s * S), len(self.quanta_ms)
         period, within = divmod(facts.enqueued_us, span)
         return (period * levels + min(facts.level, levels - 1)) * span + within
 
     def longest_wait_us(self) -> int:
-        """What comes in after the next boost stands behind it."""
+        """Return the boost interval: a task accepted after the next boost cannot overtake."""
         return int(self.boost_s * S)
 
     def quantum_us(self, level: int) -> int:
-        """How long a call of a level runs until it lets others go first; at the lowest one they take turns."""
+        """Return how long a call at `level` runs before it yields. The lowest level is round-robin."""
         return int(self.quanta_ms[min(level, len(self.quanta_ms) - 1)] * _MS)
 
     def again(self, key: int, used_us: int, now_us: int) -> int:
-        """The place of a task that had a slot for `used_us` from the place `key` on, and comes to run again.
+        """Return the new sort key of a task with sort key `key` that is requeued after running for `used_us`.
 
-        It keeps its place unless it used up the time of its level: then it stands behind what is there now, as many
-        levels lower as its time makes.
+        The key is unchanged unless the task used up its quantum. In that case the task drops one level for each quantum
+        used and goes to the back of that level.
         """
         span, levels = int(self.boost_s * S), len(self.quanta_ms)
         period, was = divmod(key // span, levels)
@@ -237,7 +247,7 @@ AnyPolicy = Fcfs | Priority | Multifactor | Deadline | CriticalPath | Mlfq
 
 
 class Ordering(msgspec.Struct, frozen=True):
-    """What starts next, as the ledger keeps it: the policy, and whether tenants share (None: they do not matter)."""
+    """The dispatch order stored in the ledger: a policy, and fair sharing between tenants (None ignores tenants)."""
 
     policy: AnyPolicy = Priority()
     fair: FairShare | None = None
@@ -254,7 +264,7 @@ PROFILES: Final[dict[str, AnyPolicy]] = {
     "critical_path": CriticalPath(),
     "mlfq": Mlfq(),
 }
-"""Policies by name; ``multifactor`` is another name of its profile ``balanced``."""
+"""Policies by name; ``multifactor`` is an alias of the ``balanced`` profile."""
 
 
 def _part(value: float) -> float:

@@ -1,4 +1,4 @@
-"""What follows a failed or lost attempt: pure decisions."""
+"""Pure retry decisions for failed and lost attempts."""
 
 from typing import Final
 
@@ -8,21 +8,21 @@ from wsaios.kernel.task import Effective
 POISON_LOSSES: Final = 3
 SUSPECT_DEATHS: Final = 3
 POISON_DEATHS: Final = SUSPECT_DEATHS + POISON_LOSSES
-"""From the suspicion on nothing ran beside it."""
+"""Scheduler crashes after which a task is poison. After `SUSPECT_DEATHS` of them it runs alone."""
 SOONEST_AGAIN_S: Final = 1.0
-"""However soon a service says that it may be called again."""
+"""Minimum delay after a rate-limited call, even if the service asks for less."""
 LONGEST_REFUSED_S: Final = 60.0
 REFUSALS_AN_ATTEMPT: Final = 1000
 _DOUBLED: Final = 6
 LONGEST_WAIT_S: Final = 1e11
-"""Some 3,000 years: what comes after that fits into no ledger."""
+"""About 3,000 years; a ledger cannot store much later times."""
 
 
 def backoff_s(options: Effective, attempt: int, rng: Rng) -> float:
-    """Seconds to wait before the next attempt after `attempt` (from 1) failed: full jitter.
+    """Return the seconds to wait after `attempt` (1-based) failed, using exponential backoff with full jitter.
 
-    Uniform in 0 … min(backoff_max_s, backoff_initial_s × backoff_factor^(attempt − 1)). With the defaults the upper
-    ends are 1, 2, 4, 8 … 300 s. Source: M. Brooker, "Exponential Backoff And Jitter", AWS Architecture Blog, 2015.
+    The delay is uniform in 0 … min(backoff_max_s, backoff_initial_s × backoff_factor^(attempt − 1)). The default upper
+    bounds are 1, 2, 4, 8 … 300 s. Source: M. Brooker, "Exponential Backoff And Jitter", AWS Architecture Blog, 2015.
     """
     try:
         ceiling = options.backoff_initial_s * options.backoff_factor ** (attempt - 1)
@@ -32,9 +32,10 @@ def backoff_s(options: Effective, attempt: int, rng: Rng) -> float:
 
 
 def refused_wait_s(asked_s: float, fence: int, rng: Rng) -> float:
-    """Seconds to wait after a service refused a call: what it asked for, 1 at least.
+    """Return the seconds to wait after a service rate-limited a call: the time it asked for, but at least 1.
 
-    When it named no time (0), uniform in 1 … 2, 4, 8 … 60 s, by how many times the task was dispatched.
+    If it gave no time (`asked_s` is 0), the delay is uniform between 1 s and a bound that doubles with each dispatch of
+    the task, up to 60 s.
     """
     if asked_s > 0:
         return max(SOONEST_AGAIN_S, asked_s)
@@ -43,21 +44,21 @@ def refused_wait_s(asked_s: float, fence: int, rng: Rng) -> float:
 
 
 def refusal_counts(fence: int) -> bool:
-    """Whether a refusal uses up an attempt: one in a thousand does, so that a task refused for ever ends."""
+    """Return whether a rate-limited call uses up an attempt. One in 1,000 does, so that no task retries forever."""
     return fence % REFUSALS_AN_ATTEMPT == 0
 
 
 def wait_us(seconds: float) -> int:
-    """A time to wait in µs that every ledger can hold, whatever an engine asks for."""
-    # NaN compares with nothing, so it must be what is left over.
+    """Convert a delay to µs, clamped to the range that every ledger can store."""
+    # Every comparison with NaN is false, so NaN falls through to the last branch.
     return int(seconds * 1e6) if 0 <= seconds <= LONGEST_WAIT_S else 0 if seconds < 0 else int(LONGEST_WAIT_S * 1e6)
 
 
 def exhausted(options: Effective, attempts: int) -> bool:
-    """Whether no attempt is left after `attempts`."""
+    """Return whether a task has no attempts left after `attempts`."""
     return attempts >= options.max_attempts
 
 
 def half(size: int) -> int:
-    """How many rows the next micro-batch may hold after one of `size` crashed or timed out."""
+    """Return the maximum size of the next micro-batch after one of `size` rows crashed or timed out."""
     return max(1, size // 2)

@@ -1,4 +1,4 @@
-"""A run of a workflow and its steps, as the ledger stores them and the core holds them."""
+"""Workflow runs and their steps, as stored in the ledger and held by the core."""
 
 from enum import IntEnum
 from typing import Any, Final
@@ -8,13 +8,16 @@ import msgspec
 from wsaios.kernel.task import DEFAULT_TENANT, Failure
 
 WHOLE: Final = -1
-"""The item of a row that is for a step as a whole, not for an element of its list."""
+"""The `item` of a row that describes a whole step rather than one element of its list."""
 EARLY: Final = (1 << 31) - 1
-"""The number of rows that are for no step: events that came before a step waited for them, by `item` in their order."""
+"""The step `number` of rows that hold buffered events, which arrived before a step waited for them.
+
+Their `item` gives the order of arrival.
+"""
 
 
 class RunState(IntEnum):
-    """Where a run stands; those from SUCCEEDED on are ends."""
+    """The state of a run. SUCCEEDED and later states are terminal."""
 
     RUNNING = 1
     PAUSED = 2
@@ -25,20 +28,24 @@ class RunState(IntEnum):
 
     @property
     def word(self) -> str:
-        """The state as users write it."""
+        """The lower-case name shown to users."""
         return self.name.lower()
 
     @property
     def ended(self) -> bool:
-        """Whether it is an end."""
+        """Whether the state is terminal."""
         return self >= RunState.SUCCEEDED
 
 
 class StepState(IntEnum):
-    """What a row of a step says; PENDING has no row. Those from SUCCEEDED on are ends.
+    """The state in a step's row. SUCCEEDED and later states are terminal.
 
-    TASK: it is where its task is. LIST: its tasks are those of its items. WAITING: for its event; TOLD: that came, and
-    the rest has not begun.
+    Attributes:
+        PENDING: The step has no row yet.
+        TASK: The step has the state of its task.
+        LIST: The step fans out to one task per item.
+        WAITING: The step is waiting for its event.
+        TOLD: The event has arrived, but the rest of the step has not started.
     """
 
     PENDING = 0
@@ -53,15 +60,19 @@ class StepState(IntEnum):
 
     @property
     def word(self) -> str:
-        """The state as users write it."""
+        """The lower-case name shown to users."""
         return self.name.lower()
 
 
 class Run(msgspec.Struct, array_like=True):
-    """A run; `input` and `output` are texts of JSON, `output` None where the definition says none.
+    """A workflow run.
 
-    `failure` is known as soon as it cannot succeed any more; `tries` counts how often it was run again after its end.
-    `callback` is the address that is told of each end; "": none.
+    Attributes:
+        tries: How many times the run was retried after it finished.
+        input: The input, as JSON.
+        output: The output, as JSON; None if the definition declares none.
+        failure: Set as soon as the run can no longer succeed.
+        callback: URL that is notified each time the run finishes; empty for none.
     """
 
     id: int
@@ -80,16 +91,19 @@ class Run(msgspec.Struct, array_like=True):
 
     @property
     def stopping(self) -> bool:
-        """Whether nothing of it may begin any more."""
+        """Whether the run is failing or being cancelled, so that no more steps may start."""
         return self.failure is not None or self.state == RunState.CANCELLING
 
 
 class StepRow(msgspec.Struct, array_like=True, gc=False):
-    """One row of a step: of a step as a whole (`item` WHOLE) or of one item; `task` 0: it has none.
+    """The stored state of a step, or of one item of a fan-out step.
 
-    `data` is a text of JSON: the result of a step without a task, the event that came, or for LIST
-    ``{"items": […], "event": …}``. The ledger tells `ended`, the state in which the task ended (0: it has not), and
-    `size`, the bytes of its result; both are not written.
+    Attributes:
+        item: Index of the item, or WHOLE for the step itself.
+        task: Id of the task; 0 for none.
+        data: JSON: the result of a step without a task, the event, or for LIST ``{"items": […], "event": …}``.
+        ended: Terminal state of the task; 0 if unfinished. The ledger fills it in on reading; it is not written.
+        size: Size of the task's result in bytes. Also filled in on reading.
     """
 
     run: int
@@ -105,12 +119,12 @@ class StepRow(msgspec.Struct, array_like=True, gc=False):
 
     @property
     def key(self) -> tuple[int, int, int]:
-        """What the ledger knows it by."""
+        """The row's primary key in the ledger."""
         return self.run, self.number, self.item
 
 
 class BufferedEvent(msgspec.Struct, array_like=True, frozen=True):
-    """An event that is kept for a run, `data` a text of JSON: for `step`, or for whichever waits for `event`."""
+    """An event buffered for `step` of a run or, if that is empty, for any step that waits for it. `data` is JSON."""
 
     event: str
     step: str
@@ -118,7 +132,7 @@ class BufferedEvent(msgspec.Struct, array_like=True, frozen=True):
 
 
 class StoredDefinition(msgspec.Struct, array_like=True):
-    """A definition by its version, the hash of its content."""
+    """A stored workflow definition; `version` is the hash of its content."""
 
     version: str
     name: str
@@ -127,9 +141,9 @@ class StoredDefinition(msgspec.Struct, array_like=True):
 
 
 class NewRun(msgspec.Struct):
-    """A run as it comes in, with its input checked; `plan` is what `planning` made of its definition.
+    """A submitted run with validated input; `plan` is its definition as compiled by `planning`.
 
-    `digest` is a hash of what is asked for, compared when the same `idempotency_key` comes again.
+    `digest` is a hash of the request, which is compared when the `idempotency_key` is reused.
     """
 
     plan: Any
@@ -142,7 +156,7 @@ class NewRun(msgspec.Struct):
 
 
 class PublishedVersion(msgspec.Struct, frozen=True):
-    """A version that was published under the name of its workflow: the `number`-th of that name, from 1."""
+    """A published version of a workflow; `number` counts the versions of that name from 1."""
 
     number: int
     version: str
@@ -152,12 +166,12 @@ class PublishedVersion(msgspec.Struct, frozen=True):
 
 
 class Published(msgspec.Struct):
-    """A name, its versions in their order, and `route`: how many of a hundred new runs get which number."""
+    """A published workflow with its versions in order; `route` maps version numbers to percentages of new runs."""
 
     name: str
     versions: list[PublishedVersion] = []
     route: dict[int, int] = {}
 
     def numbered(self, number: int) -> PublishedVersion | None:
-        """One of the versions."""
+        """Return the version with this number, or None."""
         return next((each for each in self.versions if each.number == number), None)

@@ -1,4 +1,4 @@
-"""What a handler can be called with."""
+"""Validation of argument names against a handler's signature."""
 
 from collections.abc import Mapping
 from typing import Protocol
@@ -7,32 +7,32 @@ from wsaios.kernel.errors import InvalidInput
 
 
 class HandlerSignature(Protocol):
-    """A handler by the names of its arguments: those without a default, and all that it takes (None: any)."""
+    """The name of a handler and the names of its arguments."""
 
     @property
     def name(self) -> str:
-        """What it is called."""
+        """The handler's name."""
 
     @property
     def required(self) -> tuple[str, ...]:
-        """What must be given."""
+        """The arguments that have no default."""
 
     @property
     def accepts(self) -> frozenset[str] | None:
-        """What may be given."""
+        """All arguments that the handler accepts, or None if it accepts any."""
 
 
 def check_names(given: Mapping[str, object], handler: HandlerSignature) -> None:
-    """Compare arguments by name with what a handler takes.
+    """Check the names of the given arguments against a handler's signature.
 
     Raises:
-        InvalidInput: one that it requires is missing, or it does not take one that is given.
+        InvalidInput: a required argument is missing, or the handler does not accept a given one.
     """
     for required in handler.required:
         if required not in given:
             raise InvalidInput("arguments", f"handler {handler.name!r} needs {required!r}, which is missing")
     accepts = handler.accepts
-    # With all that it requires and no more there is nothing to look at.
+    # If exactly the required arguments are given, the subset check can be skipped.
     if accepts is not None and len(given) != len(handler.required) and not given.keys() <= accepts:
         odd = min(given.keys() - accepts)
         known = ", ".join(sorted(accepts)) or "none"

@@ -1,4 +1,4 @@
-"""Several handlers one after the other: each result is the argument of the next, and a queue stands before each."""
+"""Pipelines of handlers: each result is the argument of the next handler, which has a bounded queue."""
 
 from typing import Any, Final, Literal, get_args
 
@@ -10,15 +10,15 @@ Overflow = Literal["wait", "reject", "drop_oldest"]
 OVERFLOWS: Final[tuple[Overflow, ...]] = get_args(Overflow)
 THEN: Final = "then"
 Meta = dict[str, Any]
-"""What the ledger keeps beside a batch: its queues are a part of that, so each commit has their counts."""
+"""A batch's metadata in the ledger. It includes the stage queues, so every commit stores their counts."""
 
 
 class Stage(msgspec.Struct, frozen=True):
-    """A handler that is called with each result of the one before it.
+    """A pipeline stage: a handler that is called with each result of the previous handler.
 
-    Of a batch at most `buffer` rows stand there, those that run included and paused ones not. With ``"wait"`` nothing
-    begins at the handler before it that would find no place here; with ``"reject"`` a row that finds none fails, and
-    with ``"drop_oldest"`` the first row of the batch that waits there is cancelled.
+    The stage holds at most `buffer` rows of a batch, counting running rows but not paused ones. When it is full,
+    `overflow` applies: ``"wait"`` holds back the previous handler, ``"reject"`` fails the new row, and
+    ``"drop_oldest"`` cancels the batch's first waiting row.
     """
 
     handler: str
@@ -27,9 +27,13 @@ class Stage(msgspec.Struct, frozen=True):
 
 
 class Queue(msgspec.Struct):
-    """How many rows of a batch stand at a stage, and how many run before it; `lost` were rejected or dropped there.
+    """The row counts of a batch at one pipeline stage.
 
-    `paused` are those of `rows` that take no place in the buffer: nobody knows for how long.
+    Attributes:
+        rows: Rows at this stage.
+        coming: Rows running in the previous handler.
+        lost: Rows that this stage rejected or dropped.
+        paused: How many of `rows` are paused. They use no buffer space, because a pause can last indefinitely.
     """
 
     handler: str
@@ -42,28 +46,28 @@ class Queue(msgspec.Struct):
 
     @property
     def taken(self) -> int:
-        """How many places of the buffer are taken."""
+        """The number of rows that occupy the buffer."""
         return self.rows - self.paused
 
     @property
     def room(self) -> int:
-        """How many rows may begin at the handler before it."""
+        """The number of rows that may start in the previous handler."""
         return max(0, self.buffer - self.taken - self.coming) if self.overflow == "wait" else self.buffer
 
     def least(self, size: int) -> int:
-        """For how many rows there must be room before a micro-batch of `size` begins at the handler before it."""
+        """Return how much `room` is needed before a micro-batch of `size` rows starts in the previous handler."""
         busy = self.taken + self.coming > 0
         return max(1, min(size, self.buffer) // 2) if busy else 1
 
 
 def put_stages(meta: Meta, stages: tuple[Stage, ...]) -> None:
-    """Have the rows of a new batch go on with these handlers."""
+    """Add an empty queue for each stage to the metadata of a new batch."""
     if stages:
         meta[THEN] = [Queue(stage.handler, stage.buffer, stage.overflow) for stage in stages]
 
 
 def queues(meta: Meta) -> list[Queue]:
-    """The queues of a batch in their order; none where its rows have one handler."""
+    """Return a batch's stage queues in order; the list is empty if the batch has a single handler."""
     found: Any = meta.get(THEN)
     if not found:
         return []
@@ -74,12 +78,12 @@ def queues(meta: Meta) -> list[Queue]:
 
 
 def queue_of(meta: Meta, handler: str) -> Queue | None:
-    """The queue before a handler; None: rows begin with it."""
+    """Return the queue that feeds `handler`, or None if it is the first handler."""
     return next((queue for queue in queues(meta) if queue.handler == handler), None)
 
 
 def queue_after(meta: Meta, handler: str) -> Queue | None:
-    """The queue into which the results of a handler go; None: they are those of the batch."""
+    """Return the queue that receives the results of `handler`, or None if it is the last handler."""
     found = queues(meta)
     place = next((place for place, queue in enumerate(found, 1) if queue.handler == handler), 0)
     return found[place] if place < len(found) else None

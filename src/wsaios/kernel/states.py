@@ -1,11 +1,11 @@
-"""The states of a task and the one table of changes between them."""
+"""Task states and the table of allowed transitions."""
 
 from enum import IntEnum
 from typing import Final
 
 
 class State(IntEnum):
-    """Where a task stands; the numbers are what the ledger stores and never change their meaning."""
+    """The state of a task. The ledger stores the numbers, so their meaning must never change."""
 
     NEW = 0
     PENDING = 1
@@ -21,7 +21,7 @@ class State(IntEnum):
 
     @property
     def word(self) -> str:
-        """The state as users write it, such as ``"succeeded"``."""
+        """The lower-case name shown to users, such as ``"succeeded"``."""
         return _WORDS[self]
 
 
@@ -58,7 +58,7 @@ ALLOWED: Final = frozenset((source, target) for source, targets in TRANSITIONS.i
 
 
 def by_word(word: str) -> State:
-    """The state that users call `word`.
+    """Return the state with this lower-case name.
 
     Raises:
         ValueError: no state has that name.
@@ -67,5 +67,5 @@ def by_word(word: str) -> State:
         if name == word:
             return state
     known = ", ".join(_WORDS.values())
-    msg = f"no state is called {word!r}; there are {known}"
+    msg = f"no state {word!r}; known states: {known}"
     raise ValueError(msg)

@@ -1,4 +1,4 @@
-"""A task as the ledger stores it and the core holds it, its options, and its outcome."""
+"""Tasks, their options and their outcomes, as stored in the ledger and held by the core."""
 
 from collections.abc import Mapping
 from enum import IntEnum
@@ -13,7 +13,7 @@ from wsaios.kernel.states import State
 PRIORITY_MIN: Final = -100
 PRIORITY_MAX: Final = 100
 PRIORITY_TAKEN: Final = 1 << 31
-"""As far as this a priority is taken, and clamped."""
+"""The largest magnitude of a priority that is accepted. Accepted values are then clamped."""
 NAME_LENGTH: Final = 200
 DEFAULT_TENANT: Final = "default"
 MAX_PAYLOAD_BYTES: Final = 1 << 20
@@ -21,23 +21,23 @@ IDEMPOTENCY_WINDOW_S: Final = 7 * 86_400.0
 HISTORY_KEPT: Final = 32
 MAX_BATCH_SIZE: Final = 100_000
 API_HANDLER: Final = "wsaios.api"
-"""The handler that makes guarded calls over HTTP."""
+"""The built-in handler that makes guarded HTTP calls."""
 MODEL: Final = "model/"
-"""What names of handlers begin with that are models."""
+"""Prefix of the names of handlers that run a model."""
 CALLBACK_HANDLER: Final = "wsaios.callback"
-"""The handler that tells an address how something ended."""
+"""The built-in handler that posts the outcome of a task or run to its callback URL."""
 GRADES: Final = ("bulk", "default", "interactive")
-"""The classes of work, the lowest first; a task belongs to one by its priority."""
+"""The priority classes, lowest first. A task's priority determines its class."""
 BULK_TO: Final = -50
 INTERACTIVE_FROM: Final = 50
 
 Delivery = Literal["at_least_once", "at_most_once"]
 Entry = tuple[int, int, int, str | None]
-"""One line of a history: state, time in µs UTC, fence, reason."""
+"""One entry of a task's history: state, time in µs UTC, fence, reason."""
 
 
 class Codec(IntEnum):
-    """How payload and result bytes are written."""
+    """The encoding of a payload or result."""
 
     JSON = 0
     MSGPACK = 1
@@ -45,7 +45,7 @@ class Codec(IntEnum):
 
 
 class Flag:
-    """Facts about a task that are not its state: bits, as plain numbers because every task meets them several times."""
+    """Bit flags of a task. They are plain integers rather than an enum, because hot paths test them for every task."""
 
     HAS_DEPENDENTS: Final = 1
     STARTED: Final = 2
@@ -55,9 +55,10 @@ class Flag:
 
 
 class CallOptions(msgspec.Struct, frozen=True):
-    """How a task is tried; None means: as the handler says, else the default of `effective`.
+    """Retry, timeout and delivery options of a task. None means the handler's value, or else the default.
 
-    Times are in seconds. `backoff` is full jitter: uniform in 0 … min(max, initial × factor^(attempt − 1)).
+    Times are in seconds. The backoff has full jitter: it is uniform in 0 … min(max, initial × factor^(attempt − 1)).
+    `effective` lists the defaults.
     """
 
     max_attempts: int | None = None
@@ -70,9 +71,9 @@ class CallOptions(msgspec.Struct, frozen=True):
 
 
 class Options(CallOptions, frozen=True, array_like=True):
-    """The same as an array, which is how ledgers keep it; and what a task asks of limits.
+    """`CallOptions` in the array form that the ledger stores, plus the task's demands on limits.
 
-    `resources` are amounts that its call holds while it runs, `costs` what one task takes of rates.
+    `resources` are held while the call runs. `costs` are charged to rate limits for each task.
     """
 
     resources: Amounts | None = None
@@ -80,7 +81,7 @@ class Options(CallOptions, frozen=True, array_like=True):
 
 
 class Effective(msgspec.Struct, frozen=True):
-    """Options with nothing left open; `timeout_s` None means no limit."""
+    """A task's options with all defaults applied; a `timeout_s` of None means no timeout."""
 
     max_attempts: int
     timeout_s: float | None
@@ -94,14 +95,20 @@ class Effective(msgspec.Struct, frozen=True):
 
 
 LaneKind = Literal["async", "thread", "process"]
-"""``"async"`` for coroutines, ``"thread"`` for plain functions, ``"process"`` for those that compute."""
+"""``"async"`` for coroutines, ``"thread"`` for plain functions, ``"process"`` for CPU-bound functions."""
 
 
 class HandlerSpec(msgspec.Struct, frozen=True):
-    """What the core knows of a handler; `batch_size` 1 means not batched, `calls` are options of its tasks.
+    """What the core knows about a handler.
 
-    `kind` is that of the lanes that can run it; None: any. `required` and `accepts` are names of arguments; None: any.
-    `preemptible`: its calls may have to give their slot to work of a higher class. `limit` bounds how many run.
+    Attributes:
+        batch_size: Maximum rows per call; 1 disables micro-batching.
+        required: Names of its required arguments.
+        calls: Default submit options of its tasks.
+        kind: The kind of lane that can run it; None for any.
+        accepts: Names of all its arguments; None if it accepts any.
+        preemptible: Whether its calls may lose their slot to work of a higher priority class.
+        limit: The limit on its calls.
     """
 
     name: str
@@ -118,16 +125,21 @@ class HandlerSpec(msgspec.Struct, frozen=True):
 
 
 class Processes(msgspec.Struct, frozen=True):
-    """The workers of a lane of kind ``"process"``.
+    """Settings for the worker processes of a ``"process"`` lane.
 
-    `count`: how many at most; None: one for each slot. With fewer, short calls wait in their pipes. Beyond `least`,
-    one is started when all are at work and calls have waited for `wait_s` on end, or `backlog` do (0: however many).
-    One that was at work for no more than `utilisation` (0 to 1) of `idle_s` ends (0: never), down to `least`.
-
-    A worker is replaced after `max_tasks` works, or when it has more than `max_mib` MiB of memory after one (0: never).
-    `nice` is added to their niceness (0 to 19), `cpus` are the processors that they may use (none: all). One that takes
-    longer than `import_s` to import the module of a handler is killed, and the attempt that needs it fails.
-    `folder` is the absolute path of the working folder in which they start; None: that of this process at the time.
+    Attributes:
+        count: Maximum number of workers; None for one per slot. With fewer, short calls queue in the workers' pipes.
+        max_tasks: Replace a worker after this many calls; 0 for never.
+        max_mib: Replace a worker that uses more than this many MiB after a call; 0 for never.
+        nice: Added to the workers' niceness, 0 to 19.
+        cpus: The CPUs that workers may use; empty for all.
+        import_s: Time limit for importing a handler's module. After it, the worker is killed and the attempt fails.
+        least: Minimum number of workers.
+        idle_s: Stop a worker above `least` that has been idle for this long; 0 for never.
+        wait_s: Add a worker when all are busy and calls have been waiting for this long.
+        backlog: Also add a worker as soon as this many calls are waiting; 0 disables this.
+        utilisation: A worker counts as idle if it was busy for at most this fraction (0 to 1) of `idle_s`.
+        folder: Absolute path of the workers' working directory; None for this process's current one.
     """
 
     count: int | None = None
@@ -145,12 +157,13 @@ class Processes(msgspec.Struct, frozen=True):
 
 
 class LaneSpec(msgspec.Struct, frozen=True):
-    """A named pool of slots.
+    """A lane: a named pool of slots.
 
-    `kind` is ``"async"`` for coroutines, ``"thread"`` for plain functions, or ``"process"`` for plain functions in
-    worker processes, which `processes` says more about. `reserved` keeps so many of the slots for a class of work
-    (``"interactive"``, ``"default"``) and those above it, also while they stand empty. `resources` is how much there is
-    of what its tasks ask for, such as ``{"gpu": 1.0, "memory_mb": 16_000}``.
+    Attributes:
+        kind: ``"async"`` for coroutines; ``"thread"`` or ``"process"`` for plain functions.
+        processes: Settings for the workers of a ``"process"`` lane.
+        reserved: Slots kept, even when idle, for a priority class (``"interactive"``, ``"default"``) and higher ones.
+        resources: Capacity of each resource that tasks request, such as ``{"gpu": 1.0, "memory_mb": 16_000}``.
     """
 
     name: str
@@ -162,12 +175,15 @@ class LaneSpec(msgspec.Struct, frozen=True):
 
 
 class Body(msgspec.Struct, array_like=True, gc=False):
-    """The part of a live task that no query looks into; stored as one JSON array.
+    """The fields of an unfinished task that no SQL query reads, stored as one JSON array.
 
-    `step` says of which step of a workflow it is the work: run, number of the step, item (-1: no item). `then` are the
-    handlers that its result goes through after this one. `path_us` and `elapsed_us` are as in
-    `wsaios.kernel.policy.Facts`. `callback` is the address that is told of its end; "": none. `due_us` is what a task
-    waited for that was cancelled before its time.
+    Attributes:
+        step: The workflow step that the task executes: run id, step number, item (-1 for none).
+        then: The handlers of the remaining pipeline stages.
+        path_us: See `wsaios.kernel.policy.Facts`.
+        callback: URL that is notified when the task finishes; empty for none.
+        elapsed_us: See `wsaios.kernel.policy.Facts`.
+        due_us: The due time of a task that was cancelled before it was due.
     """
 
     accepted_us: int
@@ -195,9 +211,10 @@ class Body(msgspec.Struct, array_like=True, gc=False):
 
 
 class Task(msgspec.Struct, array_like=True, gc=False):
-    """A task that has not ended: the row of the live table, and the core's own record of it.
+    """An unfinished task: both a row of the live table and the core's in-memory record.
 
-    Smaller `key` comes first. `stored_fence` is the fence the ledger holds for it (0: the ledger has no row yet).
+    `key` is the sort key; smaller keys run first. `stored_fence` is the fence in the ledger, or 0 if the ledger has no
+    row for the task yet.
     """
 
     id: int
@@ -219,17 +236,17 @@ class Failure(msgspec.Struct, frozen=True, array_like=True):
     traceback: str = ""
 
     def __str__(self) -> str:
-        """In one phrase; many exceptions have a name only."""
+        """Return ``kind: message``, or only the kind if the message is empty."""
         return f"{self.kind}: {self.message}" if self.message else self.kind
 
     def with_output(self, output: str) -> "Failure":
-        """The same, with what the call printed behind its traceback."""
+        """Return this failure with the call's printed output appended to the traceback."""
         trace = f"{self.traceback.rstrip()}\nOutput:\n{output}".lstrip()
         return Failure(self.kind, self.message, trace) if output else self
 
 
 class Outcome(msgspec.Struct, array_like=True, gc=False):
-    """How a task ended: one row, written once. `size` is the length of the result in bytes."""
+    """The record of a finished task: one row, written once. `size` is the length of the result in bytes."""
 
     id: int
     stored_fence: int
@@ -246,9 +263,9 @@ class Outcome(msgspec.Struct, array_like=True, gc=False):
 
 
 class NewTask(msgspec.Struct, array_like=True):
-    """One call of a handler as it comes in, checked and encoded; the core gives it its id when `id` is 0.
+    """A submitted task, validated and encoded. If `id` is 0, the core assigns one.
 
-    `depth` is the longest chain of tasks before it, where `depends_on` does not name them.
+    `depth` is the length of the longest chain of predecessors, for a task whose `depends_on` does not list them.
     """
 
     handler: str
@@ -276,9 +293,9 @@ class NewTask(msgspec.Struct, array_like=True):
 
 
 class Shard(msgspec.Struct, frozen=True, array_like=True):
-    """The tasks that one queue holds.
+    """One queue: the tasks that share a lane, tenant, handler, batch, concurrency key and priority class.
 
-    `lane` "" is the lane of the handler, `batch` 0 is none, `grade` a place in GRADES.
+    An empty `lane` means the handler's lane, a `batch` of 0 means none, and `grade` is an index into GRADES.
     """
 
     id: int
@@ -291,7 +308,7 @@ class Shard(msgspec.Struct, frozen=True, array_like=True):
 
 
 class BatchState(IntEnum):
-    """Where a batch stands; rows of an unsealed one do not exist for anyone yet."""
+    """The state of a batch. Its rows are not visible until it is sealed."""
 
     STAGING = 0
     SEALED = 1
@@ -299,7 +316,7 @@ class BatchState(IntEnum):
 
 
 class Batch(msgspec.Struct, array_like=True):
-    """A batch: its rows are the ids of `ranges`, in input order; `ended` counts by state number."""
+    """A batch. `ranges` holds the ids of its rows in input order; `ended` counts finished rows by state number."""
 
     id: int
     state: int
@@ -330,10 +347,10 @@ _CHOICES: Final = (
 
 
 def effective(own: Options | None, handler: Options | None) -> Effective:
-    """The options that apply: the task's own, else the handler's, else the defaults.
+    """Resolve a task's options: its own values first, then the handler's, then the defaults.
 
-    Defaults: 3 attempts, no time limit, backoff 1 s × 2 up to 300 s, at least once, one at a time for a concurrency
-    key, no resources and no costs.
+    The defaults are 3 attempts, no timeout, a backoff that doubles from 1 s up to 300 s, at-least-once delivery, one
+    task at a time per concurrency key, no resources and no costs.
     """
     own, handler = own or NO_OPTIONS, handler or NO_OPTIONS
     found: dict[str, Any] = {}
@@ -349,30 +366,30 @@ def effective(own: Options | None, handler: Options | None) -> Effective:
 
 
 def lane_of(task: Shard | NewTask, handlers: Mapping[str, HandlerSpec]) -> str:
-    """The lane of a task, or of all of a shard: its own, else that of its handler; "" while nobody knows that."""
+    """Return the lane of a task or shard: its own, else its handler's, or "" if the handler is not registered."""
     spec = handlers.get(task.handler)
     return task.lane or ("" if spec is None else spec.lane)
 
 
 def keyed(shard: Shard, handler: HandlerSpec) -> Shard:
-    """The shard under the concurrency key of its handler, where its tasks came without one.
+    """Return the shard with its handler's default concurrency key, unless it already has a key.
 
-    Nobody may have known the handler then.
+    The handler may not have been registered when the tasks were submitted.
     """
     key = "" if shard.concurrency_key else handler.calls.get("concurrency_key", "")
     return msgspec.structs.replace(shard, concurrency_key=key) if key else shard
 
 
 def ended(state: int) -> bool:
-    """Whether a task in this state is over."""
+    """Return whether a task state is terminal."""
     return state >= State.SUCCEEDED
 
 
 def grade_of(priority: int) -> int:
-    """The class of work of a task: interactive from INTERACTIVE_FROM, bulk up to BULK_TO."""
+    """Return the index in GRADES for a priority: interactive from INTERACTIVE_FROM, bulk up to BULK_TO."""
     return 2 if priority >= INTERACTIVE_FROM else 0 if priority <= BULK_TO else 1
 
 
 def clamp_priority(priority: int) -> int:
-    """The priority within PRIORITY_MIN … PRIORITY_MAX."""
+    """Clamp a priority to PRIORITY_MIN … PRIORITY_MAX."""
     return priority if PRIORITY_MIN <= priority <= PRIORITY_MAX else min(PRIORITY_MAX, max(PRIORITY_MIN, priority))

@@ -1,4 +1,4 @@
-"""Triggers: when something starts by itself, what it is, and what has become of it so far."""
+"""Value types for triggers: when they fire, what they start, and their stored state."""
 
 from collections.abc import Callable
 from datetime import datetime, tzinfo
@@ -9,20 +9,19 @@ import msgspec
 from wsaios.kernel.expression import Expressions
 
 Overlap = Literal["allow", "skip", "queue", "cancel_running"]
-"""What a firing does while what the last one started has not ended: start beside it, not at all, after it, or in place
-of it."""
+"""What a firing does while the previous one's work is unfinished: run alongside, skip, queue, or cancel that work."""
 CatchUp = Literal["none", "one", "all"]
-"""Which of the times that passed while no scheduler ran are made up for: none, the last one, or all up to a limit."""
+"""Which firings missed while no scheduler was running are made up: none, the latest, or all up to a limit."""
 TriggerVerb = Literal["pause", "resume", "remove", "fire"]
 LATE_US: Final = 60_000_000
-"""A time that is no later than this was not missed, whatever catches up."""
+"""A firing that is late by at most this much does not count as missed, whatever the catch-up policy."""
 
 Zones = Callable[[str], tzinfo]
-"""The time zone of a name; LookupError, ValueError or OSError where there is none."""
+"""Looks up a time zone by name; raises LookupError, ValueError or OSError for an unknown name."""
 
 
 class OnCron(msgspec.Struct, frozen=True, tag_field="on", tag="cron"):
-    """At the times of a cron expression in a time zone; `catch_up_limit` bounds ``"all"``."""
+    """Fires on a cron schedule in time zone `tz`; `catch_up_limit` caps the firings of ``catch_up="all"``."""
 
     expression: str
     tz: str = "UTC"
@@ -31,20 +30,20 @@ class OnCron(msgspec.Struct, frozen=True, tag_field="on", tag="cron"):
 
 
 class OnTime(msgspec.Struct, frozen=True, tag_field="on", tag="time"):
-    """Once, at that time or as soon after it as a scheduler runs."""
+    """Fires once, at `at_us` or as soon afterwards as a scheduler is running."""
 
     at_us: int
 
 
 class OnEvent(msgspec.Struct, frozen=True, tag_field="on", tag="event"):
-    """At each event of that name over which the expression `where` is true; none: at each."""
+    """Fires on each event with this name for which the expression `where`, if given, is true."""
 
     event: str
     where: str = ""
 
 
 class OnChange(msgspec.Struct, frozen=True, tag_field="on", tag="change"):
-    """When the value of a state key is another one: an exact key, or ``prefix*`` for each value below it."""
+    """Fires when the value of a state key changes; `key` is an exact key, or ``prefix*`` for all keys under it."""
 
     key: str
     where: str = ""
@@ -54,7 +53,11 @@ When = OnCron | OnTime | OnEvent | OnChange
 
 
 class StartTask(msgspec.Struct, frozen=True, tag_field="start", tag="task"):
-    """One task. `arguments` None: an event's data, a change's key, old and new; otherwise none."""
+    """Starts one task.
+
+    If `arguments` is None, the task receives the event's data, or the change's key, old and new; a timed trigger passes
+    no arguments.
+    """
 
     handler: str
     arguments: dict[str, Any] | None = None
@@ -62,7 +65,7 @@ class StartTask(msgspec.Struct, frozen=True, tag_field="start", tag="task"):
 
 
 class StartBatch(msgspec.Struct, frozen=True, tag_field="start", tag="batch"):
-    """A batch of these rows, or of those that an expression such as ``${ event.data.items }`` gives."""
+    """Starts a batch; `rows` is a list, or an expression that yields one, such as ``${ event.data.items }``."""
 
     handler: str
     rows: list[dict[str, Any]] | str
@@ -70,9 +73,10 @@ class StartBatch(msgspec.Struct, frozen=True, tag_field="start", tag="batch"):
 
 
 class StartWorkflow(msgspec.Struct, frozen=True, tag_field="start", tag="workflow"):
-    """A run of a published workflow, in a version that new runs of its name get at the firing.
+    """Starts a run of a published workflow, in the version that new runs are routed to when the trigger fires.
 
-    `input` None: an event's data; of a change's key, old and new those that it declares; otherwise nothing.
+    If `input` is None, the run receives the event's data, or whichever of the change's key, old and new the workflow
+    declares; a timed trigger passes no input.
     """
 
     workflow: str
@@ -81,12 +85,14 @@ class StartWorkflow(msgspec.Struct, frozen=True, tag_field="start", tag="workflo
 
 
 Start = StartTask | StartBatch | StartWorkflow
-"""What a trigger starts: another kind is a class here and a branch in `planning.starting.prepare` and in
-`scheduler.triggers.starting`."""
+"""What a trigger starts.
+
+To add a kind, add a class here and a branch in both `planning.triggers.targets` and `scheduler.core.triggers.launch`.
+"""
 
 
 class TriggerSpec(msgspec.Struct, frozen=True):
-    """A trigger as it was declared."""
+    """The declaration of a trigger."""
 
     name: str
     when: When
@@ -95,12 +101,17 @@ class TriggerSpec(msgspec.Struct, frozen=True):
 
 
 class TriggerState(msgspec.Struct):
-    """What has become of a trigger; times in µs UTC.
+    """The stored state of a trigger. Times are in µs UTC.
 
-    It exists since `since_us`; of its times those up to `through_us` are decided. `last` is the id of what it started
-    last, for the time `last_us`, and `live` while that has not ended; `leaving` are tasks that it told to end.
-    `skipped` counts firings that their overlap policy kept back, or for which there was nothing to start; `missed`
-    those that nothing caught up with.
+    Attributes:
+        since_us: When the trigger was created.
+        through_us: All scheduled times up to this one have been handled.
+        skipped: Firings that the overlap policy suppressed, or that had nothing to start.
+        missed: Missed firings that were not made up.
+        last_us: The time that the last firing was for.
+        last: Id of the task, batch or run that the last firing started.
+        live: Whether `last` is unfinished.
+        leaving: Ids of the tasks that the trigger has cancelled and that have not finished yet.
     """
 
     since_us: int
@@ -117,7 +128,7 @@ class TriggerState(msgspec.Struct):
 
 
 class Occurrence(msgspec.Struct, frozen=True):
-    """One firing: the time that it is for, a `key` that no other one has, and what set it off."""
+    """One firing: the time that it is for, a unique `key`, and the event or change that caused it."""
 
     at_us: int
     key: str
@@ -126,7 +137,7 @@ class Occurrence(msgspec.Struct, frozen=True):
 
 
 class PendingFiring(msgspec.Struct, frozen=True):
-    """A firing that waits until what the one before it started has ended, or until its workflow is in memory."""
+    """A firing that is waiting for the previous firing's work to finish, or for its workflow to be loaded."""
 
     trigger: str
     place: int
@@ -134,7 +145,7 @@ class PendingFiring(msgspec.Struct, frozen=True):
 
 
 class EmittedEvent(msgspec.Struct, frozen=True):
-    """An event as it was emitted; `heard`: steps of runs have been told of it, and triggers not yet."""
+    """An emitted event; `heard` means that it was delivered to workflow steps but not yet to triggers."""
 
     id: int
     name: str
@@ -144,14 +155,14 @@ class EmittedEvent(msgspec.Struct, frozen=True):
 
 
 class TriggerParsers(NamedTuple):
-    """What the texts in a trigger are read with: names of time zones, and expressions."""
+    """The parsers for the strings in a trigger: time zone names and expressions."""
 
     zones: Zones
     expressions: Expressions
 
 
 class TriggerView(msgspec.Struct, frozen=True):
-    """Where a trigger stands. Times are UTC; `state` is active, paused, done (a time that is over) or broken."""
+    """The status of a trigger. Times are UTC; `state` is active, paused, done (its time has passed) or broken."""
 
     name: str
     spec: TriggerSpec

@@ -1,4 +1,4 @@
-"""What people and programs are shown of tasks, batches and runs."""
+"""Read-only views of tasks, batches and runs, and helpers that format values for display."""
 
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
@@ -11,7 +11,7 @@ from wsaios.kernel.task import Failure
 
 
 class Transition(NamedTuple):
-    """One line of a task's history; `from_state` of the first is ``"new"``, `at` is UTC."""
+    """One entry of a task's history. The first has `from_state` ``"new"``; `at` is UTC."""
 
     from_state: str
     to_state: str
@@ -21,9 +21,13 @@ class Transition(NamedTuple):
 
 
 class Status(msgspec.Struct, frozen=True):
-    """Where a task stands. Times are UTC; `attempt` counts those used so far, `progress` is 0…1 or None.
+    """The status of a task. Times are UTC.
 
-    `row` is its place in its batch, from 1; `then` are the handlers that its result goes through.
+    Attributes:
+        attempt: Number of attempts used so far.
+        progress: Reported progress from 0 to 1, or None.
+        row: The task's 1-based position in its batch.
+        then: The handlers of the remaining pipeline stages.
     """
 
     id: str
@@ -49,17 +53,17 @@ class Status(msgspec.Struct, frozen=True):
 
 
 UNOWNED: Final = "no scheduler owns this ledger now"
-"""The `detail` of a task in line when whoever was asked found nobody who runs it."""
+"""The `Why.detail` of a queued task when no scheduler answered. Clients compare it, so the text must not change."""
 
 
 class Why(msgspec.Struct, frozen=True):
-    """Why a task is where it is.
+    """An explanation of a task's current state.
 
-    `waits_for` is one of intake, dependency, time, seal, pause, slot, order, limit, queue, handler, lane, alone,
-    nothing; `ahead` is how many tasks of its lane stand before it (None: not waiting in line), counted up to 10,000;
-    calls that stopped at a checkpoint and wait to go on stand in that line too. `starts_in_s` is a guess (None: nobody
-    knows), and so is `in_time`, whether it will end by its `deadline`, until it has ended (None: nobody knows, or it
-    has none).
+    Attributes:
+        waits_for: intake, dependency, time, seal, pause, slot, order, limit, queue, handler, lane, alone or nothing.
+        ahead: Tasks and suspended calls ahead of it in its lane, counted up to 10,000; None if it is not queued.
+        starts_in_s: Estimated seconds until it starts; None if unknown.
+        in_time: Whether it meets `deadline`, an estimate until it finishes; None if unknown or without a deadline.
     """
 
     id: str
@@ -73,10 +77,10 @@ class Why(msgspec.Struct, frozen=True):
     in_time: bool | None = None
 
     def __str__(self) -> str:
-        """One sentence."""
+        """Return the explanation as one line."""
         line = f"{self.id} is {self.state}: {self.detail} (since {self.since:%Y-%m-%d %H:%M:%S} UTC)"
         if self.ahead is not None:
-            line += f"; {self.ahead} before it"
+            line += f"; {self.ahead} ahead of it"
         if self.starts_in_s is not None:
             line += f", starts in about {about(self.starts_in_s)}"
         if self.deadline is None or self.in_time is None:
@@ -87,9 +91,12 @@ class Why(msgspec.Struct, frozen=True):
 
 
 class BatchView(msgspec.Struct, frozen=True):
-    """Where a batch stands: `ended` counts by state word, `then` are the handlers that its results go through.
+    """The status of a batch.
 
-    `paused`: the batch itself is, and is not over; a pause of its lane or of everything does not count.
+    Attributes:
+        ended: Number of finished rows, by state name.
+        then: The queue of each pipeline stage.
+        paused: Whether the batch itself is paused and unfinished. A paused lane or scheduler does not count.
     """
 
     id: str
@@ -106,20 +113,23 @@ class BatchView(msgspec.Struct, frozen=True):
 
     @property
     def done(self) -> int:
-        """How many rows have ended."""
+        """The number of finished rows."""
         return sum(self.ended.values())
 
     @property
     def finished(self) -> bool:
-        """Whether all rows have ended."""
+        """Whether the batch is sealed and all its rows have finished."""
         return self.state == "sealed" and self.done >= self.rows
 
 
 class RunView(msgspec.Struct, frozen=True):
-    """Where a run of a workflow stands. `ended_at` None: it has not ended; `tries`: how often it was run again.
+    """The status of a workflow run.
 
-    `failure` is known as soon as it cannot succeed any more. `has_output`: it has ended with what its
-    definition says that it gives back.
+    Attributes:
+        ended_at: None until the run finishes.
+        tries: How many times it was retried.
+        failure: Set as soon as it can no longer succeed.
+        has_output: Whether it finished with the output that its definition declares.
     """
 
     id: str
@@ -137,19 +147,20 @@ class RunView(msgspec.Struct, frozen=True):
 
     @property
     def ended(self) -> bool:
-        """Whether it has ended."""
+        """Whether the run has finished."""
         return self.ended_at is not None
 
 
 class StepView(msgspec.Struct, frozen=True):
-    """Where a step of a run stands: ``"pending"`` before it begins, ``"waiting"`` for its event, or as a task.
+    """The status of one step of a workflow run.
 
-    `began_at` is when its first task began to run; of one that has only waited for its event, when what it depends on
-    had ended. `items` is how many elements its list has (None: it has no list), of which `done` ended and `failed` did
-    not succeed. `depends_on` are the ids of others.
-
-    `event` is what it waits for, or will, and `kept` how many that are meant for it are kept for its run: if it waits,
-    its filter has refused these.
+    Attributes:
+        state: ``"pending"`` before it starts, ``"waiting"`` for its event, or a task state.
+        depends_on: Ids of the steps that it depends on.
+        began_at: When its first task started or, if it only waited for an event, when its dependencies finished.
+        items: Length of its fan-out list, or None. Of these, `done` have finished and `failed` did not succeed.
+        event: The event that it waits for, or will wait for.
+        kept: Number of events buffered for it. If it is waiting, its filter has rejected them.
     """
 
     id: str
@@ -169,12 +180,14 @@ class StepView(msgspec.Struct, frozen=True):
 
 
 class Overview(msgspec.Struct, frozen=True):
-    """Counts over a whole ledger by state word; `runs` are those that have not ended.
+    """A summary of a whole ledger. `live`, `ended` and `runs` count by state name.
 
-    And the tasks that were in flight at three deaths of their owner or more.
-
-    `owned` says whether a live scheduler answered; without one `suspects` are those that were running when it died.
-    With one `lacking` says what tasks wait for that it does not have. `paused` names lanes, batches or everything.
+    Attributes:
+        owned: Whether a running scheduler answered.
+        suspects: Tasks in flight during three or more scheduler crashes. If not `owned`, running counts as one more.
+        runs: Unfinished workflow runs.
+        lacking: What tasks are waiting for that the running scheduler does not have.
+        paused: The paused lanes and batches, or everything.
     """
 
     live: dict[str, int]
@@ -188,30 +201,30 @@ class Overview(msgspec.Struct, frozen=True):
 
 
 def about(seconds: float) -> str:
-    """A length of time as people say it when they guess."""
+    """Format an approximate duration, such as ``3 min`` or ``250 ms``."""
     for unit, size in (("h", 3600.0), ("min", 60.0)):
         if seconds >= 2 * size:
             return f"{seconds / size:.0f} {unit}"
-    return f"{seconds:.0f} s" if seconds >= 2 else f"{seconds * 1000:.0f} ms"  # noqa: PLR2004  # of ms, no more are told
+    return f"{seconds:.0f} s" if seconds >= 2 else f"{seconds * 1000:.0f} ms"  # noqa: PLR2004  # as in the loop
 
 
 def amount(number: int, noun: str) -> str:
-    """A number of things in words, such as ``1 row`` or ``12,000 rows``."""
+    """Format a count with its noun, such as ``1 row`` or ``12,000 rows``."""
     return f"{number:,} {noun}" if number == 1 else f"{number:,} {noun}s"
 
 
 def rate_words(unit: str, rate: Rate) -> str:
-    """A rate in words, beginning with the most that it lets start at once."""
+    """Describe a rate limit, beginning with the largest amount that can start at once."""
     if rate.burst is None:
         return f"{rate.amount:.12g} {unit} in {about(rate.per_s)}"
     return f"{rate.burst:.12g} {unit} at once and {rate.amount:.12g} more in {about(rate.per_s)}"
 
 
 def moment(at_us: int) -> datetime:
-    """µs UTC as a datetime."""
+    """Convert µs UTC to a datetime."""
     return datetime.fromtimestamp(at_us / 1e6, UTC)
 
 
 def moment_or_none(at_us: int | None) -> datetime | None:
-    """The same for a time that may be missing."""
+    """Convert µs UTC to a datetime, passing None through."""
     return None if at_us is None else moment(at_us)

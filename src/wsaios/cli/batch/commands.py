@@ -1,4 +1,4 @@
-"""``wsaios batch``: run a file of inputs, and look at batches."""
+"""``wsaios batch``: run an input file as a batch, and inspect and control batches."""
 
 from typing import Annotated
 
@@ -9,7 +9,7 @@ from wsaios.cli.options import BatchArgument, JsonOption, LedgerOption, MostOpti
 from wsaios.cli.terminal.output import print_json, print_lines
 from wsaios.kernel.views import amount
 
-batch = typer.Typer(name="batch", help="Run a file of inputs through a handler or a model.", no_args_is_help=True)
+batch = typer.Typer(name="batch", help="Run an input file through a handler or a model.", no_args_is_help=True)
 
 
 @batch.command()
@@ -18,81 +18,80 @@ def run(
     *,
     out: Annotated[
         str,
-        typer.Option("--out", help="Where results go, as JSON lines; failed rows go to NAME.errors.jsonl beside it."),
+        typer.Option("--out", help="Results file (JSON Lines). Failed rows go to NAME.errors.jsonl next to it."),
     ],
     handler: Annotated[
-        str | None, typer.Option("--handler", metavar="MODULE:FUNCTION", help="What to call with each row.")
+        str | None, typer.Option("--handler", metavar="MODULE:FUNCTION", help="Function to call with each row.")
     ] = None,
-    model: Annotated[str | None, typer.Option("--model", help="A model by name, instead of a handler.")] = None,
+    model: Annotated[str | None, typer.Option("--model", help="Model to run instead of a handler.")] = None,
     then: Annotated[
         list[str] | None,
         typer.Option(
             "--then",
             metavar="MODULE:FUNCTION",
-            help="What each result is handed to, as its only argument; also model/NAME. May be repeated.",
+            help="Function, or model/NAME, to call with each result as its only argument. Repeat to add stages.",
         ),
     ] = None,
     buffer: Annotated[
-        int, typer.Option("--buffer", metavar="ROWS", help="How many rows may stand before what --then names.")
+        int, typer.Option("--buffer", metavar="ROWS", help="Maximum rows queued for each --then handler.")
     ] = 1000,
     overflow: Annotated[
         str,
         typer.Option(
             "--overflow",
             metavar="wait|reject|drop_oldest",
-            help="When that is full: hold back what comes before it, let the new row fail, or cancel the first there.",
+            help="When a --then queue is full: hold back the previous stage, fail the new row, or cancel the oldest.",
         ),
     ] = "wait",
     mapping: Annotated[
         list[str] | None,
-        typer.Option("--map", metavar="ARGUMENT=COLUMN", help="Which column an argument gets; once for each argument."),
+        typer.Option("--map", metavar="ARGUMENT=COLUMN", help="Pass a column as this argument. Repeatable."),
     ] = None,
     id_column: Annotated[
-        str | None, typer.Option("--id", metavar="COLUMN", help="The column that names a row in the results.")
+        str | None, typer.Option("--id", metavar="COLUMN", help="Column that identifies each row in the results.")
     ] = None,
-    limit: Annotated[int | None, typer.Option("--limit", help="Only so many rows, counted from the first.")] = None,
+    limit: Annotated[int | None, typer.Option("--limit", help="Run only the first N rows.")] = None,
     ledger: LedgerOption = None,
     lane: Annotated[
         str | None,
         typer.Option(
             "--lane",
-            help="Where it runs; unless given, coroutines in default, functions in thread; process is there too.",
+            help="Lane to run in, such as process. By default coroutines use the lane default, and functions thread.",
         ),
     ] = None,
     batch_size: Annotated[
-        int | None, typer.Option("--batch-size", help="Give the handler lists of up to so many rows.")
+        int | None, typer.Option("--batch-size", help="Call the handler with lists of up to this many rows.")
     ] = None,
     max_attempts: Annotated[
-        int | None, typer.Option("--max-attempts", help="How many times a row is tried (default 3).")
+        int | None, typer.Option("--max-attempts", help="Maximum attempts per row (default 3).")
     ] = None,
     running: Annotated[
-        int | None, typer.Option("--running", metavar="NUMBER", help="How many calls of the handler run at a time.")
+        int | None, typer.Option("--running", metavar="NUMBER", help="Maximum concurrent calls of the handler.")
     ] = None,
     rate: Annotated[
         str | None,
         typer.Option(
-            "--rate", metavar="AMOUNT/TIME", help="How many of them start in a time: 60/m; evenly: 60/m,burst=1."
+            "--rate", metavar="AMOUNT/TIME", help="Maximum call rate, such as 60/m. 60/m,burst=1 spaces calls evenly."
         ),
     ] = None,
     learn: Annotated[
-        bool, typer.Option("--learn", help="Find out how many may run at a time, by what a service refuses.")
+        bool, typer.Option("--learn", help="Adapt concurrency automatically when the service rate-limits calls.")
     ] = False,
     grace_s: Annotated[
         float,
         typer.Option(
-            "--grace", metavar="SECONDS", min=0.0, help="How long running rows may take to end after a signal."
+            "--grace", metavar="SECONDS", min=0.0, help="Time that running rows get to finish after SIGINT or SIGTERM."
         ),
     ] = 10.0,
-    resume: Annotated[
-        bool, typer.Option("--resume", help="Go on with a batch that was stopped; that is the default.")
-    ] = False,
-    fresh: Annotated[bool, typer.Option("--fresh", help="Run anew, and replace what stands under --out.")] = False,
-    quiet: Annotated[bool, typer.Option("--quiet", help="No progress and no summary.")] = False,
-    as_json: Annotated[bool, typer.Option("--json", help="The summary as one JSON object, and nothing else.")] = False,
+    resume: Annotated[bool, typer.Option("--resume", help="Resume a stopped batch. This is the default.")] = False,
+    fresh: Annotated[bool, typer.Option("--fresh", help="Start over and overwrite the --out file.")] = False,
+    quiet: Annotated[bool, typer.Option("--quiet", help="Print no progress and no summary.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print only the summary, as one JSON object.")] = False,
 ) -> None:
-    """Run every row of a file through a handler or a model, once, and write the results in order.
+    """Run each row of a file once through a handler or a model, and write the results in input order.
 
-    Stopped or killed, the same command without --fresh goes on where it was.
+    If the command is stopped or killed, run it again without --fresh to resume.
+
     Exit status: 0, 1 (some rows failed), 2 (bad usage or input), 130 or 143 (stopped by SIGINT or SIGTERM).
     """
     from wsaios.cli.batch.run import run_batch
@@ -123,7 +122,7 @@ def run(
 
 @batch.command("list")
 def list_batches(ledger: LedgerOption = None, limit: MostOption = 50, *, as_json: JsonOption = False) -> None:
-    """List batches, the latest first."""
+    """List batches, newest first."""
     from wsaios.cli.views import batch_json, batch_lines
 
     with asking(ledger, as_json=as_json) as client:
@@ -133,12 +132,12 @@ def list_batches(ledger: LedgerOption = None, limit: MostOption = 50, *, as_json
         else:
             print_lines(batch_lines(views))
             if len(views) == limit:
-                print_lines(["… perhaps more: --limit shows up to 1000"])
+                print_lines(["… there may be more; raise --limit (at most 1000)"])
 
 
 @batch.command()
 def status(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Show where a batch stands."""
+    """Show the status of a batch."""
     from wsaios.cli.views import batch_fields, batch_json
 
     with asking(ledger, as_json=as_json) as client:
@@ -151,7 +150,7 @@ def status(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: Jso
 
 @batch.command()
 def cancel(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """End all rows of a batch that have not ended; results that are there stay."""
+    """Cancel all unfinished rows of a batch. Existing results are kept."""
     with asking(ledger, as_json=as_json) as client:
         client.batch_status(batch_id)
         met = int(client.cancel(batch_id, reason="cancelled from the command line"))
@@ -163,7 +162,7 @@ def cancel(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: Jso
 
 @batch.command()
 def pause(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Start no more rows of a batch until it is resumed; what runs goes on."""
+    """Pause a batch: no more rows start until it is resumed. Running rows continue."""
     with asking(ledger, as_json=as_json) as client:
         client.batch_status(batch_id)
         _say_held(batch_id, "paused" if client.pause(batch_id) else "finished", as_json=as_json)
@@ -171,7 +170,7 @@ def pause(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: Json
 
 @batch.command()
 def resume(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Let a batch go on that was paused."""
+    """Resume a paused batch."""
     with asking(ledger, as_json=as_json) as client:
         client.batch_status(batch_id)
         _say_held(batch_id, "open" if client.resume(batch_id) else "finished", as_json=as_json)
@@ -179,10 +178,11 @@ def resume(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: Jso
 
 @batch.command()
 def replay(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Let the rows of a batch that failed, were lost or were cancelled run again, with fresh attempts.
+    """Requeue the failed, lost and cancelled rows of a batch, with their attempts reset.
 
-    A live scheduler runs them at once; those of a `batch run` wait until the same command is given again.
-    What expired stays so, as do rows that `drop_oldest` gave up.
+    A running scheduler starts them at once. For a batch from `batch run`, repeat that command to run them.
+
+    Expired rows and rows dropped by `drop_oldest` are not replayed.
     """
     from wsaios.cli.views import staying
 
@@ -192,7 +192,7 @@ def replay(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: Jso
         if as_json:
             print_json({"id": batch_id, "replayed": met})
         else:
-            said = f"{batch_id}: {amount(met, 'row')} {'waits' if met == 1 else 'wait'} to run again"
+            said = f"{batch_id}: {amount(met, 'row')} queued to run again"
             print_lines([said, *staying(client.batch_status(batch_id), met)])
 
 
@@ -200,7 +200,7 @@ def replay(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: Jso
 def errors(
     batch_id: BatchArgument, ledger: LedgerOption = None, limit: MostOption = 50, *, as_json: JsonOption = False
 ) -> None:
-    """List rows of a batch that ended without a result, and why, as the file of errors does."""
+    """List the rows of a batch that finished without a result, with the same details as the errors file."""
     from wsaios.cli.views import error_json, error_lines, unsuccessful
     from wsaios.kernel.errors import InputError
     from wsaios.sdk.batch.result_files import RowId
@@ -213,7 +213,7 @@ def errors(
         try:
             ids = ids_of(view.meta, {each.row for each in found if each.row})
         except InputError as error:
-            typer.echo(f"wsaios: no ids, they stand in the input: {error}", err=True)
+            typer.echo(f"wsaios: cannot read the row ids from the input file: {error}", err=True)
         if as_json:
             print_json([error_json(each, ids.get(each.row or 0)) for each in found])
         else:

@@ -1,4 +1,4 @@
-"""``wsaios batch run``: checks, runs, listens to signals, and says how it ended."""
+"""``wsaios batch run``: validate the input, run the batch, handle signals and print the summary."""
 
 import asyncio
 import os
@@ -32,7 +32,7 @@ _CLEAR_LINE: Final = b"\r\x1b[2K"
 
 
 class Interrupts:
-    """What signals do to a run: the first one has it stop, a second SIGINT leaves at once."""
+    """Handles signals during a batch run: the first stops it gracefully, and a further SIGINT exits immediately."""
 
     def __init__(self, run: BatchRun, loop: asyncio.AbstractEventLoop, grace_s: float, *, quiet: bool) -> None:
         self._run = run
@@ -42,35 +42,35 @@ class Interrupts:
         self.first: signal.Signals | None = None
 
     def hear(self, number: int, _frame: FrameType | None) -> None:
-        """Runs in the main thread between two of its instructions, also while a handler blocks the loop."""
+        """Handle a signal. Python calls this in the main thread, even while a handler blocks the event loop."""
         if self.first is None:
             self.first = signal.Signals(number)
-            grace = f"what runs has {self._grace_s:g} s to end, nothing more is started"
-            self._say(f"{self.first.name}: {grace}; Ctrl-C again leaves at once")
+            grace = f"starting no more rows; running rows have {self._grace_s:g} s to finish"
+            self._say(f"{self.first.name}: {grace}; press Ctrl-C again to exit immediately")
             self._loop.call_soon_threadsafe(self._run.stop)
         elif number == signal.SIGINT:
-            self._say(f"left at once; nothing is lost, run the same command again{self._run.but} to go on")
+            self._say(f"exited immediately; nothing is lost, run the same command again{self._run.but} to resume")
             with suppress(OSError):
                 if sys.stderr.isatty():
                     os.write(2, _SHOW_CURSOR)
             os._exit(INTERRUPTED)
 
     def _say(self, text: str) -> None:
-        # Past Python's buffers, which the code that was interrupted may be writing to.
+        # Bypass Python's buffers, which the interrupted code may be writing to.
         with suppress(OSError):
             if not self._quiet:
                 os.write(2, (_CLEAR_LINE if sys.stderr.isatty() else b"") + text.encode() + b"\n")
 
 
 def run_batch(request: BatchRequest, *, ledger: str | None, grace_s: float, quiet: bool, as_json: bool) -> NoReturn:
-    """Run it and leave with its exit status."""
+    """Run the batch and exit with its status."""
     with told(as_json=as_json):
         with asyncio.Runner(loop_factory=loop_factory()) as runner:
             with only_json() if as_json else nullcontext():
                 summary, interrupt = _run(request, runner, ledger, grace_s, quiet=quiet)
             _say(summary, request, quiet=quiet, as_json=as_json)
             if interrupt is not None:
-                # A handler may have left threads behind that nobody can end, and an exit in good order waits for them.
+                # A handler may have left threads that cannot be stopped, and a normal exit would wait for them.
                 sys.stderr.flush()
                 os._exit(128 + interrupt)
         raise typer.Exit(SOME_FAILED if summary.unsuccessful else OK)
@@ -115,26 +115,26 @@ def _say(summary: Summary, request: BatchRequest, *, quiet: bool, as_json: bool)
 
 
 def told_of(summary: Summary, request: BatchRequest) -> Iterator[str]:
-    """The last lines: what became of the rows, and where they are."""
+    """Yield the summary lines: row counts, output files and what to do next."""
     source, but = Path(request.source).name, request.but(accepted=bool(summary.id))
     name = f"{summary.id} of {source}" if summary.id else source
     counts = [(word, getattr(summary, word)) for word in ("succeeded", "failed", "cancelled", "expired", "lost")]
     parts = ", ".join(f"{count:,} {word}" for word, count in counts if count or word in {"succeeded", "failed"})
     if not summary.finished:
         yield f"{name} stopped: {parts}, {summary.rows - summary.ended:,} to go of {amount(summary.rows, 'row')}"
-        yield f"run the same command again{but} to go on"
+        yield f"run the same command again{but} to resume"
         return
     yield f"{name}: {amount(summary.rows, 'row')}, {parts}"
     if summary.ran:
-        before = f", {summary.ended - summary.ran:,} before" if summary.ended > summary.ran else ""
+        before = f", {summary.ended - summary.ran:,} finished earlier" if summary.ended > summary.ran else ""
         yield f"{amount(summary.ran, 'row')} in {summary.seconds:.1f} s ({speed(summary.rate)} rows/s){before}"
     else:
-        yield "it was finished before; nothing had to run (--fresh runs it anew)"
+        yield "the batch had already finished; nothing was run (use --fresh to start over)"
     yield f"results: {summary.out}"
     if summary.errors:
         yield f"errors:  {summary.errors}"
-    # What a queue gave up stays so.
+    # Rows dropped by `drop_oldest` are not replayed.
     if summary.failed or summary.lost or (summary.cancelled and request.overflow != "drop_oldest"):
-        again = " where they failed" if request.then else ""
+        again = " from the stage that failed" if request.then else ""
         out = f" with --out {quote(summary.first_out)}" if summary.first_out != summary.out else ""
         yield f"to run them again{again}: wsaios batch replay {summary.id}, then the same command{but}{out}"

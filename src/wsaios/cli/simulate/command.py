@@ -1,4 +1,4 @@
-"""``wsaios simulate``: what a policy would have done to a recorded trace."""
+"""``wsaios simulate``: compare scheduling policies on a recorded trace."""
 
 from typing import Final
 
@@ -7,7 +7,7 @@ from wsaios.cli.struct_options import command_of
 
 
 def _simulate(request: SimulateOptions) -> None:
-    """Run the scheduler itself in virtual time over a recorded trace, and say what each policy does to it."""
+    """Replay a recorded trace through the real scheduler in virtual time, and compare scheduling policies."""
     from wsaios.cli.simulate.run import simulate as run
 
     run(request)

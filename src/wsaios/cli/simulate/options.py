@@ -7,44 +7,42 @@ import typer
 
 
 class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The options of the command: a field each."""
+    """The options of ``wsaios simulate``, one field each."""
 
     trace: Annotated[
         str | None,
         typer.Argument(
             metavar="TRACE",
-            help="CSV with arrival and service, the Azure trace of requests to a model, or a workflow in WfFormat 1.5.",
+            help="A CSV with arrival and service columns, an Azure LLM inference trace, or a WfFormat 1.5 workflow.",
         ),
     ] = None
     from_ledger: Annotated[
-        str | None, typer.Option("--from-ledger", metavar="LEDGER", help="Replay what ended in a ledger instead.")
+        str | None, typer.Option("--from-ledger", metavar="LEDGER", help="Replay a ledger's finished tasks instead.")
     ] = None
     policy: Annotated[
         str,
         typer.Option(
             "--policy",
             metavar="P[,P…]",
-            help="Policies to compare, by name, or with values as in priority:point_s=60; see `wsaios policy`. "
-            "Of a ledger also `recorded`.",
+            help="Policies to compare: names from `wsaios policy`, optionally with parameters (priority:point_s=60). "
+            "With --from-ledger, `recorded` is the ledger's own policy.",
         ),
     ] = "fcfs,priority"
     slots: Annotated[
         str,
-        typer.Option(
-            "--slots", metavar="N[,LANE=N…]", help="How many calls run at a time, and how many in more lanes."
-        ),
+        typer.Option("--slots", metavar="N[,LANE=N…]", help="Slots in the default lane, and in any additional lanes."),
     ] = "8"
     lane: Annotated[
         list[str] | None,
-        typer.Option("--lane", metavar="HANDLER=LANE", help="The lane in which a handler runs; may be repeated."),
+        typer.Option("--lane", metavar="HANDLER=LANE", help="Assign a handler to a lane. Repeatable."),
     ] = None
     reserve: Annotated[
         list[str] | None,
         typer.Option(
             "--reserve",
             metavar="[LANE:]CLASS=N",
-            help="Keep slots for a class of work and those above it: interactive (priority 50 and more) or default; "
-            "may be repeated.",
+            help="Reserve slots for a priority class and higher ones: interactive (priority 50 and up) or default. "
+            "Repeatable.",
         ),
     ] = None
     limit: Annotated[
@@ -52,8 +50,8 @@ class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
         typer.Option(
             "--limit",
             metavar="ON=[UNIT=]NUMBER[/TIME]",
-            help="A limit as of `wsaios limit`: handler:embed=8, tenant:*=60/m; may be repeated. "
-            "Those of a ledger hold, unless there is another one for the same.",
+            help="A limit as in `wsaios limit`, such as handler:embed=8 or tenant:*=60/m. Repeatable. "
+            "It replaces the ledger's limit for the same target; the ledger's other limits still apply.",
         ),
     ] = None
     batch_size: Annotated[
@@ -61,39 +59,44 @@ class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
         typer.Option(
             "--batch-size",
             metavar="HANDLER=ROWS",
-            help="Call a handler with up to so many at a time, for as long as the longest takes; may be repeated.",
+            help="Micro-batch size of a handler. A call lasts as long as its slowest row. Repeatable.",
         ),
     ] = None
     max_wait_ms: Annotated[
-        float, typer.Option("--max-wait-ms", min=0.0, max=3.6e6, help="How long such a call waits for more of them.")
+        float, typer.Option("--max-wait-ms", min=0.0, max=3.6e6, help="How long a micro-batch waits for more rows.")
     ] = 10.0
-    speed: Annotated[float, typer.Option("--speed", min=0.001, max=1e6, help="Multiplies the rate of arrival.")] = 1.0
+    speed: Annotated[float, typer.Option("--speed", min=0.001, max=1e6, help="Multiply the arrival rate by this.")] = (
+        1.0
+    )
     slo_ms: Annotated[
-        float | None, typer.Option("--slo-ms", min=0.0, help="Count completions within so many milliseconds.")
+        float | None,
+        typer.Option("--slo-ms", min=0.0, help="Report the share of requests completed within this many ms."),
     ] = None
-    fair_share: Annotated[bool, typer.Option("--fair-share", help="Tenants take turns.")] = False
+    fair_share: Annotated[bool, typer.Option("--fair-share", help="Share slots fairly between tenants.")] = False
     weight: Annotated[
         list[str] | None,
-        typer.Option("--weight", metavar="TENANT=NUMBER", help="Tenants take turns, by weights; may be repeated."),
+        typer.Option("--weight", metavar="TENANT=NUMBER", help="A tenant's weight; implies --fair-share. Repeatable."),
     ] = None
     preempt: Annotated[
-        bool, typer.Option("--preempt", help="Calls give their slots to work of a higher class that waits.")
+        bool, typer.Option("--preempt", help="Let waiting work of a higher priority class preempt running calls.")
     ] = False
     priority: Annotated[
         list[str] | None,
-        typer.Option("--priority", metavar="CLASS=NUMBER", help="The priority of a class; may be repeated."),
+        typer.Option("--priority", metavar="CLASS=NUMBER", help="Priority of a request class. Repeatable."),
     ] = None
     deadline: Annotated[
         list[str] | None,
-        typer.Option("--deadline", metavar="CLASS=SECONDS", help="When a class is due after arrival; may be repeated."),
+        typer.Option(
+            "--deadline", metavar="CLASS=SECONDS", help="Deadline of a request class, after arrival. Repeatable."
+        ),
     ] = None
     by: Annotated[
         str,
         typer.Option(
             "--class-by",
             metavar="MEASURE",
-            help="What parts requests to a model into short and long: context, or service, unknown beforehand; "
-            "with service the critical path of a workflow is known, too.",
+            help="Classify model requests as short or long by context (length) or by service (time, which a real "
+            "scheduler cannot know in advance). With service, a workflow's critical path also uses the true times.",
         ),
     ] = "context"
     model: Annotated[
@@ -102,8 +105,6 @@ class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
             "--model-ms", metavar="A,B,C", help="Service time of a request: A + B × context + C × generated, in ms."
         ),
     ] = "10,0.15,30"
-    seed: Annotated[int, typer.Option("--seed", help="The same seed gives the same bytes.")] = 0
-    out: Annotated[str | None, typer.Option("--out", metavar="FILE", help="Write a report in HTML, with drawings.")] = (
-        None
-    )
-    as_json: Annotated[bool, typer.Option("--json", help="JSON on one line, for programs.")] = False
+    seed: Annotated[int, typer.Option("--seed", help="Random seed. The same seed gives identical output.")] = 0
+    out: Annotated[str | None, typer.Option("--out", metavar="FILE", help="Write an HTML report with charts.")] = None
+    as_json: Annotated[bool, typer.Option("--json", help="Print JSON on one line.")] = False

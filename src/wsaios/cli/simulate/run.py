@@ -1,4 +1,4 @@
-"""How simulations are run for the command line, and shown."""
+"""Runs the simulations of ``wsaios simulate`` and prints their results."""
 
 import gc
 import os
@@ -28,7 +28,7 @@ _HEADER: Final = (
 
 
 def simulate(request: SimulateOptions) -> None:
-    """Read, replay under each policy, and tell."""
+    """Read the trace, replay it under each policy and print the results."""
     with told(as_json=request.as_json):
         if request.out is not None:
             _check_place(request.out)
@@ -38,7 +38,7 @@ def simulate(request: SimulateOptions) -> None:
         setting = setting_of(request, trace)
         progress = progress_for(quiet=request.as_json)
         try:
-            # A million requests stay as they are: to look through them for garbage again and again is in vain.
+            # The trace can hold a million long-lived objects; keep the garbage collector from rescanning them.
             gc.freeze()
             progress.phase("run", len(trace.jobs) * len(orderings))
             runs = list(_runs(setting, trace, orderings, progress))
@@ -49,7 +49,7 @@ def simulate(request: SimulateOptions) -> None:
         try:
             _tell(request, setting, trace, results)
         finally:
-            # Also where nobody could be told.
+            # Write the report even if standard output cannot be written.
             if request.out is not None:
                 _write(request.out, page(trace, setting.all_slots, results, runs))
 
@@ -89,11 +89,11 @@ def _trace(request: SimulateOptions, reading: TraceOptions) -> Trace:
 
         with reading_of(request.from_ledger) as reads:
             return ledger_trace(reads, request.from_ledger, lanes_of(request))
-    raise InvalidInput("TRACE", "name a file, or a ledger with --from-ledger, and not both")
+    raise InvalidInput("TRACE", "give either a trace file or --from-ledger, but not both")
 
 
 def _check_place(path: str) -> None:
-    """Refuse a report that could not be written, before there is anything to lose."""
+    """Reject an unwritable report path before the simulation starts."""
     file = Path(path)
     if file.is_dir():
         raise InvalidInput("--out", f"{path!r} is a folder; name a file in it, such as report.html")
@@ -108,7 +108,7 @@ def _write(path: str, text: str) -> None:
         Path(path).write_text(text, encoding="utf-8")
     except OSError as error:
         reason = f"{path} cannot be written: {error.strerror}; name another file"
-        # The figures are on standard output, and what stands there is one object.
+        # Standard output already holds the results, and with --json it must hold only one object.
         refuse(InvalidInput("--out", reason), as_json=False)
 
 

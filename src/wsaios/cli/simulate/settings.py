@@ -1,4 +1,4 @@
-"""The options of ``wsaios simulate`` as checked values: how a trace is read, and how it is replayed."""
+"""Validates the options of ``wsaios simulate`` and converts them to trace and replay settings."""
 
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -17,9 +17,9 @@ from wsaios.simulation.replay import LANE, ReplaySettings
 from wsaios.simulation.trace import Trace, TraceOptions
 
 RECORDED: Final = "recorded"
-"""The name of the order that a ledger has."""
+"""The policy name that selects the ordering stored in the ledger."""
 _BETWEEN: Final = re.compile(r",(?! *[0-9.])")
-"""A comma before a number belongs to a value, as in ``mlfq:quanta_ms=8,32``."""
+"""Separates policies. A comma before a number is part of a value, as in ``mlfq:quanta_ms=8,32``."""
 _COEFFICIENTS: Final = 3
 _MOST: Final = 1e9
 _SLOTS: Final = 8
@@ -33,17 +33,17 @@ _SUCH: Final = {
 
 
 def orderings_of(request: SimulateOptions, trace: Trace) -> dict[str, Ordering]:
-    """The orders to compare, by name; tenants that share do so by the weights given, or those that a ledger has.
+    """Return the orderings to compare, by name. Fair sharing uses the given weights, or else the ledger's.
 
     Raises:
-        InvalidInput: there is no such policy, value or tenant, or no policy is named.
+        InvalidInput: a policy, parameter or tenant is unknown, or no policy is given.
     """
     names = [name.strip() for name in _BETWEEN.split(request.policy) if name.strip()]
     if not names:
         raise InvalidInput("--policy", "name at least one policy, such as fcfs,priority")
     recorded = trace.ordering or Ordering()
     if RECORDED in names and trace.ordering is None:
-        raise InvalidInput("--policy", f"{RECORDED} is the order that a ledger has; it goes with --from-ledger")
+        raise InvalidInput("--policy", f"{RECORDED} is the policy stored in a ledger; it needs --from-ledger")
     fair = shares(request.weight or [], fair_share=None)
     if isinstance(fair, FairShare):
         tenants = {job.tenant for job in trace.jobs}
@@ -66,10 +66,10 @@ def _policy(text: str) -> AnyPolicy | None:
 
 
 def lanes_of(request: SimulateOptions) -> dict[str, int]:
-    """Lanes with their slots.
+    """Return the number of slots of each lane.
 
     Raises:
-        InvalidInput: a lane has no such number of slots.
+        InvalidInput: a slot count is invalid.
     """
     parts = [part if "=" in part else f"{LANE}={part}" for part in request.slots.split(",")]
     given = _pairs("--slots", parts, lambda text: int(_number("--slots", text, 1, _MOST_SLOTS)))
@@ -77,10 +77,10 @@ def lanes_of(request: SimulateOptions) -> dict[str, int]:
 
 
 def setting_of(request: SimulateOptions, trace: Trace) -> ReplaySettings:
-    """On what the trace is replayed: lanes, the handlers in them, and the limits of a ledger and of the options.
+    """Return the replay settings: lanes, the lane of each handler, and the limits from the ledger and the options.
 
     Raises:
-        InvalidInput: an option names a lane, handler, tenant or key that there is not, or a limit that could not hold.
+        InvalidInput: an option names an unknown lane, handler, tenant or key, or gives an invalid limit.
     """
     lanes = lanes_of(request)
     homes = _pairs("--lane", request.lane, str)
@@ -115,7 +115,7 @@ def setting_of(request: SimulateOptions, trace: Trace) -> ReplaySettings:
 
 
 def _kept(texts: Iterable[str] | None, lanes: Mapping[str, int]) -> dict[str, dict[str, int]]:
-    """By lane, how many slots are kept for which class."""
+    """Parse --reserve into the number of reserved slots by lane and priority class."""
     kept: dict[str, dict[str, int]] = {}
     for which, count in _pairs(
         "--reserve", texts, lambda text: int(_number("--reserve", text, 0, _MOST_SLOTS))
@@ -129,7 +129,7 @@ def _kept(texts: Iterable[str] | None, lanes: Mapping[str, int]) -> dict[str, di
 
 
 def _limits(texts: Iterable[str]) -> Iterator[Limit]:
-    """What is said for one name is one limit."""
+    """Parse --limit, merging all values for the same target into one limit."""
     bounds: dict[str, tuple[list[str], list[str]]] = {}
     for text in texts:
         on, equals, bound = text.partition("=")
@@ -144,14 +144,14 @@ def _limits(texts: Iterable[str]) -> Iterator[Limit]:
 
 def _there(option: str, kind: str, name: str, known: Collection[str]) -> None:
     if name not in known:
-        raise InvalidInput(option, f"there is no {kind} {name!r:.80}; there are {listed(sorted(known))}")
+        raise InvalidInput(option, f"there is no {kind} {name!r:.80}; known {kind}s: {listed(sorted(known))}")
 
 
 def reading_wanted(request: SimulateOptions) -> TraceOptions:
-    """How a trace is read.
+    """Return the options for reading the trace.
 
     Raises:
-        InvalidInput: an option says what cannot be.
+        InvalidInput: an option has an invalid value.
     """
     parts = request.model.split(",")
     if len(parts) != _COEFFICIENTS:

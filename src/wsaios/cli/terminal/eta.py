@@ -1,4 +1,4 @@
-"""How fast something goes, and how long it will take."""
+"""Estimates and formats rates and remaining times."""
 
 from collections import deque
 from typing import Final
@@ -9,21 +9,21 @@ _ROUND: Final = 100
 
 
 class RateEstimator:
-    """Rate over the last half minute; what was done before the first look does not count."""
+    """Estimates the rate over the last 30 seconds. Work done before the first sample does not count."""
 
     def __init__(self, total: int) -> None:
         self._total = total
         self._seen: deque[tuple[float, int]] = deque()
 
     def look(self, done: int, now_s: float) -> None:
-        """So much is done at this time."""
+        """Record that `done` units are complete at time `now_s`."""
         self._seen.append((now_s, done))
         while now_s - self._seen[0][0] > _WINDOW_S and now_s - self._seen[1][0] >= _WINDOW_S:
             self._seen.popleft()
 
     @property
     def rate(self) -> float:
-        """How many a second; 0 while nobody knows."""
+        """Units per second, or 0 if not known yet."""
         if not self._seen:
             return 0.0
         (began_s, before), (now_s, done) = self._seen[0], self._seen[-1]
@@ -31,14 +31,14 @@ class RateEstimator:
 
     @property
     def left_s(self) -> float | None:
-        """Seconds until all is done, if it goes on like this; None while nobody knows."""
+        """Seconds remaining at the current rate, or None if not known yet."""
         if not self._seen or not self.rate:
             return None
         return max(0, self._total - self._seen[-1][1]) / self.rate
 
 
 def span(seconds: float | None) -> str:
-    """A time such as ``42 s``, ``3:07`` or ``1:02:05``; ``?`` for None."""
+    """Format a duration as ``42 s``, ``3:07`` or ``1:02:05``, and None as ``?``."""
     if seconds is None:
         return "?"
     whole = round(seconds)
@@ -50,5 +50,5 @@ def span(seconds: float | None) -> str:
 
 
 def speed(rate: float) -> str:
-    """A rate with as many digits as it deserves."""
+    """Format a rate, with one decimal place if it is below 100."""
     return f"{rate:,.0f}" if rate >= _ROUND else f"{rate:.1f}"

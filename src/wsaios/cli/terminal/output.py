@@ -1,4 +1,4 @@
-"""What goes to standard output: one JSON object, or lines and tables for people."""
+"""Formatting for standard output: JSON, lines and tables."""
 
 import os
 import sys
@@ -15,17 +15,17 @@ _CONTROLS: Final = {number: f"\\x{number:02x}" for number in (*range(32), *range
 
 
 def print_json(value: object) -> None:
-    """One line on standard output; times as RFC 3339."""
+    """Print a value as one line of JSON, with times in RFC 3339 format."""
     write((msgspec.json.encode(value).decode(), "\n"))
 
 
 def print_lines(lines: Iterable[str]) -> None:
-    """Text on standard output."""
+    """Print lines to standard output."""
     write(f"{line}\n" for line in lines)
 
 
 def table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> Iterator[str]:
-    """Lines with columns as wide as their widest cell; numbers stand to the right."""
+    """Yield the lines of a table. Each column is as wide as its widest cell; numeric columns are right-aligned."""
     cells = [[_first_line(_cell(value)) for value in row] for row in rows]
     numeric = [bool(cells) and all(_number(row[column]) for row in cells) for column in range(len(header))]
     widths = [max(len(row[column]) for row in [list(header), *cells]) for column in range(len(header))]
@@ -38,7 +38,7 @@ def table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> Iterator[s
 
 
 def fields(pairs: Iterable[tuple[str, object]]) -> Iterator[str]:
-    """Lines of a name and a value each; what is None or empty is left out."""
+    """Yield one aligned line per (name, value) pair, skipping None and empty values."""
     shown = [(name, _first_line(_cell(value))) for name, value in pairs if value is not None and value != ""]
     width = max((len(name) for name, _ in shown), default=0)
     for name, text in shown:
@@ -46,7 +46,7 @@ def fields(pairs: Iterable[tuple[str, object]]) -> Iterator[str]:
 
 
 def plain(value: object) -> Any:
-    """A Struct or NamedTuple as what `print_json` writes by name."""
+    """Convert a Struct or NamedTuple to a dict, so that `print_json` prints its field names."""
     if isinstance(value, msgspec.Struct):
         return {name: plain(each) for name, each in msgspec.structs.asdict(value).items()}
     if isinstance(value, tuple) and hasattr(value, "_asdict"):
@@ -56,7 +56,7 @@ def plain(value: object) -> Any:
 
 @contextmanager
 def only_json() -> Iterator[None]:
-    """Inside, whatever is printed by the code of users or by children goes to standard error."""
+    """Redirect standard output, including that of user code and child processes, to standard error in the block."""
     sys.stdout.flush()
     output = os.dup(sys.stdout.fileno())
     os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
@@ -69,7 +69,7 @@ def only_json() -> Iterator[None]:
 
 
 def printable(text: str) -> str:
-    """The text with control characters as escapes: what a handler says must not steer a terminal."""
+    """Escape control characters, so that text from a handler cannot control the terminal."""
     return text.translate(_CONTROLS)
 
 

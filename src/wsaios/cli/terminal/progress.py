@@ -1,4 +1,4 @@
-"""How a batch's way is shown: a bar on a terminal, plain lines elsewhere, or nothing."""
+"""Progress displays: a bar on a terminal, plain lines elsewhere, or nothing."""
 
 import os
 import sys
@@ -34,39 +34,39 @@ Clock = Callable[[], float]
 
 
 class Progress(Protocol):
-    """A listener of a batch run that is closed at the end."""
+    """A progress display: a batch listener that must be closed at the end."""
 
     def phase(self, phase: str, total: int) -> None:
-        """A part of the work begins."""
+        """Start a new phase with `total` rows or bytes."""
 
     def advance(self, done: int, failed: int = 0) -> None:
-        """So much of it is done."""
+        """Report how much of the current phase is done, and how many rows have failed."""
 
     def note(self, text: str) -> None:
-        """Something that a person should know."""
+        """Show a message to the user."""
 
     def close(self) -> None:
-        """Nothing more will come."""
+        """Finish the display."""
 
 
 class SilentProgress:
-    """Says nothing."""
+    """A progress display that shows nothing."""
 
     def phase(self, phase: str, total: int) -> None:
-        """Nothing."""
+        """Do nothing."""
 
     def advance(self, done: int, failed: int = 0) -> None:
-        """Nothing."""
+        """Do nothing."""
 
     def note(self, text: str) -> None:
-        """Nothing."""
+        """Do nothing."""
 
     def close(self) -> None:
-        """Nothing."""
+        """Do nothing."""
 
 
 class LineProgress:
-    """A line every five seconds and at every tenth of the way."""
+    """Prints a progress line every five seconds and, while rows run, at every 10 %."""
 
     def __init__(self, stream: TextIO, now_s: Clock = time.monotonic) -> None:
         self._stream = stream
@@ -74,7 +74,7 @@ class LineProgress:
         self.phase("run", 0)
 
     def phase(self, phase: str, total: int) -> None:
-        """Count anew. Rows that run have their tenths told; of the other parts, long ones say that they begin."""
+        """Reset the counters. Announce the phase if it is long, unless it is the ``run`` phase."""
         self._phase, self._total = phase, total
         self._pace = RateEstimator(total)
         self._due_s = self._now_s() + _EVERY_S
@@ -84,7 +84,7 @@ class LineProgress:
             self.note(f"{_WORDS[phase]} {_amount(phase, total)}")
 
     def advance(self, done: int, failed: int = 0) -> None:
-        """Write a line if one is due and there is something new."""
+        """Print a line if one is due and the counts have changed."""
         now_s = self._now_s()
         self._pace.look(done, now_s)
         tenths = 10 * done // self._total if self._total else 10
@@ -98,16 +98,16 @@ class LineProgress:
         self._stream.flush()
 
     def note(self, text: str) -> None:
-        """A line of its own."""
+        """Print the message on its own line."""
         self._stream.write(f"{text}\n")
         self._stream.flush()
 
     def close(self) -> None:
-        """Nothing is left open."""
+        """Do nothing: every line is already flushed."""
 
 
 class BarProgress:
-    """A bar with rows done, rate, failures and time left."""
+    """A progress bar with rows done, rate, failures and remaining time."""
 
     def __init__(self, now_s: Clock = time.monotonic) -> None:
         from rich.console import Console
@@ -115,7 +115,7 @@ class BarProgress:
 
         self._now_s = now_s
         console, told = Console(stderr=True), TextColumn("{task.fields[told]}")
-        # Where not everything fits, numbers say more than a bar.
+        # On a narrow terminal, show only the numbers.
         before = [TextColumn("{task.description:<9}"), BarColumn(bar_width=None)] if console.width >= _WIDE else []
         self._bar: RichProgress = Progress(*before, told, console=console, auto_refresh=False, expand=True)
         self._task = self._bar.add_task("", total=None, told="", visible=False)
@@ -127,7 +127,7 @@ class BarProgress:
         self._bar.start()
 
     def phase(self, phase: str, total: int) -> None:
-        """Begin a bar in the same line."""
+        """Restart the bar on the same line, unless the phase is too brief to show."""
         self._phase, self._total = phase, total
         self._pace = RateEstimator(total)
         self._shown = phase == "run" or not _brief(phase, total)
@@ -137,7 +137,7 @@ class BarProgress:
             )
 
     def advance(self, done: int, failed: int = 0) -> None:
-        """Move it, some twelve times a second at most, and whenever all is done."""
+        """Redraw the bar about 12 times a second at most, and always when the phase is complete."""
         now_s = self._now_s()
         self._pace.look(done, now_s)
         if not self._shown or (now_s < self._frame_s and done < self._total):
@@ -147,16 +147,16 @@ class BarProgress:
         self._bar.update(self._task, completed=done, told=told, refresh=True)
 
     def note(self, text: str) -> None:
-        """A line above the bar."""
+        """Print the message above the bar."""
         self._bar.console.print(text, highlight=False, markup=False)
 
     def close(self) -> None:
-        """Leave the bar as it is and give the cursor back."""
+        """Leave the bar on the screen and restore the cursor."""
         self._bar.stop()
 
 
 class BestEffortProgress:
-    """Another one, until what it writes to is gone or full: a batch does not end because nobody watches it."""
+    """Wraps a progress display and silences it after a write error, so that a closed or full stream stops no batch."""
 
     def __init__(self, make: Callable[[], Progress], stream: TextIO) -> None:
         self._stream = stream
@@ -164,19 +164,19 @@ class BestEffortProgress:
         self._heard(lambda: setattr(self, "_inner", make()))
 
     def phase(self, phase: str, total: int) -> None:
-        """Passed on."""
+        """Start a new phase in the wrapped display."""
         self._heard(lambda: self._inner.phase(phase, total))
 
     def advance(self, done: int, failed: int = 0) -> None:
-        """Passed on."""
+        """Report progress to the wrapped display."""
         self._heard(lambda: self._inner.advance(done, failed))
 
     def note(self, text: str) -> None:
-        """Passed on."""
+        """Show a message in the wrapped display."""
         self._heard(lambda: self._inner.note(text))
 
     def close(self) -> None:
-        """Passed on."""
+        """Close the wrapped display."""
         self._heard(self._inner.close)
 
     def _heard(self, tell: Callable[[], None]) -> None:
@@ -185,7 +185,7 @@ class BestEffortProgress:
 
 
 def progress_for(*, quiet: bool, stream: TextIO | None = None) -> Progress:
-    """What fits: nothing when it shall be quiet, a bar on a terminal that can show one, else lines."""
+    """Choose a display: none if `quiet`, a bar on a capable terminal, otherwise plain lines."""
     to = sys.stderr if stream is None else stream
     if quiet:
         return SilentProgress()
@@ -194,13 +194,13 @@ def progress_for(*, quiet: bool, stream: TextIO | None = None) -> Progress:
 
 
 def described(phase: str, done: int, total: int, failed: int, pace: RateEstimator) -> str:
-    """A line for those without a terminal."""
+    """Format a progress line for output that is not a terminal."""
     share = 100 * done // total if total else 100
     return f"{_WORDS[phase]}: {share} %, {counted(phase, done, total, failed, pace)}"
 
 
 def counted(phase: str, done: int, total: int, failed: int, pace: RateEstimator) -> str:
-    """Done and total, failures, rate and time left in words."""
+    """Format the amount done, the total, failures, rate and remaining time."""
     left = "" if done >= total else f", {span(pace.left_s)} left"
     if phase in _IN_BYTES:
         return f"{done / _MIB:,.0f}/{total / _MIB:,.0f} MiB, {pace.rate / _MIB:,.0f} MiB/s{left}"

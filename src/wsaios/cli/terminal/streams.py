@@ -1,4 +1,4 @@
-"""Standard streams as they come: closed, full, in an old encoding, or with nobody left to read them."""
+"""Safe use of standard streams that are closed, full, broken pipes, or in a legacy encoding."""
 
 import io
 import os
@@ -14,12 +14,12 @@ UNWRITABLE: Final = 74
 
 
 def prepare() -> None:
-    """Make all three usable: a closed one leads nowhere, and what an encoding lacks is written as an escape."""
+    """Open closed standard streams on the null device, and make the output streams escape what they cannot encode."""
     for number in range(3):
         try:
             os.fstat(number)
         except OSError:
-            # The lowest free number is taken: else the next file or socket would be taken for a standard stream.
+            # `open` returns the lowest free descriptor. Left free, the next file or socket would become this stream.
             os.open(os.devnull, os.O_RDWR)
     sys.stdin = sys.stdin or os.fdopen(0, closefd=False)
     sys.stdout = sys.stdout or os.fdopen(1, "w", closefd=False)
@@ -30,10 +30,10 @@ def prepare() -> None:
 
 
 def write(texts: Iterable[str]) -> None:
-    """Write to standard output; a reader that has left has read enough.
+    """Write to standard output. A broken pipe is not an error: the reader has all that it wants.
 
     Raises:
-        typer.Exit: it cannot be written, which was said on standard error.
+        typer.Exit: the write failed; the cause has been printed to standard error.
     """
     try:
         sys.stdout.writelines(texts)
@@ -47,12 +47,12 @@ def write(texts: Iterable[str]) -> None:
 
 
 def complain(text: str) -> None:
-    """A line on standard error, if anybody can be told."""
+    """Print a line to standard error, ignoring write errors."""
     if_heard(lambda: _say(sys.stderr, f"{text}\n"), sys.stderr)
 
 
 def if_heard(tell: Callable[[], None], stream: TextIO) -> bool:
-    """Call `tell`, which writes to `stream`; False when that cannot be written, and from then on it leads nowhere."""
+    """Call `action`, which writes to `stream`. If that fails, discard the stream's further output and return False."""
     try:
         tell()
     except OSError:
@@ -62,7 +62,7 @@ def if_heard(tell: Callable[[], None], stream: TextIO) -> bool:
 
 
 def lead_nowhere(stream: TextIO) -> None:
-    """Throw away what is left in a stream's buffers and all that comes, so that the end of the process is quiet."""
+    """Redirect a stream to the null device, so that flushing its buffers at exit causes no error."""
     with suppress(OSError):
         nowhere = os.open(os.devnull, os.O_WRONLY)
         os.dup2(nowhere, stream.fileno())

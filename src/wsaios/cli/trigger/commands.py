@@ -1,4 +1,4 @@
-"""``wsaios trigger`` and ``wsaios emit``: what starts by itself."""
+"""``wsaios trigger`` and ``wsaios emit``: manage triggers and send events."""
 
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated
@@ -20,13 +20,13 @@ NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The name of a
 
 trigger = typer.Typer(
     name="trigger",
-    help="What starts by itself: by the clock, at events, at changes of the state.",
+    help="Start work automatically on a schedule, on events or on state changes.",
     no_args_is_help=True,
 )
 
 
 def _add(given: TriggerOptions) -> None:
-    """Declare a trigger; one of the same name is changed, and goes on from where it stood.
+    """Create a trigger, or update the one with the same name and keep its state.
 
     Give one of --cron, --at, --on-event and --on-change.
     """
@@ -35,13 +35,13 @@ def _add(given: TriggerOptions) -> None:
     with asking(given.ledger, as_json=given.as_json) as client:
         spec = spec_of(given)
         before = None
-        # What is wrong with the ledger is told by what follows.
+        # If the ledger is unavailable, `add` below reports it.
         with suppress(UnknownTrigger, LedgerUnavailable):
             before = when_of(client.triggers.get(spec.name))
         now = client.triggers.add(spec)
         if before not in {None, when_of(now)}:
             typer.echo(
-                f"wsaios: this changed {now.name}, which was for {before}; to have both, give one a --name", err=True
+                f"wsaios: updated {now.name} (previously: {before}); to keep both, use a different --name", err=True
             )
         _show(now, as_json=given.as_json)
 
@@ -64,35 +64,38 @@ def list_triggers(ledger: LedgerOption = None, *, as_json: JsonOption = False) -
 
 @trigger.command()
 def show(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Show a trigger, and what has become of it."""
+    """Show a trigger and its status."""
     with asking(ledger, as_json=as_json) as client:
         _show(client.triggers.get(name), as_json=as_json)
 
 
 @trigger.command()
 def pause(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Have it fire no more until it is resumed; what passes meanwhile is over."""
+    """Pause a trigger. Firings that fall in the pause are not made up."""
     with asking(ledger, as_json=as_json) as client:
         _show(client.triggers.pause(name), as_json=as_json)
 
 
 @trigger.command()
 def resume(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Let it fire again."""
+    """Resume a paused trigger."""
     with asking(ledger, as_json=as_json) as client:
         _show(client.triggers.resume(name), as_json=as_json)
 
 
 @trigger.command()
 def fire(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Have it fire now, as well as at its times."""
+    """Fire a trigger now, in addition to its usual firings."""
     with asking(ledger, as_json=as_json) as client:
         _show(client.triggers.fire(name), as_json=as_json)
 
 
 @trigger.command()
 def remove(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Forget a trigger; what it has started goes on. A program that declares it brings it back when it starts."""
+    """Remove a trigger. Work that it has started continues.
+
+    A program that declares the trigger creates it again when it starts.
+    """
     with asking(ledger, as_json=as_json) as client:
         removed = client.triggers.remove(name)
         if as_json:
@@ -105,15 +108,15 @@ def remove(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOpti
 def next_times(
     name: Annotated[str | None, typer.Argument(metavar="NAME", help="The name of a trigger.")] = None,
     cron: Annotated[
-        str | None, typer.Option("--cron", metavar="EXPRESSION", help="Those of an expression; needs no ledger.")
+        str | None, typer.Option("--cron", metavar="EXPRESSION", help="Use this expression instead; needs no ledger.")
     ] = None,
     tz: Annotated[str, typer.Option("--tz", metavar="ZONE", help="The time zone of --cron.")] = "UTC",
-    count: Annotated[int, typer.Option("--count", min=1, max=1000, help="How many.")] = 5,
+    count: Annotated[int, typer.Option("--count", min=1, max=1000, help="Number of times to show.")] = 5,
     ledger: LedgerOption = None,
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Show the next times of a trigger, or of an expression that is to become one."""
+    """Show the next firing times of a trigger or a cron expression."""
     from wsaios.bootstrap.wiring import LANGUAGES
     from wsaios.cli.trigger.views import time_lines
     from wsaios.kernel.errors import InvalidInput
@@ -123,7 +126,7 @@ def next_times(
 
     with told(as_json=as_json):
         if (name is None) == (cron is None):
-            raise InvalidInput("trigger", "give the name of one, or --cron")
+            raise InvalidInput("trigger", "give either a trigger name or --cron")
         if cron is not None:
             found = next_of(OnCron(cron, tz), count)
         else:
@@ -139,12 +142,15 @@ def next_times(
 
 def emit(
     name: Annotated[str, typer.Argument(metavar="NAME", help="The name of the event.")],
-    data: Annotated[str, typer.Option("--data", metavar="JSON", help="What it tells, as JSON.")] = "null",
+    data: Annotated[str, typer.Option("--data", metavar="JSON", help="The event's data.")] = "null",
     ledger: LedgerOption = None,
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Tell an event to every trigger and every step that waits for it; the next scheduler does where none lives."""
+    """Send an event to all triggers and workflow steps that wait for it.
+
+    If no scheduler is running, the next one to start delivers it.
+    """
     from wsaios.cli.trigger.views import json_of
 
     with asking(ledger, as_json=as_json) as client:

@@ -9,61 +9,65 @@ from wsaios.cli.options import JsonOption, LedgerOption
 
 
 class TriggerOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The options of the command: a field each."""
+    """The options of ``wsaios trigger add``, one field each."""
 
-    handler: Annotated[str | None, typer.Argument(metavar="HANDLER", help="What is started; or give --workflow.")] = (
-        None
-    )
+    handler: Annotated[
+        str | None, typer.Argument(metavar="HANDLER", help="Handler to run, unless --workflow is given.")
+    ] = None
     cron: Annotated[
-        str | None, typer.Option("--cron", metavar="EXPRESSION", help="At these times, such as '0 3 * * *'.")
+        str | None, typer.Option("--cron", metavar="EXPRESSION", help="Fire on this schedule, such as '0 3 * * *'.")
     ] = None
     at: Annotated[
         str | None,
-        typer.Option("--at", metavar="TIME", help="Once, at a time with its zone, such as 2026-12-24T18:00+01:00."),
+        typer.Option("--at", metavar="TIME", help="Fire once, at a time with a zone, such as 2026-12-24T18:00+01:00."),
     ] = None
-    on_event: Annotated[str | None, typer.Option("--on-event", metavar="NAME", help="At each event of that name.")] = (
-        None
-    )
+    on_event: Annotated[str | None, typer.Option("--on-event", metavar="NAME", help="Fire on each such event.")] = None
     on_change: Annotated[
         str | None,
-        typer.Option("--on-change", metavar="KEY", help="When a value of the state changes; prefix* for all below it."),
+        typer.Option("--on-change", metavar="KEY", help="Fire when this state key, or any under prefix*, changes."),
     ] = None
     where: Annotated[
-        str, typer.Option("--where", metavar="CEL", help="Only events or changes for which this is true.")
+        str, typer.Option("--where", metavar="CEL", help="Fire only on events or changes for which this is true.")
     ] = ""
     tz: Annotated[str, typer.Option("--tz", metavar="ZONE", help="The time zone of --cron.")] = "UTC"
     args: Annotated[
-        str | None, typer.Option("--args", metavar="JSON", help="The arguments, an object; ${ … } holds CEL.")
+        str | None, typer.Option("--args", metavar="JSON", help="Handler arguments, as an object. ${ … } embeds CEL.")
     ] = None
     rows: Annotated[
         str | None,
-        typer.Option("--rows", metavar="JSON", help="A batch: a list of objects, or an expression that gives one."),
+        typer.Option(
+            "--rows", metavar="JSON", help="Start a batch: a list of objects, or an expression that yields one."
+        ),
     ] = None
     workflow: Annotated[
-        str | None, typer.Option("--workflow", metavar="NAME", help="A run of this published workflow.")
+        str | None, typer.Option("--workflow", metavar="NAME", help="Start a run of this published workflow.")
     ] = None
     input: Annotated[
         list[str] | None,
-        typer.Option("--input", metavar="NAME=VALUE", help="An input of the workflow; repeatable; ${ … } holds CEL."),
+        typer.Option("--input", metavar="NAME=VALUE", help="A workflow input. ${ … } embeds CEL. Repeatable."),
     ] = None
-    name: Annotated[str | None, typer.Option("--name", help="Default: that of the handler or workflow.")] = None
+    name: Annotated[str | None, typer.Option("--name", help="Trigger name. Default: the handler or workflow name.")] = (
+        None
+    )
     overlap: Annotated[
         str | None,
         typer.Option(
             "--overlap",
             metavar="POLICY",
-            help="While what it started last has not ended: skip (default for --cron), queue, cancel_running, allow.",
+            help="If the previous firing is unfinished: skip (default for --cron), queue, cancel_running or allow.",
         ),
     ] = None
     catch_up: Annotated[
         str | None,
-        typer.Option("--catch-up", metavar="WHICH", help="Of times that nobody ran at: none, one (default), all."),
+        typer.Option("--catch-up", metavar="WHICH", help="Missed firings to make up: none, one (default) or all."),
     ] = None
-    catch_up_limit: Annotated[int | None, typer.Option("--catch-up-limit", help="So many of `all` at most.")] = None
+    catch_up_limit: Annotated[
+        int | None, typer.Option("--catch-up-limit", help="Maximum firings for --catch-up all.")
+    ] = None
     options: Annotated[
         list[str] | None,
         typer.Option(
-            "--set", metavar="OPTION=VALUE", help="An option of what is started, such as priority=5; repeatable."
+            "--set", metavar="OPTION=VALUE", help="An option for the started work, such as priority=5. Repeatable."
         ),
     ] = None
     ledger: LedgerOption = None

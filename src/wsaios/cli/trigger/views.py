@@ -1,4 +1,4 @@
-"""Triggers as people read them, and as they write them on the command line."""
+"""Builds triggers from command-line options, and formats them as text and JSON."""
 
 from collections.abc import Iterable, Iterator
 from datetime import datetime
@@ -17,10 +17,10 @@ from wsaios.planning.triggers.validate import said
 
 
 def spec_of(given: TriggerOptions) -> TriggerSpec:
-    """The trigger that the options of a command say.
+    """Build the trigger that the options describe.
 
     Raises:
-        InvalidInput: names the option.
+        InvalidInput: an option is invalid; the error names it.
     """
     kinds = {"--cron": given.cron, "--at": given.at, "--on-event": given.on_event, "--on-change": given.on_change}
     chosen = [kind for kind, value in kinds.items() if value is not None]
@@ -41,15 +41,15 @@ def spec_of(given: TriggerOptions) -> TriggerSpec:
     else:
         when = declare.change(given.on_change or "", given.where)
     if given.where and chosen[0] in {"--cron", "--at"}:
-        raise InvalidInput("--where", "only events and changes have one")
+        raise InvalidInput("--where", "it applies only to --on-event and --on-change")
     return declare.declared(when, given.handler, None if given.args is None else json_of("--args", given.args), options)
 
 
 def json_of(field: str, text: str) -> Any:
-    """A value that was written as JSON.
+    """Parse the JSON value of the option `field`.
 
     Raises:
-        InvalidInput: it is none.
+        InvalidInput: the value is not valid JSON.
     """
     try:
         return msgspec.json.decode(text)
@@ -58,13 +58,13 @@ def json_of(field: str, text: str) -> Any:
 
 
 def trigger_json(view: TriggerView) -> dict[str, Any]:
-    """A trigger by name."""
+    """Return a trigger as a JSON object."""
     found: dict[str, Any] = plain(view)
     return {**found, "spec": msgspec.to_builtins(view.spec)}
 
 
 def trigger_lines(views: Iterable[TriggerView]) -> Iterator[str]:
-    """A table of triggers."""
+    """Format triggers as a table."""
     header = ("trigger", "state", "when", "starts", "fired", "skipped", "missed", "last for (UTC)", "next (UTC)")
     rows = [
         (
@@ -84,7 +84,7 @@ def trigger_lines(views: Iterable[TriggerView]) -> Iterator[str]:
 
 
 def trigger_fields(view: TriggerView) -> Iterator[str]:
-    """One trigger, a line for each thing."""
+    """Format one trigger, one field per line."""
     start = view.spec.start
     given = given_of(start)
     told = "" if given is None else msgspec.json.encode(given).decode()
@@ -102,7 +102,7 @@ def trigger_fields(view: TriggerView) -> Iterator[str]:
             ("next", _utc(view.next_at)),
             ("last for", _utc(view.last_for)),
             ("last started", view.last_started),
-            ("has ended", None if view.last_started is None else not view.running),
+            ("finished", None if view.last_started is None else not view.running),
             ("fired", view.fired),
             ("skipped", view.skipped),
             ("missed", view.missed),
@@ -113,13 +113,13 @@ def trigger_fields(view: TriggerView) -> Iterator[str]:
 
 
 def time_lines(times: Iterable[datetime], zone: Any) -> Iterator[str]:
-    """Times in their zone, and in UTC."""
+    """Format times as a table, in `zone` and in UTC."""
     rows = [(each.astimezone(zone).isoformat(), each) for each in times]
-    return table(("at", "UTC"), rows) if rows else iter(("no time",))
+    return table(("at", "UTC"), rows) if rows else iter(("no upcoming times",))
 
 
 def when_of(view: TriggerView) -> str:
-    """When it fires, for people."""
+    """Describe when a trigger fires."""
     when = view.spec.when
     return f"once {moment(when.at_us):%Y-%m-%d %H:%M:%S} UTC" if isinstance(when, OnTime) else said(when)
 
@@ -150,7 +150,7 @@ def _time(text: str) -> datetime:
     except ValueError:
         raise InvalidInput("--at", f"must be a time such as 2026-12-24T18:00+01:00, not {text!r:.80}") from None
     if found.tzinfo is None:
-        raise InvalidInput("--at", f"{text!r:.80} has no time zone; write one behind it, such as Z or +01:00")
+        raise InvalidInput("--at", f"{text!r:.80} has no time zone; append one, such as Z or +01:00")
     return found
 
 

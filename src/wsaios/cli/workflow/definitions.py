@@ -1,4 +1,4 @@
-"""``wsaios workflow``: check a definition, print its schema, draw it or a run of it."""
+"""``wsaios workflow``: validate a definition, print the schema, and draw a definition or a run."""
 
 import sys
 from contextlib import redirect_stdout
@@ -16,7 +16,7 @@ from wsaios.cli.terminal.streams import complain
 if TYPE_CHECKING:
     from wsaios.planning.workflow.plan import WorkflowPlan
 
-workflow = typer.Typer(name="workflow", help="Check, draw and run workflows; look at runs.", no_args_is_help=True)
+workflow = typer.Typer(name="workflow", help="Check, publish and run workflows; inspect runs.", no_args_is_help=True)
 
 FileArgument = Annotated[str, typer.Argument(metavar="FILE", help="A definition in a .yaml, .yml or .json file.")]
 
@@ -27,19 +27,20 @@ def check(
     handler: Annotated[
         list[str] | None,
         typer.Option(
-            "--handler", metavar="NAME", help="A handler that there is; once for each, then others are flaws."
+            "--handler", metavar="NAME", help="A known handler; any other is then reported as a flaw. Repeatable."
         ),
     ] = None,
     *,
     no_import: Annotated[
-        bool, typer.Option("--no-import", help="Take each MODULE:FUNCTION and model on trust.")
+        bool, typer.Option("--no-import", help="Do not check that each MODULE:FUNCTION and model exists.")
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Say all that is wrong with a definition, each with its line and column, or what is in it; runs no step.
+    """Validate a definition without running it. Prints each flaw with its line and column, or else a summary.
 
-    Modules that it names are imported, to see that their functions are there and take the arguments.
-    Exit status: 0, or 2 when something is wrong.
+    The modules that it names are imported, to check that their functions exist and accept the arguments.
+
+    Exit status: 0, or 2 if the definition is invalid.
     """
     from wsaios.kernel.errors import InvalidDefinition
     from wsaios.sdk.definitions import look_up
@@ -63,7 +64,7 @@ def check(
 
 @workflow.command()
 def schema() -> None:
-    """Print the JSON Schema of a definition, for editors."""
+    """Print the JSON Schema of workflow definitions, for use in editors."""
     import msgspec
 
     from wsaios.cli.terminal.streams import write
@@ -80,12 +81,12 @@ def graph(
     ledger: LedgerOption = None,
     limit: Annotated[
         int,
-        typer.Option("--limit", min=1, max=2000, help="How many steps at most; the drawing says what it leaves out."),
+        typer.Option("--limit", min=1, max=2000, help="Maximum steps to draw. The chart notes what it omits."),
     ] = 200,
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Draw a definition, or that of a run, as a flowchart in Mermaid, which GitHub and many editors show."""
+    """Print a definition, or that of a run, as a Mermaid flowchart, which GitHub and many editors can render."""
     with told(as_json=as_json):
         from wsaios.planning.workflow.formats.mermaid import mermaid
         from wsaios.planning.workflow.plan import plan_of
@@ -107,7 +108,7 @@ def graph(
 
 
 def _summary(plan: "WorkflowPlan") -> dict[str, Any]:
-    """What is in a plan, in numbers."""
+    """Return the name, version, inputs and step statistics of a plan."""
     steps = plan.steps
     return {
         "workflow": plan.name,

@@ -1,4 +1,4 @@
-"""A run that is followed to its end: drawn again and again on a terminal, else told when it is over."""
+"""Follows a workflow run until it finishes: with a live view on a terminal, otherwise with only a final report."""
 
 import asyncio
 import sys
@@ -39,15 +39,15 @@ _LIVE_STEPS: Final = 30
 
 
 Begin = Callable[[Any], Awaitable[Run]]
-"""Begins a run, or goes on with one, through a scheduler or a client."""
+"""Starts or resumes a run through a scheduler or a client."""
 
 
 def carried(
     ledger: str | None, origin: Path, begin: Begin, *, limit: int, as_json: bool, detach: bool = False
 ) -> NoReturn:
-    """Begin a run and follow it to its end; where no scheduler lives, this process is one for so long.
+    """Start a run, follow it until it finishes, and exit. If no scheduler is running, this process runs one meanwhile.
 
-    `origin` is the folder in which the command was given.
+    `origin` is the working directory in which the command was started.
     """
     with told(as_json=as_json), only_json() if as_json else nullcontext():
         work = _carried(ledger_from(origin, ledger), origin, begin, limit, as_json=as_json, detach=detach)
@@ -62,7 +62,7 @@ def carried(
 
 
 def watched(ledger: str | None, run_id: str, *, limit: int, as_json: bool) -> NoReturn:
-    """Follow a run that is there to its end."""
+    """Follow an existing run until it finishes, and exit."""
     with told(as_json=as_json):
         view, lines, shown = run_loop(_through(ledger, going_on(run_id), limit, as_json=as_json))
     if as_json:
@@ -73,7 +73,7 @@ def watched(ledger: str | None, run_id: str, *, limit: int, as_json: bool) -> No
 
 
 def run_loop(work: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine on the faster loop, where that is installed."""
+    """Run a coroutine, on uvloop if it is installed."""
     from wsaios.sdk.event_loop import loop_factory
 
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
@@ -81,7 +81,7 @@ def run_loop(work: Coroutine[Any, Any, T]) -> T:
 
 
 def going_on(run_id: str) -> Begin:
-    """With a run that is there."""
+    """Return a `Begin` that attaches to an existing run."""
 
     async def begin(verbs: Any) -> Run:
         await verbs.run_status(run_id)
@@ -91,7 +91,7 @@ def going_on(run_id: str) -> Begin:
 
 
 def handle(verbs: Any, run_id: str) -> Run:
-    """The handle of a run."""
+    """Return the handle of a run."""
     return Run(verbs, number_of(run_id, "run"))
 
 
@@ -112,21 +112,22 @@ async def _carried(ledger: str, origin: Path, begin: Begin, limit: int, *, as_js
     while True:
         owner = live_owner(ledger)
         if owner is not None:
-            # Such a command does not come back; a service may, and has handlers and lanes that are not known here.
+            # Another `workflow run` command does not restart, so take over from it. A service may restart, and has
+            # handlers and lanes that this process lacks.
             command = owner.who == _WHO
             try:
                 return await _through(ledger, begun, limit, as_json=as_json, retry_s=_AWAY_S if command else RETRY_S)
             except NoOwner:
                 if not command:
                     if run_id:
-                        complain(f"its scheduler is gone; this goes on with it: wsaios workflow run {run_id}")
+                        complain(f"the scheduler has stopped; continue with: wsaios workflow run {run_id}")
                     raise
             continue
         scheduler = Scheduler(ledger, settings=Settings(lanes_from(origin), who=_WHO))
         try:
             await scheduler.start()
         except LedgerOwned:
-            # Somebody was faster.
+            # Another process took ownership first.
             await asyncio.sleep(_AGAIN_S)
             continue
         async with scheduler:
@@ -134,21 +135,21 @@ async def _carried(ledger: str, origin: Path, begin: Begin, limit: int, *, as_js
 
 
 async def _served(scheduler: Scheduler, begin: Begin, limit: int, *, as_json: bool) -> Told:
-    """Carry a run on; what else began here meanwhile is not interrupted."""
+    """Execute a run in this process's scheduler, then wait for any other work that the scheduler has started."""
     run = await begin(scheduler)
     try:
         shown = await _followed(scheduler, run.id, limit, quiet=as_json)
     except asyncio.CancelledError:
-        complain(f"stopped; nothing is lost, this goes on with it: wsaios workflow run {run.id}")
+        complain(f"stopped; nothing is lost, continue with: wsaios workflow run {run.id}")
         raise
     drained = asyncio.ensure_future(scheduler.drain())
     try:
         await asyncio.wait((drained,), timeout=_PATIENCE_S)
         if not drained.done():
-            complain("the run has ended; other work that began here still runs, Ctrl-C puts it back into the queue")
+            complain("the run has finished; waiting for other tasks that started here (Ctrl-C requeues them)")
         await drained
     except asyncio.CancelledError:
-        # Whoever does not want to wait has the result all the same.
+        # Ctrl-C ends only this wait; the run's result is still printed.
         drained.cancel()
     return shown
 
@@ -156,7 +157,7 @@ async def _served(scheduler: Scheduler, begin: Begin, limit: int, *, as_json: bo
 async def _through(
     ledger: str | None, begin: Begin, limit: int, *, as_json: bool, detach: bool = False, retry_s: float = RETRY_S
 ) -> Told:
-    """Follow a run that a scheduler carries on; one that is away is waited for so long."""
+    """Follow a run through a client, waiting up to `retry_s` seconds for a scheduler that has become unavailable."""
     async with AsyncClient(ledger) as client:
         run = await begin(client)
         if detach:
@@ -167,7 +168,7 @@ async def _through(
         try:
             return await _followed(client, run.id, limit, quiet=as_json)
         except asyncio.CancelledError:
-            complain(f"no longer watched; it goes on: wsaios workflow show {run.id}")
+            complain(f"stopped watching; the run continues: wsaios workflow show {run.id}")
             raise
 
 
@@ -179,7 +180,7 @@ async def _followed(verbs: Operations, run_id: str, limit: int, *, quiet: bool) 
         else:
             with suppress(LedgerUnavailable):
                 if (await verbs.run_status(run_id)).state == "paused":
-                    complain(f"{run_id} is paused; this lets it go on: wsaios workflow resume {run_id}")
+                    complain(f"{run_id} is paused; resume it with: wsaios workflow resume {run_id}")
         view = await end
     finally:
         end.cancel()
@@ -192,7 +193,10 @@ async def _followed(verbs: Operations, run_id: str, limit: int, *, quiet: bool) 
 
 
 async def _drawn(verbs: Operations, run_id: str, end: "asyncio.Future[RunView]") -> None:
-    """Draw it until it has ended; large ones less often, so that looking takes a tenth of the time at most."""
+    """Redraw the run until it finishes.
+
+    Large runs are redrawn less often, so that polling takes at most 10 % of the time.
+    """
     from rich.console import Console
     from rich.live import Live
     from rich.text import Text
@@ -204,7 +208,7 @@ async def _drawn(verbs: Operations, run_id: str, end: "asyncio.Future[RunView]")
             try:
                 view, steps = await verbs.run_status(run_id), await verbs.run_steps(run_id)
             except LedgerUnavailable as error:
-                # The run goes on meanwhile; whether there is any hope is for `end` to say.
+                # The run continues meanwhile. If the outage is permanent, `end` raises.
                 lines = [f"waiting for the ledger: {error.reason}"]
             else:
                 room = max(5, min(_LIVE_STEPS, console.height - 12))
@@ -215,7 +219,7 @@ async def _drawn(verbs: Operations, run_id: str, end: "asyncio.Future[RunView]")
 
 
 def _telling(steps: list[StepView], room: int) -> list[StepView]:
-    """As many steps as there is room for: those at work, and what stands around them."""
+    """Select at most `room` consecutive steps, around the first one that is running."""
     left = [place for place, step in enumerate(steps) if step.state not in {"succeeded", "skipped"}]
     at = next((place for place in left if steps[place].state in {"running", "retrying"}), left[0] if left else 0)
     first = max(0, min(at - room // 4, len(steps) - room))

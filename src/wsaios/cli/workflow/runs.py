@@ -1,4 +1,4 @@
-"""``wsaios workflow``: run a definition, and look at and act on its runs."""
+"""``wsaios workflow``: run a definition, and inspect and control runs."""
 
 import json
 from contextlib import nullcontext
@@ -20,43 +20,44 @@ if TYPE_CHECKING:
     from wsaios.sdk.handles import Run
 
 RunArgument = Annotated[str, typer.Argument(metavar="RUN", help="The id of a run, such as run_0s9vgx7540800.")]
-StepsOption = Annotated[int, typer.Option("--limit", min=1, max=10_000, help="How many steps are shown at most.")]
+StepsOption = Annotated[int, typer.Option("--limit", min=1, max=10_000, help="Maximum steps to show.")]
 _SHOWN: Final = 50
 
 runs = typer.Typer()
-"""Commands that stand beside those of `wsaios.cli.workflow.definitions`."""
+"""Commands that `wsaios.cli.root` adds to the ``workflow`` group."""
 
 
 class RunOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The options of ``wsaios workflow run``: a field each."""
+    """The options of ``wsaios workflow run``, one field each."""
 
     file: Annotated[
         str,
         typer.Argument(
-            metavar="FILE", help="A definition, the name of a published one, or the id of a run that has not ended."
+            metavar="FILE", help="A definition file, the name of a published workflow, or the id of an unfinished run."
         ),
     ]
     given: Annotated[
         list[str] | None,
-        typer.Option("--input", metavar="NAME=VALUE", help="An input; once for each. What is JSON is taken as that."),
+        typer.Option("--input", metavar="NAME=VALUE", help="An input value, parsed as JSON if possible. Repeatable."),
     ] = None
-    priority: Annotated[int, typer.Option("--priority", help="Larger first; added to that of each step.")] = 0
-    tenant: Annotated[str | None, typer.Option("--tenant", help="On whose account it runs.")] = None
+    priority: Annotated[int, typer.Option("--priority", help="Added to each step's priority; higher runs first.")] = 0
+    tenant: Annotated[str | None, typer.Option("--tenant", help="Tenant that the run belongs to.")] = None
     callback: Annotated[
-        str | None, typer.Option("--callback", metavar="URL", help="An address that is told when it has ended.")
+        str | None, typer.Option("--callback", metavar="URL", help="URL to notify when the run finishes.")
     ] = None
     ledger: LedgerOption = None
-    detach: Annotated[bool, typer.Option("--detach", help="Begin it and leave; a scheduler carries it on.")] = False
-    fresh: Annotated[bool, typer.Option("--fresh", help="Begin a new run also where the same one was left.")] = False
+    detach: Annotated[bool, typer.Option("--detach", help="Submit the run and exit; a scheduler executes it.")] = False
+    fresh: Annotated[bool, typer.Option("--fresh", help="Start a new run even if the same one is unfinished.")] = False
     as_json: JsonOption = False
 
 
 def _run(asked: RunOptions) -> None:
-    """Run a workflow to its end and show its steps and what it gives back.
+    """Run a workflow, wait for it to finish, and show its steps and output.
 
-    A scheduler that lives on the ledger runs it; where there is none, this command is one for so long, and goes on
-    with a run of the same definition and input that was left unfinished.
-    Exit status: 0, 1 (it failed or was cancelled), 2 (bad usage or input), 130 (stopped by SIGINT).
+    If no scheduler is running, this command runs one until the workflow finishes.
+    In that case it resumes an unfinished run with the same definition and input, if there is one.
+
+    Exit status: 0, 1 (the run failed or was cancelled), 2 (bad usage or input), 130 (stopped by SIGINT).
     """
     from wsaios.cli.workflow.follow import carried, going_on
     from wsaios.sdk.admin.find_run import require_models
@@ -75,15 +76,15 @@ runs.command("run")(command_of(_run, RunOptions, "run"))
 @runs.command("list")
 def list_runs(
     state: Annotated[
-        list[str] | None, typer.Option("--state", help="Only those in this state, such as failed; may be given again.")
+        list[str] | None, typer.Option("--state", help="Only runs in this state, such as failed. Repeatable.")
     ] = None,
-    before: Annotated[str | None, typer.Option("--before", metavar="RUN", help="Only those begun before it.")] = None,
+    before: Annotated[str | None, typer.Option("--before", metavar="RUN", help="Only runs older than RUN.")] = None,
     ledger: LedgerOption = None,
     limit: MostOption = 50,
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """List runs, the latest first."""
+    """List runs, newest first."""
     from wsaios.cli.workflow.views import run_json, run_lines
 
     with asking(ledger, as_json=as_json) as client:
@@ -93,7 +94,7 @@ def list_runs(
             return
         print_lines(run_lines(views))
         if len(views) == limit:
-            print_lines([f"… perhaps more: --before {views[-1].id}"])
+            print_lines([f"… there may be more; use --before {views[-1].id}"])
 
 
 @runs.command()
@@ -102,10 +103,10 @@ def show(
     ledger: LedgerOption = None,
     limit: StepsOption = 200,
     *,
-    watch: Annotated[bool, typer.Option("--watch", help="Follow it to its end.")] = False,
+    watch: Annotated[bool, typer.Option("--watch", help="Follow the run until it finishes.")] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Show where a run stands: a bar for each step, and the way through it that took longest."""
+    """Show the status of a run, with a timeline of its steps and its critical path."""
     if watch:
         from wsaios.cli.workflow.follow import watched
 
@@ -125,12 +126,12 @@ def show(
 @runs.command()
 def cancel(
     run_id: RunArgument,
-    reason: Annotated[str, typer.Option("--reason", help="What the history of its tasks will say.")] = "",
+    reason: Annotated[str, typer.Option("--reason", help="Reason to record in the history of its tasks.")] = "",
     ledger: LedgerOption = None,
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """End a run, with all that runs for it."""
+    """Cancel a run and all its tasks."""
     with asking(ledger, as_json=as_json) as client:
         client.run_status(run_id)
         _say(run_id, client.cancel(run_id, reason=reason), as_json=as_json)
@@ -138,7 +139,7 @@ def cancel(
 
 @runs.command()
 def pause(run_id: RunArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Begin nothing more of a run until it is resumed; what runs goes on."""
+    """Pause a run: no more steps start until it is resumed. Running steps continue."""
     with asking(ledger, as_json=as_json) as client:
         client.run_status(run_id)
         _say(run_id, client.pause(run_id), as_json=as_json)
@@ -146,7 +147,7 @@ def pause(run_id: RunArgument, ledger: LedgerOption = None, *, as_json: JsonOpti
 
 @runs.command()
 def resume(run_id: RunArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Go on with a run that was paused."""
+    """Resume a paused run."""
     with asking(ledger, as_json=as_json) as client:
         client.run_status(run_id)
         _say(run_id, client.resume(run_id), as_json=as_json)
@@ -156,15 +157,15 @@ def resume(run_id: RunArgument, ledger: LedgerOption = None, *, as_json: JsonOpt
 def retry(
     run_id: RunArgument,
     start: Annotated[
-        str | None, typer.Option("--from", metavar="STEP", help="Also run this step again, and all behind it.")
+        str | None, typer.Option("--from", metavar="STEP", help="Also rerun this step and all that depend on it.")
     ] = None,
     ledger: LedgerOption = None,
     limit: StepsOption = 50,
     *,
-    detach: Annotated[bool, typer.Option("--detach", help="Leave at once; a scheduler carries it on.")] = False,
+    detach: Annotated[bool, typer.Option("--detach", help="Exit immediately; a scheduler executes the run.")] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Run again what failed of a run that has ended, with all that depends on it; what succeeded before stays."""
+    """Rerun the failed steps of a finished run, and the steps that depend on them. Other results are kept."""
     from wsaios.cli.workflow.follow import carried, handle
     from wsaios.sdk.admin.find_run import require_models
 
@@ -182,14 +183,14 @@ def retry(
 @runs.command()
 def signal(
     run_id: RunArgument,
-    event: Annotated[str, typer.Argument(metavar="EVENT", help="The event that a step of it waits for, or will.")],
-    data: Annotated[str, typer.Option("--data", metavar="JSON", help="What the event carries.")] = "null",
-    step: Annotated[str, typer.Option("--step", help="Only this step.")] = "",
+    event: Annotated[str, typer.Argument(metavar="EVENT", help="The name of the event.")],
+    data: Annotated[str, typer.Option("--data", metavar="JSON", help="The event's data.")] = "null",
+    step: Annotated[str, typer.Option("--step", help="Deliver the event only to this step.")] = "",
     ledger: LedgerOption = None,
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Tell a run that something happened which it waits for, or will wait for, such as an approval."""
+    """Send an event, such as an approval, to a run. It is kept until a step waits for it."""
     from wsaios.kernel.errors import InvalidInput
 
     with asking(ledger, as_json=as_json) as client:
@@ -201,13 +202,13 @@ def signal(
         if as_json:
             print_json({"id": run_id, "took": took})
         elif took:
-            print_lines([f"{run_id}: a step took it"])
+            print_lines([f"{run_id}: delivered to a step"])
         else:
             said = "kept for the first step that waits for it"
             now = [each for each in client.run_steps(run_id) if each.state == "waiting" and each.kept]
             refused = [printable(each.id) for each in now if (each.id == step if step else each.event == event)]
             if refused:
-                said = f"refused by the filter of {', '.join(refused)}, and kept for the next step that waits for it"
+                said = f"rejected by the filter of {', '.join(refused)}, and kept for the next step that waits for it"
             print_lines([f"{run_id}: {said}"])
 
 
@@ -227,7 +228,7 @@ def _beginning(asked: RunOptions, origin: Path) -> Any:
     ledger = ledger_from(origin, asked.ledger)
     if here and not asked.fresh and (left := unfinished_run(ledger, plan or asked.file, values, asked.tenant)):
         require_models(ledger, left)
-        complain(f"{left} was left unfinished, and goes on as it was begun; --fresh begins another one beside it")
+        complain(f"resuming unfinished {left} with its original options; use --fresh to start a separate run")
         return going_on(left)
 
     async def begin(verbs: Any) -> "Run":
@@ -238,7 +239,7 @@ def _beginning(asked: RunOptions, origin: Path) -> Any:
 
 
 def _published(asked: RunOptions) -> "WorkflowPlan":
-    """The version of a name that most new runs get."""
+    """Return the plan of the published version that receives the largest share of new runs."""
     from wsaios.planning.workflow.plan import plan_of
 
     with asking(asked.ledger, as_json=asked.as_json) as client:
@@ -248,7 +249,7 @@ def _published(asked: RunOptions) -> "WorkflowPlan":
 
 
 def _input(plan: "WorkflowPlan | None", text: str) -> tuple[str, Any]:
-    """One input: text where its declaration takes nothing else, otherwise JSON where it is some."""
+    """Parse one --input: as a string if the workflow declares it as one, otherwise as JSON if possible."""
     from wsaios.kernel.errors import InvalidInput
 
     name, mark, value = text.partition("=")

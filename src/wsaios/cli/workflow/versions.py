@@ -1,4 +1,4 @@
-"""``wsaios workflow``: publish definitions by name, compare versions, and say which of them new runs get."""
+"""``wsaios workflow``: publish definitions, compare versions, and route new runs to versions."""
 
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -14,22 +14,22 @@ if TYPE_CHECKING:
     from wsaios.sdk.remote.client import Client
 
 published = typer.Typer()
-"""Commands that stand beside those of `wsaios.cli.workflow.definitions`."""
+"""Commands that `wsaios.cli.root` adds to the ``workflow`` group."""
 
-NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The name of a workflow that was published.")]
-OneArgument = Annotated[str, typer.Argument(metavar="A", help="A file, a name, or NAME@NUMBER.")]
-OtherArgument = Annotated[str, typer.Argument(metavar="B", help="The same.")]
+NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The name of a published workflow.")]
+OneArgument = Annotated[str, typer.Argument(metavar="A", help="The first definition: a file, NAME or NAME@NUMBER.")]
+OtherArgument = Annotated[str, typer.Argument(metavar="B", help="The second definition, in the same forms.")]
 
 
 @published.command()
 def publish(
     file: Annotated[str, typer.Argument(metavar="FILE", help="A definition in a .yaml, .yml or .json file.")],
-    note: Annotated[str, typer.Option("--note", help="What is new in it.")] = "",
+    note: Annotated[str, typer.Option("--note", help="A description of this version.")] = "",
     ledger: LedgerOption = None,
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Have all new runs by the name of a workflow get this definition; runs that began stay with theirs."""
+    """Publish a definition as the version for all new runs of its name. Existing runs keep their version."""
     with told(as_json=as_json):
         from wsaios.sdk.identifiers import user
         from wsaios.sdk.workflows import read_plan
@@ -40,20 +40,20 @@ def publish(
         if as_json:
             print_json({"name": plan.name, "number": number, "version": plan.version})
         else:
-            print_lines([f"{plan.name} v{number} is {plan.version[:12]}, and all new runs get it"])
+            print_lines([f"{plan.name} v{number} is {plan.version[:12]}, and all new runs use it"])
 
 
 @published.command()
 def watch(
-    folder: Annotated[str, typer.Argument(metavar="FOLDER", help="Where .yaml, .yml and .json files are.")],
+    folder: Annotated[str, typer.Argument(metavar="FOLDER", help="A folder of .yaml, .yml and .json definitions.")],
     ledger: LedgerOption = None,
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Publish the definitions in a folder, and each again when it changes, until it is interrupted.
+    """Publish the definitions in a folder, and again whenever they change, until interrupted.
 
-    A file that is broken, or gone, changes nothing: the last good version stays. What was published before is left as
-    it stands, with its route.
+    If a file is invalid or deleted, its last valid version stays published.
+    A definition that is already published is left unchanged, and so is its route.
     """
     from wsaios.cli.workflow.follow import run_loop
 
@@ -63,14 +63,14 @@ def watch(
 
 @published.command()
 def versions(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """List the versions of a workflow, the latest first: who published them, when, and how many new runs get each."""
+    """List the versions of a workflow, newest first, with their publisher, date and share of new runs."""
     with asking(ledger, as_json=as_json) as client:
         _show(client.published(name), as_json=as_json)
 
 
 @published.command()
 def diff(one: OneArgument, other: OtherArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Show in what two definitions differ, each in its canonical form."""
+    """Show the differences between the canonical forms of two definitions."""
     with asking(ledger, as_json=as_json) as client:
         from difflib import unified_diff
 
@@ -85,12 +85,12 @@ def diff(one: OneArgument, other: OtherArgument, ledger: LedgerOption = None, *,
 @published.command()
 def rollback(
     name: NameArgument,
-    number: Annotated[str, typer.Argument(metavar="VERSION", help="Its number, such as 3 or v3.")],
+    number: Annotated[str, typer.Argument(metavar="VERSION", help="The version number, such as 3 or v3.")],
     ledger: LedgerOption = None,
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Have all new runs get an earlier version again."""
+    """Route all new runs to an earlier version."""
     with asking(ledger, as_json=as_json) as client:
         _show(client.route(name, {_number(number): 100}), as_json=as_json)
 
@@ -99,13 +99,13 @@ def rollback(
 def route(
     name: NameArgument,
     shares: Annotated[
-        list[str], typer.Argument(metavar="VERSION=SHARE…", help="Of a hundred new runs, such as v1=90 v2=10.")
+        list[str], typer.Argument(metavar="VERSION=SHARE…", help="Percentages of new runs, such as v1=90 v2=10.")
     ],
     ledger: LedgerOption = None,
     *,
     as_json: JsonOption = False,
 ) -> None:
-    """Share new runs between versions."""
+    """Split new runs between versions."""
     with asking(ledger, as_json=as_json) as client:
         _show(client.route(name, dict(_share(each) for each in shares)), as_json=as_json)
 
@@ -122,7 +122,7 @@ def _show(found: "Published", *, as_json: bool) -> None:
     if as_json:
         print_json({"name": found.name, "versions": rows})
         return
-    header = ("version", "", "state", "gets", "published (UTC)", "by", "note")
+    header = ("version", "", "state", "share", "published (UTC)", "by", "note")
     lines = [
         (f"v{row['number']}", row["version"][:12], row["state"], f"{row['share']}%", row["at"], row["who"], row["note"])
         for row in rows
@@ -131,7 +131,7 @@ def _show(found: "Published", *, as_json: bool) -> None:
 
 
 def _text(client: "Client", what: str) -> list[str]:
-    """A definition as lines of JSON."""
+    """Return the definition in a file, NAME or NAME@NUMBER as lines of canonical JSON."""
     import msgspec
 
     from wsaios.kernel.errors import UnknownWorkflow
@@ -169,7 +169,7 @@ def _number(text: str) -> int:
 
     digits = text.removeprefix("v")
     if not digits.isascii() or not digits.isdecimal():
-        raise InvalidInput("version", f"{text!r} is no number of a version, such as 3 or v3")
+        raise InvalidInput("version", f"{text!r} is not a version number, such as 3 or v3")
     return int(digits)
 
 

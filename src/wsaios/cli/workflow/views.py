@@ -1,4 +1,4 @@
-"""Runs of workflows as people and programs read them: a bar for each step, and the way that took longest."""
+"""Text and JSON output for workflow runs, including the step timeline and the critical path."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
@@ -15,21 +15,21 @@ _ENDED: Final = ("succeeded", "failed", "cancelled", "skipped")
 
 
 def run_json(view: RunView) -> dict[str, Any]:
-    """A run by name."""
+    """Return a run as a JSON object."""
     found: dict[str, Any] = plain(view)
     found["failure"] = plain(view.failure) if view.failure is not None else None
     return found
 
 
 def step_json(step: StepView) -> dict[str, Any]:
-    """A step by name."""
+    """Return a step as a JSON object."""
     found: dict[str, Any] = plain(step)
     found["failure"] = plain(step.failure) if step.failure is not None else None
     return found
 
 
 def run_lines(views: Iterable[RunView]) -> Iterator[str]:
-    """A table of runs."""
+    """Format runs as a table."""
     header = ("run", "workflow", "version", "state", "tenant", "created (UTC)", "took")
     rows = [
         (view.id, view.workflow, view.version[:12], view.state, view.tenant, view.created_at, _took(view))
@@ -39,7 +39,7 @@ def run_lines(views: Iterable[RunView]) -> Iterator[str]:
 
 
 def run_fields(view: RunView, steps: Sequence[StepView]) -> Iterator[str]:
-    """One run, a line for each thing."""
+    """Format one run, one field per line."""
     ended = sum(step.state in _ENDED for step in steps)
     yield from fields(
         [
@@ -49,8 +49,8 @@ def run_fields(view: RunView, steps: Sequence[StepView]) -> Iterator[str]:
             ("state", view.state),
             ("tenant", view.tenant),
             ("created", f"{view.created_at:%Y-%m-%d %H:%M:%S} UTC"),
-            ("took" if view.ended else "for", _took(view)),
-            ("steps", f"{ended:,} of {len(steps):,} ended"),
+            ("took" if view.ended else "elapsed", _took(view)),
+            ("steps", f"{ended:,} of {len(steps):,} finished"),
             ("tries", view.tries + 1 if view.tries else None),
             ("why", view.failure.message if view.failure is not None else None),
         ]
@@ -58,7 +58,7 @@ def run_fields(view: RunView, steps: Sequence[StepView]) -> Iterator[str]:
 
 
 def step_lines(view: RunView, steps: Sequence[StepView], limit: int, now: datetime | None = None) -> Iterator[str]:
-    """A table of steps, each with a bar that says when it ran."""
+    """Format steps as a table, with a bar that shows when each one ran."""
     until = view.ended_at or now or datetime.now(UTC)
     total_s = max((until - view.created_at).total_seconds(), 1e-6)
     rows = [
@@ -71,7 +71,10 @@ def step_lines(view: RunView, steps: Sequence[StepView], limit: int, now: dateti
 
 
 def critical_path(steps: Sequence[StepView]) -> list[StepView]:
-    """The steps that the end waited for: from the last one to end back to the one that it waited for, and so on."""
+    """Return the critical path in execution order.
+
+    It is traced back from the last step to finish, always through the dependency that finished last.
+    """
     known = {step.id: step for step in steps}
     ended = [step for step in steps if step.ended_at is not None]
     if not ended:
@@ -85,7 +88,7 @@ def critical_path(steps: Sequence[StepView]) -> list[StepView]:
 
 
 def path_lines(steps: Sequence[StepView]) -> Iterator[str]:
-    """The critical path in a line, with how long each of its steps ran."""
+    """Format the critical path as one line, with the duration of each step."""
     way = critical_path(steps)
     if len(way) > 1:
         shown = [printable(step.id) + (f" ({lasted})" if (lasted := _lasted(step, None)) else "") for step in way]
@@ -98,7 +101,7 @@ _PATH: Final = 12
 
 
 def _end(step: StepView) -> datetime:
-    assert step.ended_at is not None  # noqa: S101  # only such steps are compared
+    assert step.ended_at is not None  # noqa: S101  # only finished steps are compared
     return step.ended_at
 
 
@@ -140,7 +143,8 @@ def _note(step: StepView) -> str:
     if step.failure is not None:
         parts.append(str(step.failure).partition("\n")[0][:_SHORT])
     if step.state == "waiting":
-        parts.append(f"waits for {step.event}" + (f"; its filter refused {step.kept:,} that came" if step.kept else ""))
+        rejected = f"; its filter rejected {amount(step.kept, 'event')}" if step.kept else ""
+        parts.append(f"waits for {step.event}{rejected}")
     elif step.kept:
         parts.append(f"{amount(step.kept, 'event')} {step.event} kept for it")
     return "; ".join(parts)

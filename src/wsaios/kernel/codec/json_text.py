@@ -1,4 +1,4 @@
-"""Values as JSON text: written fast, and refused with the place that is not JSON."""
+"""Fast JSON encoding, with errors that give the path of the value that cannot be encoded."""
 
 import dataclasses
 import math
@@ -20,35 +20,35 @@ Test = Callable[[object], str | None]
 
 
 class _BadKey:
-    """Stands in a walk for a key that no JSON object can have."""
+    """Marker that `_entries` yields for a dict key that JSON cannot represent."""
 
 
 class JsonWriter:
-    """Writes values as JSON, up to a size in bytes."""
+    """Encodes values as JSON, up to a maximum size in bytes."""
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
 
     def write(self, value: object, what: str = "result") -> bytes | Failure:
-        """The value as JSON, or why it has none; `what` names the value in that message.
+        """Return the value as JSON, or a `Failure` that says why it cannot be encoded; `what` names the value in it.
 
-        NaN and Infinity are refused wherever they stand, and keys that are no str: they would come back as text.
-        Beyond JSON's own types, tuples, sets, dataclasses, Structs, enums, dates and bytes (base64) are written as
-        msgspec does.
+        NaN and Infinity are rejected at any depth. So are keys that are not strings, because they would be decoded as
+        strings. Tuples, sets, dataclasses, Structs, enums, dates and bytes (base64) are encoded as msgspec does.
         """
         try:
             data = _encode(value)
-        except Exception as error:  # noqa: BLE001  # whatever stops the encoder is a fault of this value
+        except Exception as error:  # noqa: BLE001  # any encoder error is caused by the value
             return Failure("ResultNotJson", _first_flaw(value, what, _not_encodable) or f"{what}: {error}")
         if len(data) > self._max_bytes:
             sizes = f"{len(data)} bytes, the limit is {self._max_bytes}"
-            return Failure("ResultTooLarge", f"{what} has {sizes}; store it elsewhere and hand on its place")
-        # The encoder writes NaN and Infinity as null, so only a value with a null in its text can hold one.
+            return Failure("ResultTooLarge", f"{what} has {sizes}; store it elsewhere and pass a reference to it")
+        # The encoder writes NaN and Infinity as null, so the slow check is needed only if the output contains null.
         if data.find(b"null") >= 0 and value is not None:
             flaw = _first_flaw(value, what, _not_finite)
             if flaw:
                 return Failure("ResultNotJson", flaw)
-        # The encoder writes keys that are numbers or dates as text. A flat dict is seen at once, a list has none.
+        # The encoder turns numeric and date keys into strings. Output without objects needs no check for those, and a
+        # flat dict needs only one loop.
         if objects := data.count(b"{"):
             if objects == 1 and type(value) is dict:
                 for key in value:
@@ -63,7 +63,7 @@ class JsonWriter:
 
 
 def without_sets(value: Any) -> Any:
-    """A value that can be written, with its sets as lists whose order is the same in every process."""
+    """Return an encodable value with its sets replaced by lists, sorted the same way in every process."""
     if isinstance(value, set | frozenset):
         return sorted(map(without_sets, value), key=_encode)
     if isinstance(value, Mapping):
@@ -73,7 +73,7 @@ def without_sets(value: Any) -> Any:
     names = _fields(value)
     if names is None:
         return value
-    # Its class says how it is written.
+    # Copy the object instead of converting it, because its class determines how it is encoded.
     written = copy(value)
     put = force_setattr if isinstance(value, msgspec.Struct) else object.__setattr__
     for name in names:
@@ -82,14 +82,17 @@ def without_sets(value: Any) -> Any:
 
 
 def _has_text_keys(value: dict[object, object]) -> bool:
-    for key in value:  # noqa: SIM110  # for the few keys that arguments have all() takes twice as long
+    for key in value:  # noqa: SIM110  # all() takes twice as long for the few keys of typical arguments
         if not isinstance(key, str):
             return False
     return True
 
 
 def _odd_key_inside(value: object) -> bool:
-    """Whether some key is no text. Without places, which cost most, and past whatever holds scalars only."""
+    """Return whether any key, at any depth, is not a string.
+
+    This is faster than `_first_flaw`: it builds no paths and skips containers that hold only scalars.
+    """
     left: list[Any] = [value]
     while left:
         item = left.pop()
@@ -117,7 +120,7 @@ def _not_a_key(value: object) -> str | None:
 
 def _not_finite(value: object) -> str | None:
     if isinstance(value, float) and not math.isfinite(value):
-        return f"is {value!r}, which JSON cannot carry; use None or a finite number"
+        return f"is {value!r}, which JSON cannot represent; use None or a finite number"
     return None
 
 
@@ -127,12 +130,12 @@ def _not_encodable(value: object) -> str | None:
     try:
         _encode(value)
     except UnicodeEncodeError as error:
-        return f"has a lone surrogate at character {error.start}, which UTF-8 cannot carry"
-    except Exception:  # noqa: BLE001  # whatever stops the encoder is a fault of this value
+        return f"has a lone surrogate at character {error.start}, which UTF-8 cannot encode"
+    except Exception:  # noqa: BLE001  # any encoder error is caused by the value
         kind = type(value)
         name = kind.__qualname__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__qualname__}"
-        remedy = "give its .tolist()" if hasattr(kind, "tolist") else "use str, int, float, bool, None, list or dict"
-        return f"is of type {name}, which JSON cannot carry; {remedy}"
+        remedy = "use its .tolist()" if hasattr(kind, "tolist") else "use str, int, float, bool, None, list or dict"
+        return f"is of type {name}, which JSON cannot represent; {remedy}"
     return None
 
 
@@ -151,7 +154,7 @@ def _first_flaw(value: object, place: str, test: Test, depth: int = 0) -> str | 
 
 
 def _inner(value: object, place: str) -> Iterator[tuple[str, object]] | None:
-    """What a container holds, each with its place; None for anything else."""
+    """Return the (path, item) pairs of a container, or None for any other value."""
     if isinstance(value, dict):
         return _entries(value, place)
     if isinstance(value, (list, tuple, set, frozenset)):
@@ -161,7 +164,7 @@ def _inner(value: object, place: str) -> Iterator[tuple[str, object]] | None:
 
 
 def _fields(value: object) -> Iterator[str] | None:
-    """The names of what a Struct or dataclass holds; None for anything else."""
+    """Return the field names of a Struct or dataclass instance, or None for any other value."""
     if isinstance(value, msgspec.Struct):
         return iter(value.__struct_fields__)
     if dataclasses.is_dataclass(value) and not isinstance(value, type):

@@ -1,4 +1,4 @@
-"""Values that JSON can carry: checked on the way in, copied on the way out."""
+"""Validation, copying and comparison of JSON values."""
 
 import math
 from typing import Final
@@ -17,12 +17,13 @@ _encode: Final = msgspec.json.Encoder().encode
 
 
 def checked(value: object, where: str, depth: int = 0) -> JsonValue:
-    """An independent copy of `value` made of exact JSON types (tuples become lists); `where` names it in errors.
+    """Validate `value` and return a deep copy made of exact JSON types; tuples become lists.
+
+    `where` names the value in errors. `depth` is the number of levels that already enclose it.
 
     Raises:
-        InvalidInput: a type that JSON lacks, NaN, Infinity, a whole number of more than `MAX_DIGITS` digits, a key that
-            is no str, a lone surrogate, or more than `MAX_DEPTH` levels, `depth` of them above it (which is also how a
-            value that contains itself ends).
+        InvalidInput: the value contains a non-JSON type, NaN, Infinity, an integer of more than `MAX_DIGITS` digits, a
+        non-string key or a lone surrogate, or is nested more than `MAX_DEPTH` levels deep (as any cycle is).
     """
     if value is None or isinstance(value, bool):
         return value
@@ -32,7 +33,7 @@ def checked(value: object, where: str, depth: int = 0) -> JsonValue:
         return _number(int(value), where)
     if isinstance(value, float):
         if not math.isfinite(value):
-            raise InvalidInput(where, f"{value!r} is not a number that JSON can carry; use None or a finite number")
+            raise InvalidInput(where, f"{value!r} is not a number that JSON can represent; use None or a finite number")
         return float(value)
     if not isinstance(value, (dict, list, tuple)):
         kind = type(value).__name__
@@ -45,21 +46,21 @@ def checked(value: object, where: str, depth: int = 0) -> JsonValue:
 
 
 def bounded(value: JsonValue, where: str) -> JsonValue:
-    """A checked value that a ledger can take in one piece.
+    """Return a validated value unchanged if it is small enough to store in a ledger.
 
     Raises:
-        InvalidInput: it takes more than `MAX_BYTES` as JSON.
+        InvalidInput: its JSON encoding is larger than `MAX_BYTES`.
     """
     if isinstance(value, (str, list, dict)) and (size := len(_encode(value))) > MAX_BYTES:
-        reason = f"it takes {size:,} bytes as JSON, at most {MAX_BYTES:,} are taken; store it elsewhere, its place here"
+        reason = f"it is {size:,} bytes as JSON, the limit is {MAX_BYTES:,}; store it elsewhere and pass a reference"
         raise InvalidInput(where, reason)
     return value
 
 
 def _number(value: int, where: str) -> int:
-    # Python neither writes nor reads longer ones.
+    # Python limits the number of digits when it converts between integers and strings.
     if not -_TOO_LARGE < value < _TOO_LARGE:
-        raise InvalidInput(where, f"a whole number has {MAX_DIGITS:,} digits at most")
+        raise InvalidInput(where, f"an integer may have at most {MAX_DIGITS:,} digits")
     return value
 
 
@@ -69,7 +70,7 @@ def _text(value: str, where: str) -> str:
         try:
             text.encode()
         except UnicodeEncodeError as error:
-            reason = f"the text has a lone surrogate at character {error.start}, which UTF-8 cannot carry"
+            reason = f"the string has a lone surrogate at character {error.start}, which UTF-8 cannot encode"
             raise InvalidInput(where, reason) from None
     return text
 
@@ -81,7 +82,7 @@ def _name(key: object, where: str) -> str:
 
 
 def copied(value: JsonValue) -> JsonValue:
-    """An independent copy of a value that was checked before."""
+    """Return a deep copy of an already validated value."""
     if isinstance(value, dict):
         return {key: copied(item) for key, item in value.items()}
     if isinstance(value, list):
@@ -90,7 +91,7 @@ def copied(value: JsonValue) -> JsonValue:
 
 
 def same(one: JsonValue, other: JsonValue) -> bool:
-    """Whether both are the same JSON: the order of keys does not count, and 1, 1.0 and True differ."""
+    """Return whether two JSON values are equal. Key order is ignored; 1, 1.0 and True are all different."""
     if type(one) is not type(other):
         return False
     if isinstance(one, dict) and isinstance(other, dict):

@@ -1,4 +1,4 @@
-"""Text from outside that must be stored whatever is in it."""
+"""Escaping of external strings so that they can always be stored."""
 
 from typing import Final
 
@@ -6,7 +6,7 @@ _CARRIES: Final = "utf-8"
 
 
 def storable(text: str) -> str:
-    r"""The text with lone surrogates, which UTF-8 cannot carry, written as escapes such as ``\\udce9``."""
+    r"""Return the string with lone surrogates, which UTF-8 cannot encode, replaced by escapes such as ``\udce9``."""
     if text.isascii():
         return text
     return text.encode(_CARRIES, "backslashreplace").decode(_CARRIES)
