@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from wsaios.cli.errors import told
-from wsaios.cli.terminal.streams import complain
+from wsaios.cli.terminal.streams import print_stderr
 
 if TYPE_CHECKING:
     from wsaios.kernel.views import RunView
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 @contextmanager
-def asking(ledger: str | None, *, as_json: bool) -> "Iterator[Client]":
+def open_client(ledger: str | None, *, as_json: bool) -> "Iterator[Client]":
     """Yield a client for the ledger, which works with or without a running scheduler, and report any error."""
     with told(as_json=as_json):
         from wsaios.sdk.remote.client import Client
@@ -22,10 +22,10 @@ def asking(ledger: str | None, *, as_json: bool) -> "Iterator[Client]":
             yield client
 
 
-def heed_owner(ledger: str | None, view: "RunView") -> None:
+def warn_if_unowned(ledger: str | None, view: "RunView") -> None:
     """Warn if a run is unfinished and no scheduler is running to continue it."""
     from wsaios.sdk.remote.owner_lookup import live_owner
 
     if not view.ended and live_owner(ledger) is None:
         hint = f"continue it with: wsaios workflow run {view.id}"
-        complain(f"no scheduler is running on this ledger, so no step will start; {hint}")
+        print_stderr(f"no scheduler is running on this ledger, so no step will start; {hint}")

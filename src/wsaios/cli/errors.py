@@ -7,7 +7,7 @@ from typing import Final, NoReturn
 import typer
 
 from wsaios.cli.exit_codes import BAD_USAGE, INTERRUPTED, OK, SOME_FAILED, TERMINATED, TRY_AGAIN, UNEXPECTED
-from wsaios.cli.terminal.streams import UNWRITABLE, complain
+from wsaios.cli.terminal.streams import UNWRITABLE, print_stderr
 from wsaios.kernel import errors
 
 MEANINGS: Final = (
@@ -47,18 +47,18 @@ def told(*, as_json: bool = False) -> Iterator[None]:
     try:
         yield
     except errors.WsaiosError as error:
-        refuse(error, as_json=as_json)
+        exit_with_error(error, as_json=as_json)
     except KeyboardInterrupt:
-        complain("\ninterrupted")
+        print_stderr("\ninterrupted")
         raise typer.Exit(INTERRUPTED) from None
 
 
-def refuse(error: errors.WsaiosError, *, as_json: bool) -> NoReturn:
+def exit_with_error(error: errors.WsaiosError, *, as_json: bool) -> NoReturn:
     """Print an error to standard error, with `as_json` also as JSON to standard output, and exit with its status."""
     if as_json:
         from wsaios.cli.terminal.output import print_json
 
         message = str(error).encode(errors="backslashreplace").decode()
         print_json({"error": {"type": type(error).__name__, "message": message}})
-    complain(f"wsaios: {error}")
+    print_stderr(f"wsaios: {error}")
     raise typer.Exit(status_of(error)) from error

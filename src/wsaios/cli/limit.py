@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from wsaios.cli.connect import asking
+from wsaios.cli.connect import open_client
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import plain, print_json, print_lines
 from wsaios.kernel.limit import LimitView
@@ -23,7 +23,7 @@ def list_limits(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> 
     """List all limits and their current usage."""
     from wsaios.cli.views import limit_lines
 
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         found = client.limit()
         if as_json:
             print_json([plain(each) for each in found])
@@ -37,7 +37,7 @@ def show(on: OnArgument, ledger: LedgerOption = None, *, as_json: JsonOption = F
     from wsaios.cli.views import limit_fields
     from wsaios.kernel.errors import InvalidInput
 
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         views = client.limit()
         found = [each for each in views if each.limit.on == on]
         if not found:
@@ -84,13 +84,13 @@ def set_limit(
     from wsaios.kernel.errors import InvalidInput
     from wsaios.planning.limits import given
 
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         wanted = given(on, running or [], rate or [], learn)
         if not wanted.bounds:
             raise InvalidInput(
                 "limit", "give --running, --rate or --learn; to remove a limit, use `wsaios limit remove`"
             )
-        _tell(client.limit(wanted), on, as_json=as_json)
+        _print_limit(client.limit(wanted), on, as_json=as_json)
 
 
 @limit.command()
@@ -98,11 +98,11 @@ def remove(on: OnArgument, ledger: LedgerOption = None, *, as_json: JsonOption =
     """Remove a saved limit. A limit that the lane or handler declares in code applies again."""
     from wsaios.planning.limits import given
 
-    with asking(ledger, as_json=as_json) as client:
-        _tell(client.limit(given(on, [], [], None)), on, as_json=as_json)
+    with open_client(ledger, as_json=as_json) as client:
+        _print_limit(client.limit(given(on, [], [], None)), on, as_json=as_json)
 
 
-def _tell(views: list[LimitView], on: str, *, as_json: bool) -> None:
+def _print_limit(views: list[LimitView], on: str, *, as_json: bool) -> None:
     from wsaios.cli.views import limit_fields
 
     found = [each for each in views if each.limit.on == on]

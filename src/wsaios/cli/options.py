@@ -11,7 +11,7 @@ LedgerOption = Annotated[
     str | None, typer.Option("--ledger", help="Ledger path or URL. Default: WSAIOS_LEDGER, else sqlite:///wsaios.db.")
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print JSON on one line.")]
-MostOption = Annotated[int, typer.Option("--limit", min=1, max=1000, help="Maximum number to list.")]
+LimitOption = Annotated[int, typer.Option("--limit", min=1, max=1000, help="Maximum number to list.")]
 TaskArgument = Annotated[str, typer.Argument(metavar="ID", help="The id of a task, such as task_0s9vgx7540800.")]
 TasksArgument = Annotated[
     list[str], typer.Argument(metavar="ID...", help="Ids of tasks, such as task_0s9vgx7540800.", show_default=False)

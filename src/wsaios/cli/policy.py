@@ -4,7 +4,7 @@ from typing import Annotated, Any
 
 import typer
 
-from wsaios.cli.connect import asking
+from wsaios.cli.connect import open_client
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import print_json, print_lines
 
@@ -44,7 +44,7 @@ def policy(
     from wsaios.cli.views import policy_lines
     from wsaios.planning.ordering import given, shares
 
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         wanted: Any = given(name, values or [])
         found = client.order_by(wanted, fair_share=shares(weights or [], fair_share=fair_share))
         if as_json:

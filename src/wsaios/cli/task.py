@@ -4,8 +4,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from wsaios.cli.connect import asking
-from wsaios.cli.options import JsonOption, LedgerOption, MostOption, TaskArgument, TasksArgument
+from wsaios.cli.connect import open_client
+from wsaios.cli.options import JsonOption, LedgerOption, LimitOption, TaskArgument, TasksArgument
 from wsaios.cli.terminal.output import plain, print_json, print_lines, printable
 
 if TYPE_CHECKING:
@@ -27,14 +27,14 @@ def list_tasks(
         str | None, typer.Option("--after", metavar="ID", help="Only tasks accepted after this one.")
     ] = None,
     ledger: LedgerOption = None,
-    limit: MostOption = 50,
+    limit: LimitOption = 50,
     *,
     as_json: JsonOption = False,
 ) -> None:
     """List tasks in the order in which they were accepted."""
     from wsaios.cli.views import task_lines
 
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         found = client.tasks(tuple(state or ()), after=after, limit=limit)
         if as_json:
             print_json([plain(each) for each in found])
@@ -49,7 +49,7 @@ def show(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOpt
     """Show the status of a task, with its result or error."""
     from wsaios.cli.views import task_fields
 
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         status = client.status(task_id)
         succeeded = status.state == "succeeded"
         result = client.result(task_id) if succeeded else None
@@ -66,7 +66,7 @@ def history(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: Json
     """Show the state transitions of a task, oldest first."""
     from wsaios.cli.views import transition_lines
 
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         found = client.history(task_id)
         if as_json:
             print_json([plain(each) for each in found])
@@ -77,7 +77,7 @@ def history(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: Json
 @task.command()
 def why(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Explain what a task is waiting for, since when, and how many tasks are ahead of it."""
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         found = client.why(task_id)
         if as_json:
             print_json(plain(found))
@@ -115,7 +115,7 @@ def replay(task_ids: TasksArgument, ledger: LedgerOption = None, *, as_json: Jso
 
 def _each(task_ids: list[str], ledger: str | None, act: "Callable[[Client, str], str | int]", *, as_json: bool) -> None:
     """Check that all the tasks exist, then apply `act` to each and print its new state."""
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         for task_id in task_ids:
             client.status(task_id)
         for task_id in task_ids:

@@ -38,7 +38,7 @@ def batch_lines(views: Iterable[BatchView]) -> Iterator[str]:
             view.handler,
             view.rows,
             view.done,
-            missing(view),
+            unsuccessful_count(view),
             view.created_at,
         )
         for view in views
@@ -60,14 +60,14 @@ def batch_fields(view: BatchView) -> Iterator[str]:
             ("rows", view.rows),
             *((word, count) for word, count in view.ended.items()),
             ("to go", view.rows - view.done),
-            *((f"then {queue.handler}", _stand(queue)) for queue in view.then),
+            *((f"then {queue.handler}", _stage_counts(queue)) for queue in view.then),
             ("input", meta.get("input")),
             ("results", meta.get("out")),
         ]
     )
 
 
-def _stand(queue: Queue) -> str:
+def _stage_counts(queue: Queue) -> str:
     word = "rejected" if queue.overflow == "reject" else "dropped"
     paused = f", {queue.paused:,} of them paused" if queue.paused else ""
     return f"{amount(queue.rows, 'row')} at this stage{paused}" + (f", {queue.lost:,} {word}" if queue.lost else "")
@@ -82,25 +82,25 @@ def batch_state(view: BatchView) -> str:
     return {"staging": "accepting", "sealed": "open"}.get(view.state, view.state)
 
 
-def missing(view: BatchView) -> int:
+def unsuccessful_count(view: BatchView) -> int:
     """Count the rows that finished without a result."""
     return sum(view.ended.get(word, 0) for word in UNSUCCESSFUL)
 
 
-def staying(view: BatchView, replayed: int) -> Iterator[str]:
+def not_replayed_lines(view: BatchView, replayed: int) -> Iterator[str]:
     """Yield lines that explain which rows a replay skipped, and why."""
-    given_up, expired = view.ended.get("cancelled", 0), view.ended.get("expired", 0)
-    if given_up:
-        yield f"{amount(given_up, 'row')} dropped by drop_oldest, not replayed; use `wsaios task replay ID` for each"
+    dropped, expired = view.ended.get("cancelled", 0), view.ended.get("expired", 0)
+    if dropped:
+        yield f"{amount(dropped, 'row')} dropped by drop_oldest, not replayed; use `wsaios task replay ID` for each"
     if expired:
         yield f"{amount(expired, 'row')} expired before starting, not replayed; submit them again"
-    if not (replayed or given_up or expired):
+    if not (replayed or dropped or expired):
         yield "no row is failed, lost or cancelled"
 
 
 def unsuccessful(client: "Client", view: BatchView, limit: int) -> list[Status]:
     """Return up to `limit` rows of a batch that finished without a result, in input order."""
-    wanted = min(limit, missing(view))
+    wanted = min(limit, unsuccessful_count(view))
     found: list[Status] = []
     # A batch's id is smaller than the ids of its rows, so the scan can start there.
     after: str | None = encode(decode(view.id, "batch"))
@@ -113,7 +113,7 @@ def unsuccessful(client: "Client", view: BatchView, limit: int) -> list[Status]:
 
 def error_json(status: Status, row_id: "RowId | None") -> dict[str, Any]:
     """Return a row's entry as in the errors file, plus its handler, task id and state."""
-    kind, message = told(status)
+    kind, message = error_details(status)
     row = {"id": row_id, "row": status.row, "type": kind, "message": message}
     return row | {"handler": status.handler, "task": status.id, "state": status.state}
 
@@ -123,24 +123,24 @@ def error_lines(view: BatchView, found: Sequence[Status], ids: "Mapping[int, Row
     if not found:
         yield f"every finished row of {view.id} has a result" if view.done else f"no row of {view.id} has finished"
         return
-    header, way = ("id", "row", "type", "message", "task", "state"), ("handler",) if view.then else ()
+    header, extra = ("id", "row", "type", "message", "task", "state"), ("handler",) if view.then else ()
     rows = [
         (
             str(ids.get(each.row or 0, "")),
             str(each.row),
-            *told(each),
+            *error_details(each),
             each.id,
             each.state,
-            *([each.handler] if way else []),
+            *([each.handler] if extra else []),
         )
         for each in found
     ]
-    yield from table(header + way, rows)
-    if missing(view) > len(found):
-        yield f"… {missing(view) - len(found):,} more; --limit shows up to 1000"
+    yield from table(header + extra, rows)
+    if unsuccessful_count(view) > len(found):
+        yield f"… {unsuccessful_count(view) - len(found):,} more; --limit shows up to 1000"
 
 
-def told(status: Status) -> tuple[str, str]:
+def error_details(status: Status) -> tuple[str, str]:
     """Return the error type and message of a task without a result."""
     if status.failure is not None:
         return status.failure.kind, status.failure.message
@@ -205,7 +205,7 @@ def policy_lines(found: Ordering) -> Iterator[str]:
 
 def limit_lines(views: Sequence[LimitView]) -> Iterator[str]:
     """Format limits as a table."""
-    rows = [(each.limit.on, _bounds(each), each.waiting or "", _learned(each)) for each in views]
+    rows = [(each.limit.on, _usage(each), each.waiting or "", _learned(each)) for each in views]
     return table(("limit", "usage", "waiting", "learned"), rows) if rows else iter(("no limits",))
 
 
@@ -214,14 +214,14 @@ def limit_fields(view: LimitView) -> Iterator[str]:
     yield from fields(
         [
             ("limit", view.limit.on),
-            ("usage", _bounds(view)),
+            ("usage", _usage(view)),
             ("learned", _learned(view)),
             ("waiting", view.waiting or ""),
         ]
     )
 
 
-def _bounds(view: LimitView) -> str:
+def _usage(view: LimitView) -> str:
     """Format the usage and the capacity of each unit."""
     running = [f"{view.running.get(unit, 0):g}/{most:g} {unit}" for unit, most in view.limit.running.items()]
     if view.limit.learn is not None and "tasks" not in view.limit.running:

@@ -7,7 +7,7 @@ import typer
 
 from wsaios.cli.errors import told
 from wsaios.cli.options import LedgerOption
-from wsaios.cli.terminal.streams import complain
+from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
 
 
@@ -60,7 +60,7 @@ async def _work(handlers: list[str], lane: str | None, folder: str | None, ledge
         if folder is not None:
             await scheduler.watch_workflows(origin / folder)
         doing = "standing by for" if scheduler.on_standby else "working on"
-        complain(f"{doing} {locate(scheduler.url).name}; Ctrl-C stops")
+        print_stderr(f"{doing} {locate(scheduler.url).name}; Ctrl-C stops")
         await scheduler.run()
     finally:
         await scheduler.stop()

@@ -33,7 +33,7 @@ from typing import Self
 
 from wsaios.kernel.flaw import Flaw
 
-_TOLD = 100
+_MAX_FLAWS_SHOWN = 100
 
 
 class WsaiosError(Exception):
@@ -67,8 +67,8 @@ class InputError(InvalidInput):
     """An input file has an error; `where` gives its location in `source`."""
 
     def __init__(self, source: str, where: str, reason: str) -> None:
-        place = f"{source}, {where}" if where else source
-        super().__init__(place, reason)
+        location = f"{source}, {where}" if where else source
+        super().__init__(location, reason)
         self.source = source
         self.where = where
 
@@ -80,8 +80,8 @@ class InvalidExpression(InvalidInput):
     """
 
     def __init__(self, source: str, reason: str, position: int | None = None, name: str = "") -> None:
-        place = "" if position is None else f", character {position + 1}"
-        super().__init__(f"expression {source[:200]!r}{place}", reason)
+        location = "" if position is None else f", character {position + 1}"
+        super().__init__(f"expression {source[:200]!r}{location}", reason)
         self.source = source
         self.reason = reason
         self.position = position
@@ -93,8 +93,8 @@ class InvalidDefinition(InvalidInput):
 
     def __init__(self, source: str, flaws: tuple[Flaw, ...]) -> None:
         self.flaws = flaws
-        left = len(self.flaws) - _TOLD
-        lines = [*map(str, self.flaws[:_TOLD]), *([f"… and {left:,} more"] if left > 0 else [])]
+        left = len(self.flaws) - _MAX_FLAWS_SHOWN
+        lines = [*map(str, self.flaws[:_MAX_FLAWS_SHOWN]), *([f"… and {left:,} more"] if left > 0 else [])]
         count = f"{len(self.flaws):,} flaws" if len(self.flaws) > 1 else "1 flaw"
         super().__init__(source, "\n".join([f"{count} in this definition", *lines]))
         self.source = source

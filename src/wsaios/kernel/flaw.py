@@ -34,6 +34,6 @@ class Flaw(NamedTuple):
 
     def __str__(self) -> str:
         """Format the flaw like a compiler message: ``file:line:column: message; did you mean …?``."""
-        place = ":".join([self.source, *(str(each) for each in (self.line, self.column) if each)])
+        location = ":".join([self.source, *(str(each) for each in (self.line, self.column) if each)])
         hint = f"; did you mean {self.suggestion!r}?" if self.suggestion else ""
-        return f"{place}: {self.message}{hint}"
+        return f"{location}: {self.message}{hint}"

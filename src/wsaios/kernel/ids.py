@@ -47,8 +47,8 @@ class IdRange(NamedTuple):
         slot = (self.first >> SEQUENCE_BITS) & (SLOTS - 1)
         if (number >> SEQUENCE_BITS) & (SLOTS - 1) != slot:
             return None
-        place = _ordinal(number) - _ordinal(self.first)
-        return place if 0 <= place < self.length else None
+        index = _ordinal(number) - _ordinal(self.first)
+        return index if 0 <= index < self.length else None
 
     @property
     def last(self) -> int:
@@ -104,9 +104,9 @@ def _ordinal(number: int) -> int:
 
 
 def _advance(first: int, index: int) -> tuple[int, int, int]:
-    place = _ordinal(first) + index
+    ordinal = _ordinal(first) + index
     slot = (first >> SEQUENCE_BITS) & (SLOTS - 1)
-    return place >> SEQUENCE_BITS, slot, place & (_SEQUENCES - 1)
+    return ordinal >> SEQUENCE_BITS, slot, ordinal & (_SEQUENCES - 1)
 
 
 def encode(number: int, prefix: Prefix = "task") -> str:

@@ -141,10 +141,10 @@ class Multifactor(msgspec.Struct, frozen=True, tag="multifactor", tag_field="pol
             late_us = 1.0 - (facts.deadline_us - facts.run_us - facts.enqueued_us) / (self.slack_s * S)
         return (
             self.urgency * (clamp_priority(facts.priority) - PRIORITY_MIN) / PRIORITIES
-            + self.resource * (1.0 - _part(facts.cost))
-            + self.depth * _part(facts.depth / self.max_depth)
-            + self.slack * _part(late_us)
-            + self.share * (1.0 - _part(facts.share))
+            + self.resource * (1.0 - _clamp_fraction(facts.cost))
+            + self.depth * _clamp_fraction(facts.depth / self.max_depth)
+            + self.slack * _clamp_fraction(late_us)
+            + self.share * (1.0 - _clamp_fraction(facts.share))
         )
 
     def key(self, facts: Facts) -> int:
@@ -267,5 +267,5 @@ PROFILES: Final[dict[str, AnyPolicy]] = {
 """Policies by name; ``multifactor`` is an alias of the ``balanced`` profile."""
 
 
-def _part(value: float) -> float:
+def _clamp_fraction(value: float) -> float:
     return min(1.0, max(0.0, value))

@@ -9,11 +9,11 @@ POISON_LOSSES: Final = 3
 SUSPECT_DEATHS: Final = 3
 POISON_DEATHS: Final = SUSPECT_DEATHS + POISON_LOSSES
 """Scheduler crashes after which a task is poison. After `SUSPECT_DEATHS` of them it runs alone."""
-SOONEST_AGAIN_S: Final = 1.0
+MIN_REFUSED_WAIT_S: Final = 1.0
 """Minimum delay after a rate-limited call, even if the service asks for less."""
 LONGEST_REFUSED_S: Final = 60.0
 REFUSALS_AN_ATTEMPT: Final = 1000
-_DOUBLED: Final = 6
+_MAX_DOUBLINGS: Final = 6
 LONGEST_WAIT_S: Final = 1e11
 """About 3,000 years; a ledger cannot store much later times."""
 
@@ -38,9 +38,9 @@ def refused_wait_s(asked_s: float, fence: int, rng: Rng) -> float:
     the task, up to 60 s.
     """
     if asked_s > 0:
-        return max(SOONEST_AGAIN_S, asked_s)
-    ceiling = min(LONGEST_REFUSED_S, 2.0 ** min(fence - 1, _DOUBLED))
-    return SOONEST_AGAIN_S + rng.random() * (ceiling - SOONEST_AGAIN_S)
+        return max(MIN_REFUSED_WAIT_S, asked_s)
+    ceiling = min(LONGEST_REFUSED_S, 2.0 ** min(fence - 1, _MAX_DOUBLINGS))
+    return MIN_REFUSED_WAIT_S + rng.random() * (ceiling - MIN_REFUSED_WAIT_S)
 
 
 def refusal_counts(fence: int) -> bool:

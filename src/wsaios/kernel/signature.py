@@ -34,6 +34,6 @@ def check_names(given: Mapping[str, object], handler: HandlerSignature) -> None:
     accepts = handler.accepts
     # If exactly the required arguments are given, the subset check can be skipped.
     if accepts is not None and len(given) != len(handler.required) and not given.keys() <= accepts:
-        odd = min(given.keys() - accepts)
+        unknown = min(given.keys() - accepts)
         known = ", ".join(sorted(accepts)) or "none"
-        raise InvalidInput("arguments", f"handler {handler.name!r} has no argument {odd!r}; it takes {known}")
+        raise InvalidInput("arguments", f"handler {handler.name!r} has no argument {unknown!r}; it takes {known}")

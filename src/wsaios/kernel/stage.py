@@ -85,5 +85,5 @@ def queue_of(meta: Meta, handler: str) -> Queue | None:
 def queue_after(meta: Meta, handler: str) -> Queue | None:
     """Return the queue that receives the results of `handler`, or None if it is the last handler."""
     found = queues(meta)
-    place = next((place for place, queue in enumerate(found, 1) if queue.handler == handler), 0)
-    return found[place] if place < len(found) else None
+    index = next((index for index, queue in enumerate(found, 1) if queue.handler == handler), 0)
+    return found[index] if index < len(found) else None

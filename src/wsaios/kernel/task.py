@@ -333,7 +333,7 @@ class Batch(msgspec.Struct, array_like=True):
 
 
 NO_OPTIONS: Final = Options()
-_CHOICES: Final = (
+_DEFAULTS: Final = (
     ("max_attempts", 3),
     ("timeout_s", None),
     ("backoff_initial_s", 1.0),
@@ -354,7 +354,7 @@ def effective(own: Options | None, handler: Options | None) -> Effective:
     """
     own, handler = own or NO_OPTIONS, handler or NO_OPTIONS
     found: dict[str, Any] = {}
-    for name, default in _CHOICES:
+    for name, default in _DEFAULTS:
         value = getattr(own, name)
         if value is None:
             value = getattr(handler, name)

@@ -4,8 +4,8 @@ from typing import Annotated
 
 import typer
 
-from wsaios.cli.connect import asking
-from wsaios.cli.options import BatchArgument, JsonOption, LedgerOption, MostOption
+from wsaios.cli.connect import open_client
+from wsaios.cli.options import BatchArgument, JsonOption, LedgerOption, LimitOption
 from wsaios.cli.terminal.output import print_json, print_lines
 from wsaios.kernel.views import amount
 
@@ -121,11 +121,11 @@ def run(
 
 
 @batch.command("list")
-def list_batches(ledger: LedgerOption = None, limit: MostOption = 50, *, as_json: JsonOption = False) -> None:
+def list_batches(ledger: LedgerOption = None, limit: LimitOption = 50, *, as_json: JsonOption = False) -> None:
     """List batches, newest first."""
     from wsaios.cli.views import batch_json, batch_lines
 
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         views = client.batches(limit=limit)
         if as_json:
             print_json([batch_json(view) for view in views])
@@ -140,7 +140,7 @@ def status(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: Jso
     """Show the status of a batch."""
     from wsaios.cli.views import batch_fields, batch_json
 
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         view = client.batch_status(batch_id)
         if as_json:
             print_json(batch_json(view))
@@ -151,29 +151,29 @@ def status(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: Jso
 @batch.command()
 def cancel(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Cancel all unfinished rows of a batch. Existing results are kept."""
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         client.batch_status(batch_id)
-        met = int(client.cancel(batch_id, reason="cancelled from the command line"))
+        count = int(client.cancel(batch_id, reason="cancelled from the command line"))
         if as_json:
-            print_json({"id": batch_id, "cancelled": met})
+            print_json({"id": batch_id, "cancelled": count})
         else:
-            print_lines([f"{batch_id}: {amount(met, 'row')} cancelled"])
+            print_lines([f"{batch_id}: {amount(count, 'row')} cancelled"])
 
 
 @batch.command()
 def pause(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Pause a batch: no more rows start until it is resumed. Running rows continue."""
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         client.batch_status(batch_id)
-        _say_held(batch_id, "paused" if client.pause(batch_id) else "finished", as_json=as_json)
+        _print_state(batch_id, "paused" if client.pause(batch_id) else "finished", as_json=as_json)
 
 
 @batch.command()
 def resume(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Resume a paused batch."""
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         client.batch_status(batch_id)
-        _say_held(batch_id, "open" if client.resume(batch_id) else "finished", as_json=as_json)
+        _print_state(batch_id, "open" if client.resume(batch_id) else "finished", as_json=as_json)
 
 
 @batch.command()
@@ -184,21 +184,21 @@ def replay(batch_id: BatchArgument, ledger: LedgerOption = None, *, as_json: Jso
 
     Expired rows and rows dropped by `drop_oldest` are not replayed.
     """
-    from wsaios.cli.views import staying
+    from wsaios.cli.views import not_replayed_lines
 
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         client.batch_status(batch_id)
-        met = int(client.replay(batch_id))
+        count = int(client.replay(batch_id))
         if as_json:
-            print_json({"id": batch_id, "replayed": met})
+            print_json({"id": batch_id, "replayed": count})
         else:
-            said = f"{batch_id}: {amount(met, 'row')} queued to run again"
-            print_lines([said, *staying(client.batch_status(batch_id), met)])
+            line = f"{batch_id}: {amount(count, 'row')} queued to run again"
+            print_lines([line, *not_replayed_lines(client.batch_status(batch_id), count)])
 
 
 @batch.command()
 def errors(
-    batch_id: BatchArgument, ledger: LedgerOption = None, limit: MostOption = 50, *, as_json: JsonOption = False
+    batch_id: BatchArgument, ledger: LedgerOption = None, limit: LimitOption = 50, *, as_json: JsonOption = False
 ) -> None:
     """List the rows of a batch that finished without a result, with the same details as the errors file."""
     from wsaios.cli.views import error_json, error_lines, unsuccessful
@@ -206,7 +206,7 @@ def errors(
     from wsaios.sdk.batch.result_files import RowId
     from wsaios.sdk.batch.row_ids import ids_of
 
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         view = client.batch_status(batch_id)
         found = unsuccessful(client, view, limit)
         ids: dict[int, RowId] = {}
@@ -220,7 +220,7 @@ def errors(
             print_lines(error_lines(view, found, ids))
 
 
-def _say_held(batch_id: str, state: str, *, as_json: bool) -> None:
+def _print_state(batch_id: str, state: str, *, as_json: bool) -> None:
     if as_json:
         print_json({"id": batch_id, "state": state})
     else:

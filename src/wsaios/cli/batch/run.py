@@ -41,21 +41,23 @@ class Interrupts:
         self._quiet = quiet
         self.first: signal.Signals | None = None
 
-    def hear(self, number: int, _frame: FrameType | None) -> None:
+    def handle(self, number: int, _frame: FrameType | None) -> None:
         """Handle a signal. Python calls this in the main thread, even while a handler blocks the event loop."""
         if self.first is None:
             self.first = signal.Signals(number)
             grace = f"starting no more rows; running rows have {self._grace_s:g} s to finish"
-            self._say(f"{self.first.name}: {grace}; press Ctrl-C again to exit immediately")
+            self._print_notice(f"{self.first.name}: {grace}; press Ctrl-C again to exit immediately")
             self._loop.call_soon_threadsafe(self._run.stop)
         elif number == signal.SIGINT:
-            self._say(f"exited immediately; nothing is lost, run the same command again{self._run.but} to resume")
+            self._print_notice(
+                f"exited immediately; nothing is lost, run the same command again{self._run.but} to resume"
+            )
             with suppress(OSError):
                 if sys.stderr.isatty():
                     os.write(2, _SHOW_CURSOR)
             os._exit(INTERRUPTED)
 
-    def _say(self, text: str) -> None:
+    def _print_notice(self, text: str) -> None:
         # Bypass Python's buffers, which the interrupted code may be writing to.
         with suppress(OSError):
             if not self._quiet:
@@ -68,7 +70,7 @@ def run_batch(request: BatchRequest, *, ledger: str | None, grace_s: float, quie
         with asyncio.Runner(loop_factory=loop_factory()) as runner:
             with only_json() if as_json else nullcontext():
                 summary, interrupt = _run(request, runner, ledger, grace_s, quiet=quiet)
-            _say(summary, request, quiet=quiet, as_json=as_json)
+            _print_summary(summary, request, quiet=quiet, as_json=as_json)
             if interrupt is not None:
                 # A handler may have left threads that cannot be stopped, and a normal exit would wait for them.
                 sys.stderr.flush()
@@ -85,7 +87,7 @@ def _run(
         plan = prepare(request, Path.cwd(), lambda size: progress.phase("check", size), progress.advance)
         run = BatchRun(plan, progress, ledger=ledger, grace_s=grace_s)
         interrupts = Interrupts(run, runner.get_loop(), grace_s, quiet=quiet)
-        with _listening(interrupts):
+        with _handling_signals(interrupts):
             summary = runner.run(run.go())
     finally:
         progress.close()
@@ -93,8 +95,8 @@ def _run(
 
 
 @contextmanager
-def _listening(interrupts: Interrupts) -> Iterator[None]:
-    before = {number: signal.signal(number, interrupts.hear) for number in _SIGNALS}
+def _handling_signals(interrupts: Interrupts) -> Iterator[None]:
+    before = {number: signal.signal(number, interrupts.handle) for number in _SIGNALS}
     for number, handler in before.items():
         keep(number, handler)
     try:
@@ -105,24 +107,24 @@ def _listening(interrupts: Interrupts) -> Iterator[None]:
             give_back(number)
 
 
-def _say(summary: Summary, request: BatchRequest, *, quiet: bool, as_json: bool) -> None:
+def _print_summary(summary: Summary, request: BatchRequest, *, quiet: bool, as_json: bool) -> None:
     if as_json:
         print_json(plain(summary) | {"rate": round(summary.rate, 3)})
         return
     if quiet:
         return
-    print_lines(told_of(summary, request))
+    print_lines(summary_lines(summary, request))
 
 
-def told_of(summary: Summary, request: BatchRequest) -> Iterator[str]:
+def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     """Yield the summary lines: row counts, output files and what to do next."""
-    source, but = Path(request.source).name, request.but(accepted=bool(summary.id))
+    source, suffix = Path(request.source).name, request.but(accepted=bool(summary.id))
     name = f"{summary.id} of {source}" if summary.id else source
     counts = [(word, getattr(summary, word)) for word in ("succeeded", "failed", "cancelled", "expired", "lost")]
     parts = ", ".join(f"{count:,} {word}" for word, count in counts if count or word in {"succeeded", "failed"})
     if not summary.finished:
         yield f"{name} stopped: {parts}, {summary.rows - summary.ended:,} to go of {amount(summary.rows, 'row')}"
-        yield f"run the same command again{but} to resume"
+        yield f"run the same command again{suffix} to resume"
         return
     yield f"{name}: {amount(summary.rows, 'row')}, {parts}"
     if summary.ran:
@@ -135,6 +137,6 @@ def told_of(summary: Summary, request: BatchRequest) -> Iterator[str]:
         yield f"errors:  {summary.errors}"
     # Rows dropped by `drop_oldest` are not replayed.
     if summary.failed or summary.lost or (summary.cancelled and request.overflow != "drop_oldest"):
-        again = " from the stage that failed" if request.then else ""
+        where = " from the stage that failed" if request.then else ""
         out = f" with --out {quote(summary.first_out)}" if summary.first_out != summary.out else ""
-        yield f"to run them again{again}: wsaios batch replay {summary.id}, then the same command{but}{out}"
+        yield f"to run them again{where}: wsaios batch replay {summary.id}, then the same command{suffix}{out}"

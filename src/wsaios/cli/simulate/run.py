@@ -8,12 +8,12 @@ from typing import Final
 
 import msgspec
 
-from wsaios.cli.errors import refuse, told
+from wsaios.cli.errors import exit_with_error, told
 from wsaios.cli.simulate.options import SimulateOptions
-from wsaios.cli.simulate.settings import lanes_of, orderings_of, reading_wanted, setting_of
+from wsaios.cli.simulate.settings import lanes_of, orderings_of, setting_of, trace_options
 from wsaios.cli.terminal.output import print_json, print_lines, table
 from wsaios.cli.terminal.progress import Progress, progress_for
-from wsaios.cli.terminal.streams import complain
+from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.policy import Ordering
 from wsaios.simulation.figures import Result, result
@@ -31,8 +31,8 @@ def simulate(request: SimulateOptions) -> None:
     """Read the trace, replay it under each policy and print the results."""
     with told(as_json=request.as_json):
         if request.out is not None:
-            _check_place(request.out)
-        reading = reading_wanted(request)
+            _check_report_path(request.out)
+        reading = trace_options(request)
         trace = adjusted(_trace(request, reading), reading)
         orderings = orderings_of(request, trace)
         setting = setting_of(request, trace)
@@ -47,23 +47,23 @@ def simulate(request: SimulateOptions) -> None:
             progress.close()
         results = [result(name, trace, run, setting, request.slo_ms) for name, run in zip(orderings, runs, strict=True)]
         try:
-            _tell(request, setting, trace, results)
+            _print_results(request, setting, trace, results)
         finally:
             # Write the report even if standard output cannot be written.
             if request.out is not None:
                 _write(request.out, page(trace, setting.all_slots, results, runs))
 
 
-def _tell(request: SimulateOptions, setting: ReplaySettings, trace: Trace, results: Sequence[Result]) -> None:
+def _print_results(request: SimulateOptions, setting: ReplaySettings, trace: Trace, results: Sequence[Result]) -> None:
     slots = setting.all_slots
     if request.as_json:
         shown = {"trace": trace.name, "form": trace.form, "slots": slots, "seed": request.seed}
-        told_of = {"limits": setting.limits, "left_out": trace.left_out, "policies": results}
-        print_json({**shown, **msgspec.to_builtins(told_of)})
+        details = {"limits": setting.limits, "left_out": trace.left_out, "policies": results}
+        print_json({**shown, **msgspec.to_builtins(details)})
     else:
         print_lines(_lines(trace, slots, results))
         for each in trace.left_out:
-            complain(f"not replayed: {each}")
+            print_stderr(f"not replayed: {each}")
 
 
 def _runs(
@@ -92,7 +92,7 @@ def _trace(request: SimulateOptions, reading: TraceOptions) -> Trace:
     raise InvalidInput("TRACE", "give either a trace file or --from-ledger, but not both")
 
 
-def _check_place(path: str) -> None:
+def _check_report_path(path: str) -> None:
     """Reject an unwritable report path before the simulation starts."""
     file = Path(path)
     if file.is_dir():
@@ -109,7 +109,7 @@ def _write(path: str, text: str) -> None:
     except OSError as error:
         reason = f"{path} cannot be written: {error.strerror}; name another file"
         # Standard output already holds the results, and with --json it must hold only one object.
-        refuse(InvalidInput("--out", reason), as_json=False)
+        exit_with_error(InvalidInput("--out", reason), as_json=False)
 
 
 def _lines(trace: Trace, slots: int, results: Sequence[Result]) -> Iterator[str]:

@@ -18,13 +18,13 @@ from wsaios.simulation.trace import Trace, TraceOptions
 
 RECORDED: Final = "recorded"
 """The policy name that selects the ordering stored in the ledger."""
-_BETWEEN: Final = re.compile(r",(?! *[0-9.])")
+_POLICY_SEPARATOR: Final = re.compile(r",(?! *[0-9.])")
 """Separates policies. A comma before a number is part of a value, as in ``mlfq:quanta_ms=8,32``."""
 _COEFFICIENTS: Final = 3
-_MOST: Final = 1e9
+_MAX_NUMBER: Final = 1e9
 _SLOTS: Final = 8
-_MOST_SLOTS: Final = 1_000_000
-_SUCH: Final = {
+_MAX_SLOTS: Final = 1_000_000
+_FORMATS: Final = {
     "--lane": "HANDLER=LANE, as in embed=gpu",
     "--batch-size": "HANDLER=NUMBER, as in embed=32",
     "--slots": "NUMBER or LANE=NUMBER, as in gpu=2",
@@ -38,7 +38,7 @@ def orderings_of(request: SimulateOptions, trace: Trace) -> dict[str, Ordering]:
     Raises:
         InvalidInput: a policy, parameter or tenant is unknown, or no policy is given.
     """
-    names = [name.strip() for name in _BETWEEN.split(request.policy) if name.strip()]
+    names = [name.strip() for name in _POLICY_SEPARATOR.split(request.policy) if name.strip()]
     if not names:
         raise InvalidInput("--policy", "name at least one policy, such as fcfs,priority")
     recorded = trace.ordering or Ordering()
@@ -48,7 +48,7 @@ def orderings_of(request: SimulateOptions, trace: Trace) -> dict[str, Ordering]:
     if isinstance(fair, FairShare):
         tenants = {job.tenant for job in trace.jobs}
         for tenant in fair.weights:
-            _there("--weight", "tenant", tenant, tenants)
+            _check_known("--weight", "tenant", tenant, tenants)
     elif request.fair_share:
         fair = recorded.fair or FairShare()
     return {
@@ -72,7 +72,7 @@ def lanes_of(request: SimulateOptions) -> dict[str, int]:
         InvalidInput: a slot count is invalid.
     """
     parts = [part if "=" in part else f"{LANE}={part}" for part in request.slots.split(",")]
-    given = _pairs("--slots", parts, lambda text: int(_number("--slots", text, 1, _MOST_SLOTS)))
+    given = _pairs("--slots", parts, lambda text: int(_number("--slots", text, 1, _MAX_SLOTS)))
     return {LANE: _SLOTS, **given}
 
 
@@ -83,45 +83,43 @@ def setting_of(request: SimulateOptions, trace: Trace) -> ReplaySettings:
         InvalidInput: an option names an unknown lane, handler, tenant or key, or gives an invalid limit.
     """
     lanes = lanes_of(request)
-    homes = _pairs("--lane", request.lane, str)
+    handler_lanes = _pairs("--lane", request.lane, str)
     known: dict[str, Collection[str]] = {
         "lane": lanes,
         "handler": {job.handler for job in trace.jobs},
         "tenant": {job.tenant for job in trace.jobs},
         "key": {job.key for job in trace.jobs if job.key},
     }
-    for handler, lane in homes.items():
-        _there("--lane", "handler", handler, known["handler"])
-        _there("--lane", "lane", lane, lanes)
+    for handler, lane in handler_lanes.items():
+        _check_known("--lane", "handler", handler, known["handler"])
+        _check_known("--lane", "lane", lane, lanes)
     sizes = _pairs(
         "--batch-size", request.batch_size, lambda text: int(_number("--batch-size", text, 1, MAX_BATCH_SIZE))
     )
     for handler in sizes:
-        _there("--batch-size", "handler", handler, known["handler"])
+        _check_known("--batch-size", "handler", handler, known["handler"])
     limits, keys = {limit.on: limit for limit in trace.limits}, set()
     for limit in _limits(request.limit or ()):
         kind, _, which = limit.on.partition(":")
         if which != EACH:
-            _there("--limit", kind, which, known[kind])
+            _check_known("--limit", kind, which, known[kind])
         if kind == "key" and TASKS in limit.running:
             keys.add(which)
         limits[limit.on] = limit
-    bounds, kept = tuple(limits.values()), _kept(request.reserve, lanes)
+    bounds, kept = tuple(limits.values()), _reserved_slots(request.reserve, lanes)
     slots = lanes.pop(LANE)
     wait_us = round(1000 * request.max_wait_ms)
     return ReplaySettings(
-        slots, request.seed, request.preempt, lanes, homes, bounds, frozenset(keys), kept, sizes, wait_us
+        slots, request.seed, request.preempt, lanes, handler_lanes, bounds, frozenset(keys), kept, sizes, wait_us
     )
 
 
-def _kept(texts: Iterable[str] | None, lanes: Mapping[str, int]) -> dict[str, dict[str, int]]:
+def _reserved_slots(texts: Iterable[str] | None, lanes: Mapping[str, int]) -> dict[str, dict[str, int]]:
     """Parse --reserve into the number of reserved slots by lane and priority class."""
     kept: dict[str, dict[str, int]] = {}
-    for which, count in _pairs(
-        "--reserve", texts, lambda text: int(_number("--reserve", text, 0, _MOST_SLOTS))
-    ).items():
+    for which, count in _pairs("--reserve", texts, lambda text: int(_number("--reserve", text, 0, _MAX_SLOTS))).items():
         lane, _, grade = which.rpartition(":")
-        _there("--reserve", "lane", lane or LANE, lanes)
+        _check_known("--reserve", "lane", lane or LANE, lanes)
         kept.setdefault(lane or LANE, {})[grade] = count
     for lane, reserved in kept.items():
         kept_slots("--reserve", reserved, lanes[lane])
@@ -142,12 +140,12 @@ def _limits(texts: Iterable[str]) -> Iterator[Limit]:
         yield given(on, running, rates, None)
 
 
-def _there(option: str, kind: str, name: str, known: Collection[str]) -> None:
+def _check_known(option: str, kind: str, name: str, known: Collection[str]) -> None:
     if name not in known:
         raise InvalidInput(option, f"there is no {kind} {name!r:.80}; known {kind}s: {listed(sorted(known))}")
 
 
-def reading_wanted(request: SimulateOptions) -> TraceOptions:
+def trace_options(request: SimulateOptions) -> TraceOptions:
     """Return the options for reading the trace.
 
     Raises:
@@ -170,7 +168,7 @@ def reading_wanted(request: SimulateOptions) -> TraceOptions:
     )
 
 
-def _number(option: str, text: str, low: float = 0.0, high: float = _MOST) -> float:
+def _number(option: str, text: str, low: float = 0.0, high: float = _MAX_NUMBER) -> float:
     try:
         value = float(text)
     except ValueError:
@@ -185,7 +183,9 @@ def _pairs(option: str, given: Iterable[str] | None, value: Callable[[str], Any]
     for pair in given or ():
         name, equals, text = pair.rpartition("=")
         if not equals or not name:
-            raise InvalidInput(option, f"must be {_SUCH.get(option, 'CLASS=NUMBER, as in short=20')}, not {pair!r:.80}")
+            raise InvalidInput(
+                option, f"must be {_FORMATS.get(option, 'CLASS=NUMBER, as in short=20')}, not {pair!r:.80}"
+            )
         if name in found:
             raise InvalidInput(option, f"names {name!r:.80} twice; give each once")
         found[name] = value(text)

@@ -15,7 +15,7 @@ class RateEstimator:
         self._total = total
         self._seen: deque[tuple[float, int]] = deque()
 
-    def look(self, done: int, now_s: float) -> None:
+    def record(self, done: int, now_s: float) -> None:
         """Record that `done` units are complete at time `now_s`."""
         self._seen.append((now_s, done))
         while now_s - self._seen[0][0] > _WINDOW_S and now_s - self._seen[1][0] >= _WINDOW_S:
@@ -41,10 +41,10 @@ def span(seconds: float | None) -> str:
     """Format a duration as ``42 s``, ``3:07`` or ``1:02:05``, and None as ``?``."""
     if seconds is None:
         return "?"
-    whole = round(seconds)
-    if whole < _MINUTE_S:
-        return f"{whole} s"
-    minutes, rest = divmod(whole, _MINUTE_S)
+    total_s = round(seconds)
+    if total_s < _MINUTE_S:
+        return f"{total_s} s"
+    minutes, rest = divmod(total_s, _MINUTE_S)
     hours, minutes = divmod(minutes, _MINUTE_S)
     return f"{hours}:{minutes:02}:{rest:02}" if hours else f"{minutes}:{rest:02}"
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Protocol, TextIO
 
 from wsaios.cli.terminal.eta import RateEstimator, span, speed
-from wsaios.cli.terminal.streams import if_heard
+from wsaios.cli.terminal.streams import try_write
 
 if TYPE_CHECKING:
     from rich.progress import Progress as RichProgress
@@ -16,7 +16,7 @@ _EVERY_S: Final = 5.0
 _NEVER: Final = 11
 _FRAME_S: Final = 0.08
 _MIB: Final = 1 << 20
-_WORDS: Final = {
+_PHASE_LABELS: Final = {
     "check": "checking",
     "copy": "copying",
     "accept": "accepting",
@@ -76,25 +76,25 @@ class LineProgress:
     def phase(self, phase: str, total: int) -> None:
         """Reset the counters. Announce the phase if it is long, unless it is the ``run`` phase."""
         self._phase, self._total = phase, total
-        self._pace = RateEstimator(total)
+        self._estimator = RateEstimator(total)
         self._due_s = self._now_s() + _EVERY_S
         self._tenth = 1 if phase == "run" else _NEVER
-        self._told = (-1, -1)
+        self._last_printed = (-1, -1)
         if phase != "run" and not _brief(phase, total):
-            self.note(f"{_WORDS[phase]} {_amount(phase, total)}")
+            self.note(f"{_PHASE_LABELS[phase]} {_amount(phase, total)}")
 
     def advance(self, done: int, failed: int = 0) -> None:
         """Print a line if one is due and the counts have changed."""
         now_s = self._now_s()
-        self._pace.look(done, now_s)
+        self._estimator.record(done, now_s)
         tenths = 10 * done // self._total if self._total else 10
-        if (done, failed) == self._told or (tenths < self._tenth and now_s < self._due_s):
+        if (done, failed) == self._last_printed or (tenths < self._tenth and now_s < self._due_s):
             return
         if self._phase == "run":
             self._tenth = tenths + 1
         self._due_s = now_s + _EVERY_S
-        self._told = (done, failed)
-        self._stream.write(f"{described(self._phase, done, self._total, failed, self._pace)}\n")
+        self._last_printed = (done, failed)
+        self._stream.write(f"{progress_line(self._phase, done, self._total, failed, self._estimator)}\n")
         self._stream.flush()
 
     def note(self, text: str) -> None:
@@ -114,12 +114,12 @@ class BarProgress:
         from rich.progress import BarColumn, Progress, TextColumn
 
         self._now_s = now_s
-        console, told = Console(stderr=True), TextColumn("{task.fields[told]}")
+        console, counts = Console(stderr=True), TextColumn("{task.fields[counts]}")
         # On a narrow terminal, show only the numbers.
         before = [TextColumn("{task.description:<9}"), BarColumn(bar_width=None)] if console.width >= _WIDE else []
-        self._bar: RichProgress = Progress(*before, told, console=console, auto_refresh=False, expand=True)
-        self._task = self._bar.add_task("", total=None, told="", visible=False)
-        self._pace = RateEstimator(0)
+        self._bar: RichProgress = Progress(*before, counts, console=console, auto_refresh=False, expand=True)
+        self._task = self._bar.add_task("", total=None, counts="", visible=False)
+        self._estimator = RateEstimator(0)
         self._phase = ""
         self._total = 0
         self._frame_s = 0.0
@@ -129,22 +129,22 @@ class BarProgress:
     def phase(self, phase: str, total: int) -> None:
         """Restart the bar on the same line, unless the phase is too brief to show."""
         self._phase, self._total = phase, total
-        self._pace = RateEstimator(total)
+        self._estimator = RateEstimator(total)
         self._shown = phase == "run" or not _brief(phase, total)
         if self._shown:
             self._bar.update(
-                self._task, description=_WORDS[phase], total=total or 1, completed=0, told="", visible=True
+                self._task, description=_PHASE_LABELS[phase], total=total or 1, completed=0, counts="", visible=True
             )
 
     def advance(self, done: int, failed: int = 0) -> None:
         """Redraw the bar about 12 times a second at most, and always when the phase is complete."""
         now_s = self._now_s()
-        self._pace.look(done, now_s)
+        self._estimator.record(done, now_s)
         if not self._shown or (now_s < self._frame_s and done < self._total):
             return
         self._frame_s = now_s + _FRAME_S
-        told = counted(self._phase, done, self._total, failed, self._pace)
-        self._bar.update(self._task, completed=done, told=told, refresh=True)
+        counts = progress_counts(self._phase, done, self._total, failed, self._estimator)
+        self._bar.update(self._task, completed=done, counts=counts, refresh=True)
 
     def note(self, text: str) -> None:
         """Print the message above the bar."""
@@ -161,26 +161,26 @@ class BestEffortProgress:
     def __init__(self, make: Callable[[], Progress], stream: TextIO) -> None:
         self._stream = stream
         self._inner: Progress = SilentProgress()
-        self._heard(lambda: setattr(self, "_inner", make()))
+        self._guarded(lambda: setattr(self, "_inner", make()))
 
     def phase(self, phase: str, total: int) -> None:
         """Start a new phase in the wrapped display."""
-        self._heard(lambda: self._inner.phase(phase, total))
+        self._guarded(lambda: self._inner.phase(phase, total))
 
     def advance(self, done: int, failed: int = 0) -> None:
         """Report progress to the wrapped display."""
-        self._heard(lambda: self._inner.advance(done, failed))
+        self._guarded(lambda: self._inner.advance(done, failed))
 
     def note(self, text: str) -> None:
         """Show a message in the wrapped display."""
-        self._heard(lambda: self._inner.note(text))
+        self._guarded(lambda: self._inner.note(text))
 
     def close(self) -> None:
         """Close the wrapped display."""
-        self._heard(self._inner.close)
+        self._guarded(self._inner.close)
 
-    def _heard(self, tell: Callable[[], None]) -> None:
-        if not if_heard(tell, self._stream):
+    def _guarded(self, action: Callable[[], None]) -> None:
+        if not try_write(action, self._stream):
             self._inner = SilentProgress()
 
 
@@ -193,19 +193,19 @@ def progress_for(*, quiet: bool, stream: TextIO | None = None) -> Progress:
     return BestEffortProgress(BarProgress if shows_a_bar else lambda: LineProgress(to), to)
 
 
-def described(phase: str, done: int, total: int, failed: int, pace: RateEstimator) -> str:
+def progress_line(phase: str, done: int, total: int, failed: int, estimator: RateEstimator) -> str:
     """Format a progress line for output that is not a terminal."""
     share = 100 * done // total if total else 100
-    return f"{_WORDS[phase]}: {share} %, {counted(phase, done, total, failed, pace)}"
+    return f"{_PHASE_LABELS[phase]}: {share} %, {progress_counts(phase, done, total, failed, estimator)}"
 
 
-def counted(phase: str, done: int, total: int, failed: int, pace: RateEstimator) -> str:
+def progress_counts(phase: str, done: int, total: int, failed: int, estimator: RateEstimator) -> str:
     """Format the amount done, the total, failures, rate and remaining time."""
-    left = "" if done >= total else f", {span(pace.left_s)} left"
+    left = "" if done >= total else f", {span(estimator.left_s)} left"
     if phase in _IN_BYTES:
-        return f"{done / _MIB:,.0f}/{total / _MIB:,.0f} MiB, {pace.rate / _MIB:,.0f} MiB/s{left}"
+        return f"{done / _MIB:,.0f}/{total / _MIB:,.0f} MiB, {estimator.rate / _MIB:,.0f} MiB/s{left}"
     failures = f"{failed:,} failed, " if phase == "run" else ""
-    return f"{done:,}/{total:,} rows, {failures}{speed(pace.rate)} rows/s{left}"
+    return f"{done:,}/{total:,} rows, {failures}{speed(estimator.rate)} rows/s{left}"
 
 
 def _brief(phase: str, total: int) -> bool:

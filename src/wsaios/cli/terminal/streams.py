@@ -39,36 +39,36 @@ def write(texts: Iterable[str]) -> None:
         sys.stdout.writelines(texts)
         sys.stdout.flush()
     except BrokenPipeError:
-        lead_nowhere(sys.stdout)
+        discard_output(sys.stdout)
     except OSError as error:
-        lead_nowhere(sys.stdout)
-        complain(f"wsaios: standard output cannot be written: {error.strerror}")
+        discard_output(sys.stdout)
+        print_stderr(f"wsaios: standard output cannot be written: {error.strerror}")
         raise typer.Exit(UNWRITABLE) from error
 
 
-def complain(text: str) -> None:
+def print_stderr(text: str) -> None:
     """Print a line to standard error, ignoring write errors."""
-    if_heard(lambda: _say(sys.stderr, f"{text}\n"), sys.stderr)
+    try_write(lambda: _write_and_flush(sys.stderr, f"{text}\n"), sys.stderr)
 
 
-def if_heard(tell: Callable[[], None], stream: TextIO) -> bool:
+def try_write(action: Callable[[], None], stream: TextIO) -> bool:
     """Call `action`, which writes to `stream`. If that fails, discard the stream's further output and return False."""
     try:
-        tell()
+        action()
     except OSError:
-        lead_nowhere(stream)
+        discard_output(stream)
         return False
     return True
 
 
-def lead_nowhere(stream: TextIO) -> None:
+def discard_output(stream: TextIO) -> None:
     """Redirect a stream to the null device, so that flushing its buffers at exit causes no error."""
     with suppress(OSError):
-        nowhere = os.open(os.devnull, os.O_WRONLY)
-        os.dup2(nowhere, stream.fileno())
-        os.close(nowhere)
+        null = os.open(os.devnull, os.O_WRONLY)
+        os.dup2(null, stream.fileno())
+        os.close(null)
 
 
-def _say(stream: TextIO, text: str) -> None:
+def _write_and_flush(stream: TextIO, text: str) -> None:
     stream.write(text)
     stream.flush()

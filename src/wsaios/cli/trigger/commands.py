@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from wsaios.cli.connect import asking
+from wsaios.cli.connect import open_client
 from wsaios.cli.errors import told
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.struct_options import command_of
@@ -32,7 +32,7 @@ def _add(given: TriggerOptions) -> None:
     """
     from wsaios.cli.trigger.views import spec_of, when_of
 
-    with asking(given.ledger, as_json=given.as_json) as client:
+    with open_client(given.ledger, as_json=given.as_json) as client:
         spec = spec_of(given)
         before = None
         # If the ledger is unavailable, `add` below reports it.
@@ -54,7 +54,7 @@ def list_triggers(ledger: LedgerOption = None, *, as_json: JsonOption = False) -
     """List all triggers."""
     from wsaios.cli.trigger.views import trigger_json, trigger_lines
 
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         found = client.triggers.list()
         if as_json:
             print_json([trigger_json(view) for view in found])
@@ -65,28 +65,28 @@ def list_triggers(ledger: LedgerOption = None, *, as_json: JsonOption = False) -
 @trigger.command()
 def show(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Show a trigger and its status."""
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         _show(client.triggers.get(name), as_json=as_json)
 
 
 @trigger.command()
 def pause(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Pause a trigger. Firings that fall in the pause are not made up."""
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         _show(client.triggers.pause(name), as_json=as_json)
 
 
 @trigger.command()
 def resume(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Resume a paused trigger."""
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         _show(client.triggers.resume(name), as_json=as_json)
 
 
 @trigger.command()
 def fire(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Fire a trigger now, in addition to its usual firings."""
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         _show(client.triggers.fire(name), as_json=as_json)
 
 
@@ -96,7 +96,7 @@ def remove(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOpti
 
     A program that declares the trigger creates it again when it starts.
     """
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         removed = client.triggers.remove(name)
         if as_json:
             print_json({"name": removed.name, "removed": True})
@@ -130,7 +130,7 @@ def next_times(
         if cron is not None:
             found = next_of(OnCron(cron, tz), count)
         else:
-            with asking(ledger, as_json=as_json) as client:
+            with open_client(ledger, as_json=as_json) as client:
                 view = client.triggers.get(name or "")
             found = next_times(view, count)
             tz = view.spec.when.tz if isinstance(view.spec.when, OnCron) else "UTC"
@@ -153,7 +153,7 @@ def emit(
     """
     from wsaios.cli.trigger.views import json_of
 
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         number = client.emit(name, json_of("--data", data))
         if as_json:
             print_json({"id": number})

@@ -87,7 +87,7 @@ def trigger_fields(view: TriggerView) -> Iterator[str]:
     """Format one trigger, one field per line."""
     start = view.spec.start
     given = given_of(start)
-    told = "" if given is None else msgspec.json.encode(given).decode()
+    arguments = "" if given is None else msgspec.json.encode(given).decode()
     options = msgspec.json.encode(start.options).decode() if start.options else None
     yield from fields(
         [
@@ -96,7 +96,7 @@ def trigger_fields(view: TriggerView) -> Iterator[str]:
             ("when", when_of(view)),
             ("overlap", view.spec.overlap),
             ("catch up", getattr(view.spec.when, "catch_up", None)),
-            ("starts", f"{_what(start)} {told}".strip()),
+            ("starts", f"{_what(start)} {arguments}".strip()),
             ("options", options),
             ("declared", _utc(view.declared_at)),
             ("next", _utc(view.next_at)),

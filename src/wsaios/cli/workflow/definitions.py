@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from wsaios.cli.connect import asking
+from wsaios.cli.connect import open_client
 from wsaios.cli.errors import told
 from wsaios.cli.exit_codes import BAD_USAGE
 from wsaios.cli.options import RUN_ID, JsonOption, LedgerOption
 from wsaios.cli.terminal.output import fields, print_json, print_lines, printable
-from wsaios.cli.terminal.streams import complain
+from wsaios.cli.terminal.streams import print_stderr
 
 if TYPE_CHECKING:
     from wsaios.planning.workflow.plan import WorkflowPlan
@@ -54,7 +54,7 @@ def check(
             if as_json:
                 print_json({"valid": False, "flaws": [flaw._asdict() for flaw in error.flaws]})
             else:
-                complain("\n".join(map(printable, str(error).splitlines())))
+                print_stderr("\n".join(map(printable, str(error).splitlines())))
             raise typer.Exit(BAD_USAGE) from error
         if as_json:
             print_json({"valid": True, **_summary(plan)})
@@ -93,7 +93,7 @@ def graph(
         from wsaios.sdk.workflows import read_plan
 
         if RUN_ID.fullmatch(file):
-            with asking(ledger, as_json=as_json) as client:
+            with open_client(ledger, as_json=as_json) as client:
                 plan = plan_of(client.run_definition(client.run_status(file).version))
         else:
             plan = read_plan(file)
@@ -104,7 +104,7 @@ def graph(
             return
         print_lines(lines)
         if left:
-            complain(f"wsaios: {left:,} of {len(plan.order):,} steps are left out; --limit shows up to 2000")
+            print_stderr(f"wsaios: {left:,} of {len(plan.order):,} steps are left out; --limit shows up to 2000")
 
 
 def _summary(plan: "WorkflowPlan") -> dict[str, Any]:

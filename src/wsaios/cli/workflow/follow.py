@@ -11,11 +11,11 @@ from typing import Any, Final, NoReturn, TypeVar
 import typer
 
 from wsaios.bootstrap.settings import Settings
-from wsaios.cli.connect import heed_owner
+from wsaios.cli.connect import warn_if_unowned
 from wsaios.cli.errors import told
 from wsaios.cli.exit_codes import OK, SOME_FAILED
 from wsaios.cli.terminal.output import only_json, print_json, print_lines
-from wsaios.cli.terminal.streams import complain
+from wsaios.cli.terminal.streams import print_stderr
 from wsaios.cli.workflow.views import path_lines, run_fields, run_json, step_json, step_lines
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable, NoOwner
 from wsaios.kernel.views import RunView, StepView
@@ -30,11 +30,11 @@ from wsaios.transport.retry import RETRY_S
 
 T = TypeVar("T")
 _FRAME_S: Final = 0.25
-_AGAIN_S: Final = 0.1
-_AWAY_S: Final = 1.0
-_PATIENCE_S: Final = 1.0
-_WHO: Final = "workflow run"
-_SHARE: Final = 10
+_OWNER_RETRY_S: Final = 0.1
+_TAKEOVER_S: Final = 1.0
+_DRAIN_NOTICE_S: Final = 1.0
+_OWNER_NAME: Final = "workflow run"
+_PAUSE_FACTOR: Final = 10
 _LIVE_STEPS: Final = 30
 
 
@@ -42,7 +42,7 @@ Begin = Callable[[Any], Awaitable[Run]]
 """Starts or resumes a run through a scheduler or a client."""
 
 
-def carried(
+def run_and_follow(
     ledger: str | None, origin: Path, begin: Begin, *, limit: int, as_json: bool, detach: bool = False
 ) -> NoReturn:
     """Start a run, follow it until it finishes, and exit. If no scheduler is running, this process runs one meanwhile.
@@ -50,7 +50,7 @@ def carried(
     `origin` is the working directory in which the command was started.
     """
     with told(as_json=as_json), only_json() if as_json else nullcontext():
-        work = _carried(ledger_from(origin, ledger), origin, begin, limit, as_json=as_json, detach=detach)
+        work = _run_and_follow(ledger_from(origin, ledger), origin, begin, limit, as_json=as_json, detach=detach)
         view, lines, shown = run_loop(work)
     if as_json:
         print_json(shown)
@@ -61,10 +61,10 @@ def carried(
     raise typer.Exit(SOME_FAILED if view.ended and view.state != "succeeded" else OK)
 
 
-def watched(ledger: str | None, run_id: str, *, limit: int, as_json: bool) -> NoReturn:
+def watch_run(ledger: str | None, run_id: str, *, limit: int, as_json: bool) -> NoReturn:
     """Follow an existing run until it finishes, and exit."""
     with told(as_json=as_json):
-        view, lines, shown = run_loop(_through(ledger, going_on(run_id), limit, as_json=as_json))
+        view, lines, shown = run_loop(_follow_remote(ledger, attach_to(run_id), limit, as_json=as_json))
     if as_json:
         print_json(shown)
     else:
@@ -80,7 +80,7 @@ def run_loop(work: Coroutine[Any, Any, T]) -> T:
         return runner.run(work)
 
 
-def going_on(run_id: str) -> Begin:
+def attach_to(run_id: str) -> Begin:
     """Return a `Begin` that attaches to an existing run."""
 
     async def begin(verbs: Any) -> Run:
@@ -95,58 +95,62 @@ def handle(verbs: Any, run_id: str) -> Run:
     return Run(verbs, number_of(run_id, "run"))
 
 
-Told = tuple[RunView, list[str], dict[str, Any]]
+Report = tuple[RunView, list[str], dict[str, Any]]
 
 
-async def _carried(ledger: str, origin: Path, begin: Begin, limit: int, *, as_json: bool, detach: bool) -> Told:
+async def _run_and_follow(
+    ledger: str, origin: Path, begin: Begin, limit: int, *, as_json: bool, detach: bool
+) -> Report:
     run_id = ""
 
     async def begun(verbs: Any) -> Run:
         nonlocal begin, run_id
         run = await begin(verbs)
-        begin, run_id = going_on(run.id), run.id
+        begin, run_id = attach_to(run.id), run.id
         return run
 
     if detach:
-        return await _through(ledger, begin, limit, as_json=as_json, detach=True)
+        return await _follow_remote(ledger, begin, limit, as_json=as_json, detach=True)
     while True:
         owner = live_owner(ledger)
         if owner is not None:
             # Another `workflow run` command does not restart, so take over from it. A service may restart, and has
             # handlers and lanes that this process lacks.
-            command = owner.who == _WHO
+            command = owner.who == _OWNER_NAME
             try:
-                return await _through(ledger, begun, limit, as_json=as_json, retry_s=_AWAY_S if command else RETRY_S)
+                return await _follow_remote(
+                    ledger, begun, limit, as_json=as_json, retry_s=_TAKEOVER_S if command else RETRY_S
+                )
             except NoOwner:
                 if not command:
                     if run_id:
-                        complain(f"the scheduler has stopped; continue with: wsaios workflow run {run_id}")
+                        print_stderr(f"the scheduler has stopped; continue with: wsaios workflow run {run_id}")
                     raise
             continue
-        scheduler = Scheduler(ledger, settings=Settings(lanes_from(origin), who=_WHO))
+        scheduler = Scheduler(ledger, settings=Settings(lanes_from(origin), who=_OWNER_NAME))
         try:
             await scheduler.start()
         except LedgerOwned:
             # Another process took ownership first.
-            await asyncio.sleep(_AGAIN_S)
+            await asyncio.sleep(_OWNER_RETRY_S)
             continue
         async with scheduler:
-            return await _served(scheduler, begun, limit, as_json=as_json)
+            return await _run_embedded(scheduler, begun, limit, as_json=as_json)
 
 
-async def _served(scheduler: Scheduler, begin: Begin, limit: int, *, as_json: bool) -> Told:
+async def _run_embedded(scheduler: Scheduler, begin: Begin, limit: int, *, as_json: bool) -> Report:
     """Execute a run in this process's scheduler, then wait for any other work that the scheduler has started."""
     run = await begin(scheduler)
     try:
-        shown = await _followed(scheduler, run.id, limit, quiet=as_json)
+        shown = await _follow(scheduler, run.id, limit, quiet=as_json)
     except asyncio.CancelledError:
-        complain(f"stopped; nothing is lost, continue with: wsaios workflow run {run.id}")
+        print_stderr(f"stopped; nothing is lost, continue with: wsaios workflow run {run.id}")
         raise
     drained = asyncio.ensure_future(scheduler.drain())
     try:
-        await asyncio.wait((drained,), timeout=_PATIENCE_S)
+        await asyncio.wait((drained,), timeout=_DRAIN_NOTICE_S)
         if not drained.done():
-            complain("the run has finished; waiting for other tasks that started here (Ctrl-C requeues them)")
+            print_stderr("the run has finished; waiting for other tasks that started here (Ctrl-C requeues them)")
         await drained
     except asyncio.CancelledError:
         # Ctrl-C ends only this wait; the run's result is still printed.
@@ -154,33 +158,33 @@ async def _served(scheduler: Scheduler, begin: Begin, limit: int, *, as_json: bo
     return shown
 
 
-async def _through(
+async def _follow_remote(
     ledger: str | None, begin: Begin, limit: int, *, as_json: bool, detach: bool = False, retry_s: float = RETRY_S
-) -> Told:
+) -> Report:
     """Follow a run through a client, waiting up to `retry_s` seconds for a scheduler that has become unavailable."""
     async with AsyncClient(ledger) as client:
         run = await begin(client)
         if detach:
             view = await client.run_status(run.id)
-            heed_owner(ledger, view)
+            warn_if_unowned(ledger, view)
             return view, [f"{run.id} {view.state}"], {"run": run_json(view)}
     async with AsyncClient(ledger, retry_s=retry_s) as client:
         try:
-            return await _followed(client, run.id, limit, quiet=as_json)
+            return await _follow(client, run.id, limit, quiet=as_json)
         except asyncio.CancelledError:
-            complain(f"stopped watching; the run continues: wsaios workflow show {run.id}")
+            print_stderr(f"stopped watching; the run continues: wsaios workflow show {run.id}")
             raise
 
 
-async def _followed(verbs: Operations, run_id: str, limit: int, *, quiet: bool) -> Told:
+async def _follow(verbs: Operations, run_id: str, limit: int, *, quiet: bool) -> Report:
     end = asyncio.ensure_future(verbs.run_end(run_id))
     try:
         if not quiet and sys.stderr.isatty():
-            await _drawn(verbs, run_id, end)
+            await _draw_live(verbs, run_id, end)
         else:
             with suppress(LedgerUnavailable):
                 if (await verbs.run_status(run_id)).state == "paused":
-                    complain(f"{run_id} is paused; resume it with: wsaios workflow resume {run_id}")
+                    print_stderr(f"{run_id} is paused; resume it with: wsaios workflow resume {run_id}")
         view = await end
     finally:
         end.cancel()
@@ -192,7 +196,7 @@ async def _followed(verbs: Operations, run_id: str, limit: int, *, quiet: bool) 
     return view, lines, shown
 
 
-async def _drawn(verbs: Operations, run_id: str, end: "asyncio.Future[RunView]") -> None:
+async def _draw_live(verbs: Operations, run_id: str, end: "asyncio.Future[RunView]") -> None:
     """Redraw the run until it finishes.
 
     Large runs are redrawn less often, so that polling takes at most 10 % of the time.
@@ -212,15 +216,15 @@ async def _drawn(verbs: Operations, run_id: str, end: "asyncio.Future[RunView]")
                 lines = [f"waiting for the ledger: {error.reason}"]
             else:
                 room = max(5, min(_LIVE_STEPS, console.height - 12))
-                lines = [*run_fields(view, steps), "", *step_lines(view, _telling(steps, room), room)]
+                lines = [*run_fields(view, steps), "", *step_lines(view, _visible_steps(steps, room), room)]
             live.update(Text("\n".join(lines), no_wrap=True, overflow="ellipsis"), refresh=True)
-            pause_s = max(_FRAME_S, _SHARE * (time.monotonic() - began))
+            pause_s = max(_FRAME_S, _PAUSE_FACTOR * (time.monotonic() - began))
             await asyncio.wait((end,), timeout=pause_s)
 
 
-def _telling(steps: list[StepView], room: int) -> list[StepView]:
+def _visible_steps(steps: list[StepView], room: int) -> list[StepView]:
     """Select at most `room` consecutive steps, around the first one that is running."""
-    left = [place for place, step in enumerate(steps) if step.state not in {"succeeded", "skipped"}]
-    at = next((place for place in left if steps[place].state in {"running", "retrying"}), left[0] if left else 0)
+    left = [index for index, step in enumerate(steps) if step.state not in {"succeeded", "skipped"}]
+    at = next((index for index in left if steps[index].state in {"running", "retrying"}), left[0] if left else 0)
     first = max(0, min(at - room // 4, len(steps) - room))
     return steps[first : first + room]

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import msgspec
 import typer
 
-from wsaios.cli.connect import asking, heed_owner
+from wsaios.cli.connect import open_client, warn_if_unowned
 from wsaios.cli.errors import told
-from wsaios.cli.options import RUN_ID, JsonOption, LedgerOption, MostOption
+from wsaios.cli.options import RUN_ID, JsonOption, LedgerOption, LimitOption
 from wsaios.cli.struct_options import command_of
 from wsaios.cli.terminal.output import only_json, print_json, print_lines, printable
-from wsaios.cli.terminal.streams import complain
+from wsaios.cli.terminal.streams import print_stderr
 
 if TYPE_CHECKING:
     from wsaios.planning.workflow.plan import WorkflowPlan
@@ -51,7 +51,7 @@ class RunOptions(msgspec.Struct, frozen=True, kw_only=True):
     as_json: JsonOption = False
 
 
-def _run(asked: RunOptions) -> None:
+def _run(request: RunOptions) -> None:
     """Run a workflow, wait for it to finish, and show its steps and output.
 
     If no scheduler is running, this command runs one until the workflow finishes.
@@ -59,15 +59,15 @@ def _run(asked: RunOptions) -> None:
 
     Exit status: 0, 1 (the run failed or was cancelled), 2 (bad usage or input), 130 (stopped by SIGINT).
     """
-    from wsaios.cli.workflow.follow import carried, going_on
+    from wsaios.cli.workflow.follow import attach_to, run_and_follow
     from wsaios.sdk.admin.find_run import require_models
 
-    with told(as_json=asked.as_json), only_json() if asked.as_json else nullcontext():
+    with told(as_json=request.as_json), only_json() if request.as_json else nullcontext():
         origin = Path.cwd()
-        if RUN_ID.fullmatch(asked.file) and not asked.detach:
-            require_models(asked.ledger, asked.file)
-        begin = going_on(asked.file) if RUN_ID.fullmatch(asked.file) else _beginning(asked, origin)
-    carried(asked.ledger, origin, begin, limit=_SHOWN, as_json=asked.as_json, detach=asked.detach)
+        if RUN_ID.fullmatch(request.file) and not request.detach:
+            require_models(request.ledger, request.file)
+        begin = attach_to(request.file) if RUN_ID.fullmatch(request.file) else _starter(request, origin)
+    run_and_follow(request.ledger, origin, begin, limit=_SHOWN, as_json=request.as_json, detach=request.detach)
 
 
 runs.command("run")(command_of(_run, RunOptions, "run"))
@@ -80,14 +80,14 @@ def list_runs(
     ] = None,
     before: Annotated[str | None, typer.Option("--before", metavar="RUN", help="Only runs older than RUN.")] = None,
     ledger: LedgerOption = None,
-    limit: MostOption = 50,
+    limit: LimitOption = 50,
     *,
     as_json: JsonOption = False,
 ) -> None:
     """List runs, newest first."""
     from wsaios.cli.workflow.views import run_json, run_lines
 
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         views = client.runs(tuple(state or ()), before=before, limit=limit)
         if as_json:
             print_json([run_json(view) for view in views])
@@ -108,19 +108,19 @@ def show(
 ) -> None:
     """Show the status of a run, with a timeline of its steps and its critical path."""
     if watch:
-        from wsaios.cli.workflow.follow import watched
+        from wsaios.cli.workflow.follow import watch_run
 
-        watched(ledger, run_id, limit=limit, as_json=as_json)
+        watch_run(ledger, run_id, limit=limit, as_json=as_json)
     from wsaios.cli.workflow.views import path_lines, run_fields, run_json, step_json, step_lines
 
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         view, steps = client.run_status(run_id), client.run_steps(run_id)
         if as_json:
             print_json({"run": run_json(view), "steps": [step_json(step) for step in steps]})
             return
         print_lines([*run_fields(view, steps), "", *step_lines(view, steps, limit)])
         print_lines(path_lines(steps) if view.ended else ())
-        heed_owner(ledger, view)
+        warn_if_unowned(ledger, view)
 
 
 @runs.command()
@@ -132,25 +132,25 @@ def cancel(
     as_json: JsonOption = False,
 ) -> None:
     """Cancel a run and all its tasks."""
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         client.run_status(run_id)
-        _say(run_id, client.cancel(run_id, reason=reason), as_json=as_json)
+        _print_state(run_id, client.cancel(run_id, reason=reason), as_json=as_json)
 
 
 @runs.command()
 def pause(run_id: RunArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Pause a run: no more steps start until it is resumed. Running steps continue."""
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         client.run_status(run_id)
-        _say(run_id, client.pause(run_id), as_json=as_json)
+        _print_state(run_id, client.pause(run_id), as_json=as_json)
 
 
 @runs.command()
 def resume(run_id: RunArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Resume a paused run."""
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         client.run_status(run_id)
-        _say(run_id, client.resume(run_id), as_json=as_json)
+        _print_state(run_id, client.resume(run_id), as_json=as_json)
 
 
 @runs.command()
@@ -166,7 +166,7 @@ def retry(
     as_json: JsonOption = False,
 ) -> None:
     """Rerun the failed steps of a finished run, and the steps that depend on them. Other results are kept."""
-    from wsaios.cli.workflow.follow import carried, handle
+    from wsaios.cli.workflow.follow import handle, run_and_follow
     from wsaios.sdk.admin.find_run import require_models
 
     if not detach:
@@ -177,7 +177,7 @@ def retry(
         await verbs.retry(run_id, from_step=start)
         return handle(verbs, run_id)
 
-    carried(ledger, Path.cwd(), begin, limit=limit, as_json=as_json, detach=detach)
+    run_and_follow(ledger, Path.cwd(), begin, limit=limit, as_json=as_json, detach=detach)
 
 
 @runs.command()
@@ -193,7 +193,7 @@ def signal(
     """Send an event, such as an approval, to a run. It is kept until a step waits for it."""
     from wsaios.kernel.errors import InvalidInput
 
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         try:
             value = json.loads(data)
         except ValueError as error:
@@ -204,46 +204,48 @@ def signal(
         elif took:
             print_lines([f"{run_id}: delivered to a step"])
         else:
-            said = "kept for the first step that waits for it"
+            outcome = "kept for the first step that waits for it"
             now = [each for each in client.run_steps(run_id) if each.state == "waiting" and each.kept]
             refused = [printable(each.id) for each in now if (each.id == step if step else each.event == event)]
             if refused:
-                said = f"rejected by the filter of {', '.join(refused)}, and kept for the next step that waits for it"
-            print_lines([f"{run_id}: {said}"])
+                outcome = (
+                    f"rejected by the filter of {', '.join(refused)}, and kept for the next step that waits for it"
+                )
+            print_lines([f"{run_id}: {outcome}"])
 
 
-def _beginning(asked: RunOptions, origin: Path) -> Any:
-    from wsaios.cli.workflow.follow import going_on
+def _starter(request: RunOptions, origin: Path) -> Any:
+    from wsaios.cli.workflow.follow import attach_to
     from wsaios.sdk.admin.find_run import require_models, unfinished_run
     from wsaios.sdk.definitions import look_up, name_in
     from wsaios.sdk.remote.owner_lookup import live_owner
     from wsaios.sdk.workflows import read_plan
     from wsaios.sdk.working_dir import ledger_from
 
-    here = not asked.detach and live_owner(asked.ledger) is None
-    plan = None if name_in(asked.file) else read_plan(asked.file, find=look_up if here else None)
-    declared = plan or (_published(asked) if asked.given else None)
-    values = dict(_input(declared, each) for each in asked.given or ())
-    options = {"priority": asked.priority, "tenant": asked.tenant, "callback": asked.callback}
-    ledger = ledger_from(origin, asked.ledger)
-    if here and not asked.fresh and (left := unfinished_run(ledger, plan or asked.file, values, asked.tenant)):
+    here = not request.detach and live_owner(request.ledger) is None
+    plan = None if name_in(request.file) else read_plan(request.file, find=look_up if here else None)
+    declared = plan or (_published(request) if request.given else None)
+    values = dict(_input(declared, each) for each in request.given or ())
+    options = {"priority": request.priority, "tenant": request.tenant, "callback": request.callback}
+    ledger = ledger_from(origin, request.ledger)
+    if here and not request.fresh and (left := unfinished_run(ledger, plan or request.file, values, request.tenant)):
         require_models(ledger, left)
-        complain(f"resuming unfinished {left} with its original options; use --fresh to start a separate run")
-        return going_on(left)
+        print_stderr(f"resuming unfinished {left} with its original options; use --fresh to start a separate run")
+        return attach_to(left)
 
     async def begin(verbs: Any) -> "Run":
-        made: Run = await verbs.run_workflow(plan or asked.file, input=values, **options)
+        made: Run = await verbs.run_workflow(plan or request.file, input=values, **options)
         return made
 
     return begin
 
 
-def _published(asked: RunOptions) -> "WorkflowPlan":
+def _published(request: RunOptions) -> "WorkflowPlan":
     """Return the plan of the published version that receives the largest share of new runs."""
     from wsaios.planning.workflow.plan import plan_of
 
-    with asking(asked.ledger, as_json=asked.as_json) as client:
-        found = client.published(asked.file)
+    with open_client(request.ledger, as_json=request.as_json) as client:
+        found = client.published(request.file)
         usual = max(found.versions, key=lambda each: (found.route.get(each.number, 0), each.number))
         return plan_of(client.run_definition(usual.version))
 
@@ -263,7 +265,7 @@ def _input(plan: "WorkflowPlan | None", text: str) -> tuple[str, Any]:
         return name, value
 
 
-def _say(run_id: str, state: str | int, *, as_json: bool) -> None:
+def _print_state(run_id: str, state: str | int, *, as_json: bool) -> None:
     if as_json:
         print_json({"id": run_id, "state": state})
     else:

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from wsaios.cli.connect import asking
+from wsaios.cli.connect import open_client
 from wsaios.cli.errors import told
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import plain, print_json, print_lines, printable, table
@@ -35,7 +35,7 @@ def publish(
         from wsaios.sdk.workflows import read_plan
 
         plan = read_plan(file)
-        with asking(ledger, as_json=as_json) as client:
+        with open_client(ledger, as_json=as_json) as client:
             number = client.publish(plan, note=note, who=user())
         if as_json:
             print_json({"name": plan.name, "number": number, "version": plan.version})
@@ -64,17 +64,17 @@ def watch(
 @published.command()
 def versions(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """List the versions of a workflow, newest first, with their publisher, date and share of new runs."""
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         _show(client.published(name), as_json=as_json)
 
 
 @published.command()
 def diff(one: OneArgument, other: OtherArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Show the differences between the canonical forms of two definitions."""
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         from difflib import unified_diff
 
-        first, second = (_text(client, each) for each in (one, other))
+        first, second = (_canonical_lines(client, each) for each in (one, other))
         lines = [printable(line) for line in unified_diff(first, second, one, other, lineterm="")]
         if as_json:
             print_json({"same": not lines, "diff": lines})
@@ -91,7 +91,7 @@ def rollback(
     as_json: JsonOption = False,
 ) -> None:
     """Route all new runs to an earlier version."""
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         _show(client.route(name, {_number(number): 100}), as_json=as_json)
 
 
@@ -106,7 +106,7 @@ def route(
     as_json: JsonOption = False,
 ) -> None:
     """Split new runs between versions."""
-    with asking(ledger, as_json=as_json) as client:
+    with open_client(ledger, as_json=as_json) as client:
         _show(client.route(name, dict(_share(each) for each in shares)), as_json=as_json)
 
 
@@ -130,7 +130,7 @@ def _show(found: "Published", *, as_json: bool) -> None:
     print_lines(table(header, lines))
 
 
-def _text(client: "Client", what: str) -> list[str]:
+def _canonical_lines(client: "Client", what: str) -> list[str]:
     """Return the definition in a file, NAME or NAME@NUMBER as lines of canonical JSON."""
     import msgspec
 

@@ -62,7 +62,7 @@ def step_lines(view: RunView, steps: Sequence[StepView], limit: int, now: dateti
     until = view.ended_at or now or datetime.now(UTC)
     total_s = max((until - view.created_at).total_seconds(), 1e-6)
     rows = [
-        (step.id, _bar(view, step, until, total_s), step.state, _lasted(step, until), _note(step))
+        (step.id, _bar(view, step, until, total_s), step.state, _step_duration(step, until), _note(step))
         for step in steps[:limit]
     ]
     yield from table(("step", "", "state", "ran", ""), rows)
@@ -79,19 +79,21 @@ def critical_path(steps: Sequence[StepView]) -> list[StepView]:
     ended = [step for step in steps if step.ended_at is not None]
     if not ended:
         return []
-    way = [max(ended, key=_end)]
+    path = [max(ended, key=_end)]
     while True:
-        before = [known[name] for name in way[-1].depends_on if known[name].ended_at is not None]
+        before = [known[name] for name in path[-1].depends_on if known[name].ended_at is not None]
         if not before:
-            return way[::-1]
-        way.append(max(before, key=_end))
+            return path[::-1]
+        path.append(max(before, key=_end))
 
 
 def path_lines(steps: Sequence[StepView]) -> Iterator[str]:
     """Format the critical path as one line, with the duration of each step."""
-    way = critical_path(steps)
-    if len(way) > 1:
-        shown = [printable(step.id) + (f" ({lasted})" if (lasted := _lasted(step, None)) else "") for step in way]
+    path = critical_path(steps)
+    if len(path) > 1:
+        shown = [
+            printable(step.id) + (f" ({lasted})" if (lasted := _step_duration(step, None)) else "") for step in path
+        ]
         if len(shown) > _PATH:
             shown[_PATH // 2 : -_PATH // 2] = [f"… {len(shown) - _PATH:,} more …"]
         yield f"critical path: {' → '.join(shown)}"
@@ -115,11 +117,11 @@ def _bar(view: RunView, step: StepView, until: datetime, total_s: float) -> str:
     return " " * first + mark * (last - first) + " " * (BAR - last)
 
 
-def _lasted(step: StepView, until: datetime | None) -> str:
+def _step_duration(step: StepView, until: datetime | None) -> str:
     ended = step.ended_at or (until if step.state in {"running", "retrying", "waiting"} else None)
     if step.began_at is None or ended is None:
         return ""
-    return ("waited " if _only_waited(step) else "") + _said((ended - step.began_at).total_seconds())
+    return ("waited " if _only_waited(step) else "") + _duration((ended - step.began_at).total_seconds())
 
 
 def _only_waited(step: StepView) -> bool:
@@ -127,10 +129,10 @@ def _only_waited(step: StepView) -> bool:
 
 
 def _took(view: RunView) -> str:
-    return _said(((view.ended_at or datetime.now(UTC)) - view.created_at).total_seconds())
+    return _duration(((view.ended_at or datetime.now(UTC)) - view.created_at).total_seconds())
 
 
-def _said(seconds: float) -> str:
+def _duration(seconds: float) -> str:
     return span(seconds) if seconds >= 1 else f"{max(0.0, seconds) * 1000:.0f} ms"
 
 

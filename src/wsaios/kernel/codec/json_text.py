@@ -56,7 +56,7 @@ class JsonWriter:
                         break
                 else:
                     return data
-            flaw = _first_flaw(value, what, _not_a_key) if _odd_key_inside(value) else None
+            flaw = _first_flaw(value, what, _not_a_key) if _has_non_string_key(value) else None
             if flaw:
                 return Failure("ResultNotJson", flaw)
         return data
@@ -81,14 +81,14 @@ def without_sets(value: Any) -> Any:
     return written
 
 
-def _has_text_keys(value: dict[object, object]) -> bool:
+def _has_string_keys(value: dict[object, object]) -> bool:
     for key in value:  # noqa: SIM110  # all() takes twice as long for the few keys of typical arguments
         if not isinstance(key, str):
             return False
     return True
 
 
-def _odd_key_inside(value: object) -> bool:
+def _has_non_string_key(value: object) -> bool:
     """Return whether any key, at any depth, is not a string.
 
     This is faster than `_first_flaw`: it builds no paths and skips containers that hold only scalars.
@@ -100,15 +100,15 @@ def _odd_key_inside(value: object) -> bool:
         if kind in _SCALARS:
             continue
         if kind is dict:
-            if not _has_text_keys(item):
+            if not _has_string_keys(item):
                 return True
             inner: Collection[Any] = item.values()
         elif kind is list or kind is tuple:
             inner = item
         else:
-            if isinstance(item, dict) and not _has_text_keys(item):
+            if isinstance(item, dict) and not _has_string_keys(item):
                 return True
-            inner = [part for _, part in _inner(item, "") or ()]
+            inner = [part for _, part in _children(item, "") or ()]
         if not _SCALARS.issuperset(map(type, inner)):
             left.extend(inner)
     return False
@@ -139,13 +139,13 @@ def _not_encodable(value: object) -> str | None:
     return None
 
 
-def _first_flaw(value: object, place: str, test: Test, depth: int = 0) -> str | None:
-    inner = _inner(value, place)
+def _first_flaw(value: object, path: str, test: Test, depth: int = 0) -> str | None:
+    inner = _children(value, path)
     if inner is None:
-        trouble = test(value)
-        return f"{place} {trouble}" if trouble else None
+        problem = test(value)
+        return f"{path} {problem}" if problem else None
     if depth == MAX_DEPTH:
-        return f"{place} is nested more than {MAX_DEPTH} levels deep, or it contains itself"
+        return f"{path} is nested more than {MAX_DEPTH} levels deep, or it contains itself"
     for where, item in inner:
         found = _first_flaw(item, where, test, depth + 1)
         if found:
@@ -153,14 +153,14 @@ def _first_flaw(value: object, place: str, test: Test, depth: int = 0) -> str | 
     return None
 
 
-def _inner(value: object, place: str) -> Iterator[tuple[str, object]] | None:
+def _children(value: object, path: str) -> Iterator[tuple[str, object]] | None:
     """Return the (path, item) pairs of a container, or None for any other value."""
     if isinstance(value, dict):
-        return _entries(value, place)
+        return _entries(value, path)
     if isinstance(value, (list, tuple, set, frozenset)):
-        return ((f"{place}[{index}]", item) for index, item in enumerate(value))
+        return ((f"{path}[{index}]", item) for index, item in enumerate(value))
     names = _fields(value)
-    return None if names is None else ((f"{place}.{name}", getattr(value, name)) for name in names)
+    return None if names is None else ((f"{path}.{name}", getattr(value, name)) for name in names)
 
 
 def _fields(value: object) -> Iterator[str] | None:
@@ -172,11 +172,11 @@ def _fields(value: object) -> Iterator[str] | None:
     return None
 
 
-def _entries(value: dict[object, object], place: str) -> Iterator[tuple[str, object]]:
+def _entries(value: dict[object, object], path: str) -> Iterator[tuple[str, object]]:
     for key, item in value.items():
         if not isinstance(key, str) or not _encodable(key):
-            yield f"{place}: the key {key!r}", _BadKey()
-        yield f"{place}[{key!r}]", item
+            yield f"{path}: the key {key!r}", _BadKey()
+        yield f"{path}[{key!r}]", item
 
 
 def _encodable(key: str) -> bool:

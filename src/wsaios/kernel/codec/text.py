@@ -2,11 +2,11 @@
 
 from typing import Final
 
-_CARRIES: Final = "utf-8"
+_ENCODING: Final = "utf-8"
 
 
 def storable(text: str) -> str:
     r"""Return the string with lone surrogates, which UTF-8 cannot encode, replaced by escapes such as ``\udce9``."""
     if text.isascii():
         return text
-    return text.encode(_CARRIES, "backslashreplace").decode(_CARRIES)
+    return text.encode(_ENCODING, "backslashreplace").decode(_ENCODING)

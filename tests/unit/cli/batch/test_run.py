@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from wsaios.cli.batch.run import told_of
+from wsaios.cli.batch.run import summary_lines
 from wsaios.sdk.batch.plan import BatchRequest
 from wsaios.sdk.batch.summary import Summary
 
@@ -26,7 +26,7 @@ DONE = Summary(
 
 
 def test_a_finished_batch() -> None:
-    assert list(told_of(DONE, IN)) == [
+    assert list(summary_lines(DONE, IN)) == [
         "batch_1 of in.csv: 1,200 rows, 1,200 succeeded, 0 failed",
         "1,200 rows in 2.0 s (600 rows/s)",
         "results: /x/r.jsonl",
@@ -35,7 +35,7 @@ def test_a_finished_batch() -> None:
 
 def test_a_batch_that_went_on_and_had_failures() -> None:
     summary = replace(DONE, succeeded=1190, failed=8, lost=2, ran=200, errors="/x/r.errors.jsonl")
-    assert list(told_of(summary, IN)) == [
+    assert list(summary_lines(summary, IN)) == [
         "batch_1 of in.csv: 1,200 rows, 1,190 succeeded, 8 failed, 2 lost",
         "200 rows in 2.0 s (100 rows/s), 1,000 before",
         "results: /x/r.jsonl",
@@ -47,21 +47,22 @@ def test_a_batch_that_went_on_and_had_failures() -> None:
 def test_what_goes_on_with_a_fresh_batch_is_the_command_without_fresh() -> None:
     fresh = replace(IN, fresh=True)
     assert (
-        list(told_of(replace(DONE, finished=False), fresh))[-1] == "run the same command again without --fresh to go on"
+        list(summary_lines(replace(DONE, finished=False), fresh))[-1]
+        == "run the same command again without --fresh to go on"
     )
-    assert list(told_of(replace(DONE, failed=1), fresh))[-1].endswith("then the same command without --fresh")
+    assert list(summary_lines(replace(DONE, failed=1), fresh))[-1].endswith("then the same command without --fresh")
 
 
 def test_a_batch_that_was_finished_before() -> None:
     assert (
-        list(told_of(replace(DONE, ran=0), IN))[1]
+        list(summary_lines(replace(DONE, ran=0), IN))[1]
         == "it was finished before; nothing had to run (--fresh runs it anew)"
     )
 
 
 def test_one_row_is_a_row() -> None:
     summary = replace(DONE, rows=1, succeeded=1, ran=1, seconds=0.5)
-    assert list(told_of(summary, IN))[:2] == [
+    assert list(summary_lines(summary, IN))[:2] == [
         "batch_1 of in.csv: 1 row, 1 succeeded, 0 failed",
         "1 row in 0.5 s (2.0 rows/s)",
     ]
@@ -69,7 +70,7 @@ def test_one_row_is_a_row() -> None:
 
 def test_a_batch_that_was_stopped() -> None:
     summary = replace(DONE, finished=False, succeeded=100, ran=100)
-    assert list(told_of(summary, IN)) == [
+    assert list(summary_lines(summary, IN)) == [
         "batch_1 of in.csv stopped: 100 succeeded, 0 failed, 1,100 to go of 1,200 rows",
         "run the same command again to go on",
     ]
@@ -77,10 +78,10 @@ def test_a_batch_that_was_stopped() -> None:
 
 def test_one_that_was_stopped_before_it_was_accepted() -> None:
     summary = replace(DONE, id=None, finished=False, succeeded=0, ran=0)
-    assert next(told_of(summary, IN)) == "in.csv stopped: 0 succeeded, 0 failed, 1,200 to go of 1,200 rows"
+    assert next(summary_lines(summary, IN)) == "in.csv stopped: 0 succeeded, 0 failed, 1,200 to go of 1,200 rows"
 
 
 def test_rows_that_a_queue_gave_up_are_not_said_to_come_back_by_a_replay() -> None:
     dropping = replace(IN, then=("work:next",), overflow="drop_oldest")
-    assert "replay" not in list(told_of(replace(DONE, cancelled=9), dropping))[-1]
-    assert "replay" in list(told_of(replace(DONE, cancelled=9, failed=1), dropping))[-1]
+    assert "replay" not in list(summary_lines(replace(DONE, cancelled=9), dropping))[-1]
+    assert "replay" in list(summary_lines(replace(DONE, cancelled=9, failed=1), dropping))[-1]

@@ -8,36 +8,36 @@ from wsaios.cli.terminal.eta import RateEstimator, span, speed
 
 
 def test_nobody_knows_before_two_looks() -> None:
-    pace = RateEstimator(10)
-    assert (pace.rate, pace.left_s) == (0.0, None)
-    pace.look(5, 1.0)
-    assert (pace.rate, pace.left_s) == (0.0, None)
+    estimator = RateEstimator(10)
+    assert (estimator.rate, estimator.left_s) == (0.0, None)
+    estimator.record(5, 1.0)
+    assert (estimator.rate, estimator.left_s) == (0.0, None)
 
 
 def test_what_was_done_before_the_first_look_does_not_count() -> None:
-    pace = RateEstimator(1000)
-    pace.look(900, 10.0)
-    pace.look(950, 15.0)
-    assert (pace.rate, pace.left_s) == (10.0, 5.0)
+    estimator = RateEstimator(1000)
+    estimator.record(900, 10.0)
+    estimator.record(950, 15.0)
+    assert (estimator.rate, estimator.left_s) == (10.0, 5.0)
 
 
 def test_only_the_last_half_minute_counts() -> None:
-    pace = RateEstimator(10_000)
-    pace.look(0, 0.0)
+    estimator = RateEstimator(10_000)
+    estimator.record(0, 0.0)
     for second in range(1, 101):
-        pace.look(min(second, 50) * 100, float(second))
-    assert pace.rate == 0.0
-    assert pace.left_s is None
+        estimator.record(min(second, 50) * 100, float(second))
+    assert estimator.rate == 0.0
+    assert estimator.left_s is None
 
 
 @given(st.lists(st.tuples(st.floats(0.01, 20), st.integers(0, 1000)), min_size=1, max_size=60))
 def test_a_rate_is_never_negative_nor_above_the_fastest_step(steps: list[tuple[float, int]]) -> None:
-    pace, now_s, done = RateEstimator(10**9), 0.0, 0
-    pace.look(done, now_s)
+    estimator, now_s, done = RateEstimator(10**9), 0.0, 0
+    estimator.record(done, now_s)
     for step_s, more in steps:
         now_s, done = now_s + step_s, done + more
-        pace.look(done, now_s)
-    assert 0 <= pace.rate <= max(more / step_s for step_s, more in steps) * 1.001
+        estimator.record(done, now_s)
+    assert 0 <= estimator.rate <= max(more / step_s for step_s, more in steps) * 1.001
 
 
 @pytest.mark.parametrize(

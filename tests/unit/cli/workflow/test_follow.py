@@ -2,7 +2,7 @@
 
 import pytest
 
-from wsaios.cli.workflow.follow import _telling
+from wsaios.cli.workflow.follow import _visible_steps
 from wsaios.kernel.views import StepView
 
 
@@ -10,4 +10,4 @@ from wsaios.kernel.views import StepView
 def test_a_step_that_waits_for_an_event_hides_none_that_is_at_work(state: str, shown: str) -> None:
     states = ["waiting", *["succeeded"] * 29, state, *["pending"] * 20]
     steps = [StepView(f"s{number}", each, "work", ()) for number, each in enumerate(states)]
-    assert shown in [step.id for step in _telling(steps, 8)]
+    assert shown in [step.id for step in _visible_steps(steps, 8)]
