@@ -63,5 +63,5 @@ def test_a_state_is_found_by_its_word(state: State) -> None:
 
 
 def test_a_word_of_no_state_is_refused_with_those_there_are() -> None:
-    with pytest.raises(ValueError, match=r"no state is called 'done'.*succeeded"):
+    with pytest.raises(ValueError, match=r"no state 'done'.*succeeded"):
         by_word("done")

@@ -48,7 +48,7 @@ def test_what_goes_on_with_a_fresh_batch_is_the_command_without_fresh() -> None:
     fresh = replace(IN, fresh=True)
     assert (
         list(summary_lines(replace(DONE, finished=False), fresh))[-1]
-        == "run the same command again without --fresh to go on"
+        == "run the same command again without --fresh to resume"
     )
     assert list(summary_lines(replace(DONE, failed=1), fresh))[-1].endswith("then the same command without --fresh")
 
@@ -56,7 +56,7 @@ def test_what_goes_on_with_a_fresh_batch_is_the_command_without_fresh() -> None:
 def test_a_batch_that_was_finished_before() -> None:
     assert (
         list(summary_lines(replace(DONE, ran=0), IN))[1]
-        == "it was finished before; nothing had to run (--fresh runs it anew)"
+        == "the batch had already finished; nothing was run (use --fresh to start over)"
     )
 
 
@@ -72,7 +72,7 @@ def test_a_batch_that_was_stopped() -> None:
     summary = replace(DONE, finished=False, succeeded=100, ran=100)
     assert list(summary_lines(summary, IN)) == [
         "batch_1 of in.csv stopped: 100 succeeded, 0 failed, 1,100 to go of 1,200 rows",
-        "run the same command again to go on",
+        "run the same command again to resume",
     ]
 
 

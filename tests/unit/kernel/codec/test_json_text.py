@@ -144,4 +144,4 @@ def test_the_limit_counts_bytes_and_names_both_sizes() -> None:
 
 
 def test_what_can_become_a_list_is_told_how() -> None:
-    assert refused({"mean": array("d", [1.0])}).endswith("which JSON cannot carry; give its .tolist()")
+    assert refused({"mean": array("d", [1.0])}).endswith("which JSON cannot represent; use its .tolist()")

@@ -43,8 +43,8 @@ def test_copies_are_the_same_and_share_nothing_that_can_change(value: Any) -> No
         ("\ud800", "v", "lone surrogate"),
         ({"\udfff": 1}, "v", "lone surrogate"),
         (b"bytes", "v", "bytes is not a JSON value"),
-        ([10**MAX_DIGITS], r"v\[0\]", "4,000 digits at most"),
-        ([-(10**5000)], r"v\[0\]", "4,000 digits at most"),
+        ([10**MAX_DIGITS], r"v\[0\]", "at most 4,000 digits"),
+        ([-(10**5000)], r"v\[0\]", "at most 4,000 digits"),
     ],
 )
 def test_what_json_cannot_carry_is_refused_with_its_place_and_type(value: object, place: str, reason: str) -> None:
@@ -55,7 +55,7 @@ def test_what_json_cannot_carry_is_refused_with_its_place_and_type(value: object
 def test_the_largest_allowed_value_passes_and_one_more_byte_does_not() -> None:
     text = "x" * (MAX_BYTES - 2)
     assert bounded(text, "v") == text
-    with pytest.raises(InvalidInput, match=r"^v: it takes 16,777,218 bytes as JSON, at most 16,777,216 are taken"):
+    with pytest.raises(InvalidInput, match=r"^v: it is 16,777,218 bytes as JSON, the limit is 16,777,216"):
         bounded([text], "v")
 
 
