@@ -55,7 +55,7 @@ def test_batches_are_listed_with_their_counts(finished: tuple[Folder, str]) -> N
     assert view["ended"] == {"succeeded": 12, "failed": 2}
     text = folder.run("batch", "list").out
     assert "more" not in text
-    assert "perhaps more" in folder.run("batch", "list", "--limit", "1").out
+    assert "there may be more" in folder.run("batch", "list", "--limit", "1").out
     assert [part for part in (batch_id, "finished", "in.csv", "work:picky", "14") if part not in text] == []
 
 
@@ -127,7 +127,7 @@ def test_what_does_not_exist_or_does_not_fit_is_refused(finished: tuple[Folder, 
         ("task", "replay", first): "it is succeeded",
         ("task", "pause", first, nobody): f"no task {nobody}",
         ("task", "resume", first): "it is succeeded",
-        ("task", "list", "--state", "tired"): "no state is called 'tired'",
+        ("task", "list", "--state", "tired"): "no state 'tired'",
         ("batch", "status", "batch_0000000000000"): "no batch batch_0000000000000",
         ("batch", "cancel", "batch_0000000000000"): "no batch batch_0000000000000",
         ("batch", "pause", "batch_0000000000000"): "no batch batch_0000000000000",
@@ -191,9 +191,9 @@ def test_failed_rows_of_a_batch_are_replayed_together(folder: Folder) -> None:
     folder.texts("in.csv", 14)
     command = ("in.csv", "work:picky", "--max-attempts", "1")
     batch_id = folder.batch(*command, "--json").summary["id"]
-    assert folder.run("batch", "replay", batch_id).out == f"{batch_id}: 2 rows wait to run again\n"
+    assert folder.run("batch", "replay", batch_id).out == f"{batch_id}: 2 rows queued to run again\n"
     assert asked(folder, "batch", "replay", batch_id) == {"id": batch_id, "replayed": 0}
-    assert "none has failed" in folder.run("batch", "replay", batch_id).out
+    assert "no row is failed" in folder.run("batch", "replay", batch_id).out
     folder.write("work.py", "import os\n\ndef picky(text):\n    os.write(1, b'called\\n')\n    return 'mended'\n")
     done = folder.batch(*command)
     assert (done.status, done.out.count("called")) == (0, 2)
@@ -221,7 +221,7 @@ def test_a_cancelled_batch_ends_with_the_rows_it_had_and_runs_again_when_it_is_r
     assert (done.status, folder.lines("r.jsonl"), len(folder.lines("r.errors.jsonl"))) == (1, [], 5)
     assert folder.lines("r.errors.jsonl")[0]["type"] == "Cancelled"
     assert f"wsaios batch replay {view['id']}" in done.out
-    assert folder.run("batch", "replay", view["id"]).out == f"{view['id']}: 5 rows wait to run again\n"
+    assert folder.run("batch", "replay", view["id"]).out == f"{view['id']}: 5 rows queued to run again\n"
     assert folder.batch("in.csv", "work:shout").status == 0
     assert len(folder.lines("r.jsonl")) == 5
 
@@ -373,8 +373,8 @@ async def test_a_ledger_moves_only_while_no_scheduler_lives(owned: tuple[Folder,
     first, *others = moved.out.splitlines()
     assert (moved.status, first) == (0, "3 rows copied: 1 in shard, 1 in live, 1 in payload")
     assert others == [
-        "every table is the same on both sides, and the copy is sound",
-        "start schedulers on the copy from now on, and none on the original: what waits would run in both",
+        "all tables match, and the copy is consistent",
+        "from now on, start schedulers only on the copy; otherwise waiting tasks would run in both ledgers",
     ]
     again = await asyncio.to_thread(asked, folder, *move)
     assert (again["rows"], again["earlier"], again["tables"]["live"]) == (3, 3, 1)

@@ -78,7 +78,7 @@ def test_a_finished_batch_answers_without_running_and_puts_lost_files_back(folde
     before = (folder.path / "r.jsonl").stat().st_ino
 
     again = folder.batch("in.csv", "work:picky", "--max-attempts", "1")
-    assert (again.status, "finished before" in again.out) == (first.status, True)
+    assert (again.status, "already finished" in again.out) == (first.status, True)
     assert (folder.path / "r.jsonl").stat().st_ino == before
 
     (folder.path / "r.jsonl").unlink()

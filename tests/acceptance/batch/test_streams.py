@@ -72,7 +72,7 @@ def test_a_ledger_that_cannot_grow_is_said_in_the_words_of_the_command(folder: F
     assert (done.status, done.out, "r.jsonl" in folder.names()) == (2, "", False)
     assert "run the same command again" in done.err
     assert "Traceback" not in done.err
-    assert "same key" not in done.err
+    assert "same idempotency key" not in done.err
     assert folder.batch("in.csv", "work:shout").status == 0
     assert len(folder.lines("r.jsonl")) == 8000
 

@@ -177,7 +177,7 @@ async def test_a_key_that_comes_again_with_another_callback_is_refused(site: Sit
     known = await ask(receiver.url)
     assert await ask(receiver.url) == known
     for url in (None, f"{receiver.url}&more"):
-        with pytest.raises(IdempotencyConflict, match=r"another callback"):
+        with pytest.raises(IdempotencyConflict, match=r"different handler, arguments or callback"):
             await scheduler.submit("half", {"number": 8}, idempotency_key="once", callback=url)
         with pytest.raises(IdempotencyConflict):
             await scheduler.run_workflow(flow(2), idempotency_key="once", callback=url)

@@ -84,7 +84,7 @@ async def test_a_batch_whose_ledger_goes_away_while_its_rows_are_read_is_to_be_s
         if not row:
             # Before the batch is begun.
             fail()
-        with pytest.raises(errors.Interrupted, match="nothing of it was accepted, submit it again"):
+        with pytest.raises(errors.Interrupted, match="no row was accepted, so submit the batch again"):
             await scheduler.submit_many("one", rows())
         batch = await scheduler.submit_many("one", [{"n": n} for n in range(5)])
         assert (await batch.wait(timeout_s=20)).ended == {"succeeded": 5}

@@ -76,7 +76,7 @@ async def test_an_idle_owner_that_lost_the_ledger_stands_down(scheduler: Schedul
         assert loop._driver is not None  # noqa: SLF001
         await asyncio.wait_for(loop._driver, 10)  # noqa: SLF001
         assert isinstance(loop.ended, errors.Fenced)
-        with pytest.raises(errors.NotRunning, match="another owner took the ledger"):
+        with pytest.raises(errors.NotRunning, match="another scheduler took over the ledger"):
             await scheduler.submit("one")
         with pytest.raises(errors.Fenced):
             await scheduler.start()

@@ -283,14 +283,14 @@ def test_the_command_sets_shows_lists_and_removes_limits(ledger: Path) -> None:
 @pytest.mark.parametrize(
     "words, told",
     [
-        (["set", "tenant:a"], "say --running, --rate or --learn"),
+        (["set", "tenant:a"], "give --running, --rate or --learn"),
         (["set", "a", "--running", "1"], "must be one of lane:NAME"),
         (["set", "tenant:a", "--running", "many"], "running tasks: must be a number, not 'many'"),
         (["set", "tenant:a", "--running", "1", "--running", "2"], "running tasks: is set twice"),
         (["set", "tenant:a", "--rate", "60"], "rate requests: must be AMOUNT/TIME, such as 60/m, 100000/30s or 5/d"),
         (["set", "tenant:a", "--rate", "5/0s"], "per_s: must be a number of seconds from 0.001"),
         (["set", "tenant:a", "--learn", "pace=3"], "unknown setting 'pace'; valid settings: start, least, most, cut"),
-        (["show", "tenant:a"], "there is no limit for 'tenant:a'; there are none"),
+        (["show", "tenant:a"], "there is no limit for 'tenant:a'; known limits: none"),
     ],
 )
 def test_words_that_say_no_limit_are_refused_and_change_nothing(ledger: Path, words: list[str], told: str) -> None:

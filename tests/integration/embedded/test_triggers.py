@@ -136,7 +136,7 @@ async def test_overlap_is_heeded_and_pausing_removing_and_firing_do_what_they_sa
         assert {time.astimezone(dt.UTC).hour for time in times} <= {1, 2}
         assert times[0] > dt.datetime.now(dt.UTC)
         await triggers.remove("queue")
-        with pytest.raises(UnknownTrigger, match="there are nightly"):
+        with pytest.raises(UnknownTrigger, match="known triggers: nightly"):
             await triggers.get("queue")
         await scheduler.emit("e", 5)
         assert [view.name for view in await triggers.list()] == ["nightly"]

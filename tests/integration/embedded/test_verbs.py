@@ -186,7 +186,7 @@ async def test_nothing_is_taken_by_a_scheduler_that_does_not_run(scheduler: Sche
     await scheduler.stop()
     await scheduler.stop()
     for call in (scheduler.submit("one"), scheduler.status("task_0000000000001"), scheduler.flush()):
-        with pytest.raises(errors.NotRunning, match="was stopped; what it had accepted is kept"):
+        with pytest.raises(errors.NotRunning, match="was stopped; accepted work is kept"):
             await call
     with pytest.raises(errors.NotPossible, match="new Scheduler"):
         await scheduler.start()

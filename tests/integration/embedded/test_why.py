@@ -51,7 +51,7 @@ async def test_a_call_that_stopped_at_a_checkpoint_says_so_and_where_it_stands(u
         assert (await better.why()).ahead == 0
         said = await command("task", "why", found[1].id, "--ledger", url)
         assert said.startswith(f"{found[1].id} is running: {found[1].detail} (since ")
-        assert said.endswith("; 2 before it\n")
+        assert said.endswith("; 2 ahead of it\n")
 
         gate.open()
         await holds.result(timeout_s=10)

@@ -229,7 +229,7 @@ async def test_a_ledger_of_another_version_is_refused_and_the_transaction_goes_o
             await committed(connection, "echo", {"value": 1}, schema=schema)
         await ask(postgres, url, other)
         await execute("BEGIN")
-        with pytest.raises(error, match=f"has schema {found}, this version (knows|reads) {known}"):
+        with pytest.raises(error, match=f"has schema {found}, but this version (supports only up to|needs) {known}"):
             await submit_in(connection, "echo", {"value": 2}, schema=schema, idempotency_key="k")
         await execute("SELECT 1")
         await execute("COMMIT")

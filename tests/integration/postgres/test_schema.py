@@ -80,7 +80,7 @@ def _told(url: str, verb: tuple[str, ...]) -> tuple[str, str]:
 def test_programs_are_told_the_same_of_both_databases(
     postgres: PostgresServer, tmp_path: Path, verb: tuple[str, ...]
 ) -> None:
-    reason = "there is no such ledger; a scheduler makes it when it starts"
+    reason = "there is no such ledger; a scheduler creates it when it starts"
     for url in (postgres.fresh(), f"sqlite:///{tmp_path}/work.db"):
         assert _told(url, verb) == ("LedgerUnavailable", reason)
 
@@ -104,8 +104,8 @@ async def test_programs_are_told_the_same_of_an_older_schema(
     await _sql(ledger, f"DELETE FROM migration WHERE version = {KNOWN}")
     apsw.Connection(str(file)).pragma("user_version", len(migrations("sqlite")) - 1)
     for each, known in ((url, KNOWN), (str(file), len(migrations("sqlite")))):
-        advice = "start a scheduler on it once, and stop an older one"
-        reason = f"it has schema {known - 1}, this version reads {known}; {advice}"
+        advice = "stop any older scheduler, then start a scheduler on it once to migrate it"
+        reason = f"it has schema {known - 1}, but this version needs {known}; {advice}"
         assert await asyncio.to_thread(_told, each, verb) == ("LedgerUnavailable", reason)
         (wrong,) = (await asyncio.to_thread(examine, each)).wrong
         assert f"{wrong.what}; {wrong.remedy}".endswith(reason)
@@ -129,7 +129,7 @@ async def test_an_interrupted_upgrade_leaves_nothing_of_any_of_its_migrations(
     monkeypatch.setattr("wsaios.ledger.postgres.schema.migrations", lambda _: [*steps, "SELECT 1;", broken])
     with pytest.raises(LedgerBroken, match="added"):
         ledger.open(1, "me")
-    with pytest.raises(LedgerUnavailable, match=f"schema {KNOWN}, this version reads {KNOWN + 2}"):
+    with pytest.raises(LedgerUnavailable, match=f"schema {KNOWN}, but this version needs {KNOWN + 2}"):
         ledger.reads()
     monkeypatch.setattr("wsaios.ledger.postgres.schema.migrations", lambda _: [*steps, "CREATE TABLE added (a int);"])
     opening = ledger.open(1, "me")
@@ -228,7 +228,7 @@ async def test_a_standby_of_a_newer_version_takes_over_when_the_older_owner_stop
         monkeypatch.undo()
         async with Scheduler(url) as newer:
             newer.add_handler("one", lambda: 1)
-            with pytest.raises(LedgerUnavailable, match="stop an older one"):
+            with pytest.raises(LedgerUnavailable, match="stop any older scheduler"):
                 await newer.submit("one")
             older.close()
             async with asyncio.timeout(30):

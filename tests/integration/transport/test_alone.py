@@ -141,7 +141,7 @@ async def test_what_ran_when_its_owner_died_can_be_cancelled_and_is_not_run_agai
 async def test_a_result_that_nobody_can_make_is_not_waited_for(client: AsyncClient) -> None:
     task = await client.submit("echo", {})
     batch = await client.submit_many("echo", [{}])
-    with pytest.raises(NoOwner, match="no scheduler runs"):
+    with pytest.raises(NoOwner, match="no scheduler is running"):
         await task.result()
     with pytest.raises(NoOwner):
         await batch.wait()

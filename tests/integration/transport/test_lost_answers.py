@@ -150,7 +150,7 @@ async def test_a_batch_that_is_interrupted_leaves_nothing(owner: Owner, ledger: 
             return [{"value": i} for i in range(3000)]
 
         proxy.arm(b"batch_rows", forwards=False)
-        with pytest.raises(Interrupted, match="submit it again"):
+        with pytest.raises(Interrupted, match="submit the batch again"):
             await client.submit_many("echo", rows())
         batch = await client.submit_many("echo", rows())
         await batch.wait(timeout_s=30)

@@ -70,20 +70,20 @@ def test_a_trigger_from_its_declaration_to_its_end_without_an_owner(here: str) -
     }
     assert (shown["spec"]["overlap"], shown["spec"]["when"]["catch_up"]) == ("queue", "all")
     assert "\nstate     paused\n" in told("trigger", "pause", "nightly")
-    assert told("trigger", "next", "nightly") == "no time\n"
+    assert told("trigger", "next", "nightly") == "no upcoming times\n"
     told("trigger", "resume", "nightly")
     times = told("trigger", "next", "nightly", "--count", "3").splitlines()
     assert len(times) == 4
     assert all("T03:00:00+0" in line for line in times[1:])
     assert told("trigger", "remove", "nightly") == "removed nightly\n"
     assert read("trigger", "remove", "once") == {"name": "once", "removed": True}
-    assert "no trigger 'nightly'; there are index, look" in run("trigger", "show", "nightly").output
+    assert "no trigger 'nightly'; known triggers: index, look" in run("trigger", "show", "nightly").output
 
 
 def test_who_changes_a_trigger_by_its_name_is_told_what_it_was_for(here: str) -> None:
     first, same, other = (run("trigger", "add", "shop", "--on-event", event) for event in ("up", "up", "down"))
     assert (first.stderr, same.stderr) == ("", "")
-    assert "changed shop, which was for event up; to have both, give one a --name" in other.stderr
+    assert "updated shop (previously: event up); to keep both, use a different --name" in other.stderr
     assert other.exit_code == 0
 
 
@@ -113,14 +113,17 @@ def test_times_of_an_expression_need_no_ledger(tmp_path: Path, monkeypatch: pyte
         (["trigger", "add", "h"], "give one of --cron, --at, --on-event, --on-change"),
         (["trigger", "add", "h", "--cron", "* * * * *", "--on-event", "e"], "not --cron, --on-event"),
         (["trigger", "add", "h", "--cron", "61 * * * *"], "bad minute"),
-        (["trigger", "add", "h", "--cron", "* * * * *", "--where", "true"], "only events and changes have one"),
+        (
+            ["trigger", "add", "h", "--cron", "* * * * *", "--where", "true"],
+            "applies only to --on-event and --on-change",
+        ),
         (["trigger", "add", "h", "--cron", "* * * * *", "--args", "{"], "--args: must be JSON"),
         (["trigger", "add", "h", "--cron", "* * * * *", "--args", "[1]"], "arguments: must be a mapping"),
         (["trigger", "add", "h", "--cron", "* * * * *", "--set", "x"], "must be OPTION=VALUE"),
         (["trigger", "add", "h", "--cron", "* * * * *", "--set", "x=1"], "x: unknown trigger option"),
         (["trigger", "add", "h", "--at", "tomorrow"], "must be a time such as"),
         (["trigger", "add", "h", "--at", "2026-01-01T00:00"], "has no time zone"),
-        (["trigger", "next"], "give the name of one, or --cron"),
+        (["trigger", "next"], "give either a trigger name or --cron"),
         (["trigger", "next", "--cron", "* * *"], "wrong number of fields"),
         (["trigger", "list"], "there is no such ledger"),
         (["emit", "e", "--data", "{"], "--data: must be JSON"),

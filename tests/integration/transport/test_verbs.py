@@ -209,7 +209,7 @@ async def test_lists_and_counts(owner: Owner, client: AsyncClient) -> None:
     assert (overview.live, overview.ended, overview.owned) == ({"ready": 5}, {"succeeded": 4}, True)
     assert (overview.suspects, overview.size_bytes > 0) == ([], True)
     await client.flush()
-    with pytest.raises(InvalidInput, match="no state is called 'done'"):
+    with pytest.raises(InvalidInput, match="no state 'done'"):
         await client.tasks(["done"])
 
 

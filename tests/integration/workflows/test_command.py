@@ -113,16 +113,16 @@ def test_what_failed_is_run_again_by_the_command_itself(shell: Shell) -> None:
 
 def test_a_run_that_was_left_goes_on_by_its_id(shell: Shell) -> None:
     run_id = shell("run", "flow.yaml", "--detach").split()[0]
-    assert f"goes on with it: wsaios workflow run {run_id}" in shell.complaint
+    assert f"continue it with: wsaios workflow run {run_id}" in shell.complaint
     shown = shell.json("show", run_id)
     assert (shown["run"]["state"], shown["steps"][0]["state"]) == ("running", "pending")
     shell("show", run_id)
-    assert "no scheduler runs on this ledger" in shell.complaint
+    assert "no scheduler is running on this ledger" in shell.complaint
     shell("pause", run_id)
     assert shell.json("show", run_id)["run"]["state"] == "paused"
     with shell.start("run", run_id) as waits:
         assert waits.stderr is not None
-        assert waits.stderr.readline() == f"{run_id} is paused; this lets it go on: wsaios workflow resume {run_id}\n"
+        assert waits.stderr.readline() == f"{run_id} is paused; resume it with: wsaios workflow resume {run_id}\n"
         shell("resume", run_id)
         assert '"sum":14' in waits.communicate(timeout=60)[0]
 
@@ -132,7 +132,7 @@ def test_the_same_command_goes_on_with_a_run_that_was_left_and_paused(shell: She
     shell("pause", run_id)
     with shell.start("run", "flow.yaml") as waits:
         assert waits.stderr is not None
-        assert waits.stderr.readline().startswith(f"{run_id} was left unfinished")
+        assert waits.stderr.readline().startswith(f"resuming unfinished {run_id}")
         assert waits.stderr.readline().startswith(f"{run_id} is paused")
         shell("resume", run_id)
         assert '"sum":14' in waits.communicate(timeout=60)[0]
@@ -197,14 +197,17 @@ async def test_it_says_which_events_are_kept_and_whose_filter_refused_them(shell
     async with Scheduler(shell.url) as scheduler:
         run = await scheduler.run_workflow(flow)
         told = await asyncio.to_thread(shell, "signal", run.id, "ok", "--data", '"true"')
-        assert told == f"{run.id}: refused by the filter of lead, and kept for the next step that waits for it\n"
+        assert told == f"{run.id}: rejected by the filter of lead, and kept for the next step that waits for it\n"
         told = await asyncio.to_thread(shell, "signal", run.id, "ok", "--step", "chief")
         assert told == f"{run.id}: kept for the first step that waits for it\n"
         shown = await asyncio.to_thread(shell, "show", run.id)
-        assert "waits for ok; its filter refused 1 that came" in shown
+        assert "waits for ok; its filter rejected 1 event" in shown
         assert "2 events ok kept for it" in shown
         assert [(step.event, step.kept) for step in await run.steps()] == [("ok", 1), ("ok", 2)]
-        assert await asyncio.to_thread(shell, "signal", run.id, "ok", "--data", "true") == f"{run.id}: a step took it\n"
+        assert (
+            await asyncio.to_thread(shell, "signal", run.id, "ok", "--data", "true")
+            == f"{run.id}: delivered to a step\n"
+        )
         assert (await run.wait(20)).state == "succeeded"
 
 

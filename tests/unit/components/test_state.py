@@ -61,11 +61,11 @@ def test_a_fact_does_not_grow_beyond_what_a_commit_can_carry() -> None:
     changes: list[Change] = []
     store, half = StateStore(sink=changes.append), "x" * (MAX_BYTES // 2)
     store.set("site", {"one": half})
-    with pytest.raises(InvalidInput, match=r"^state 'site': it takes 16,777,235 bytes as JSON"):
+    with pytest.raises(InvalidInput, match=r"^state 'site': it is 16,777,235 bytes as JSON"):
         store.set("site.two", half)
     assert store.get("site") == {"one": half}
     assert len(changes) == 1
-    with pytest.raises(InvalidInput, match=r"^state 'other': it takes 16,777,218 bytes as JSON"):
+    with pytest.raises(InvalidInput, match=r"^state 'other': it is 16,777,218 bytes as JSON"):
         store.set("other", "x" * MAX_BYTES)
     # As facts of their own they are as many as there are.
     store.set("other.one", half)

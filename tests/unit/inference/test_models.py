@@ -15,7 +15,7 @@ def handler(name: str) -> ModelHandler:
 
 
 def test_an_unknown_name_is_refused_with_the_names_there_are() -> None:
-    with pytest.raises(UnknownModel, match=r"no model 'all-MiniLM'; there are all-MiniLM-L6-v2") as caught:
+    with pytest.raises(UnknownModel, match=r"no model 'all-MiniLM'; known models: all-MiniLM-L6-v2") as caught:
         resolve("all-MiniLM")
     assert caught.value.known == [MINILM]
 
@@ -30,7 +30,7 @@ def test_only_the_model_that_is_asked_for_is_built() -> None:
     catalog = ModelCatalog({"b": lambda: build("b"), "a": lambda: build("a")})
     assert catalog.resolve("a").name == "a"
     assert built == ["a"]
-    with pytest.raises(UnknownModel, match="there are a, b"):
+    with pytest.raises(UnknownModel, match="known models: a, b"):
         catalog.resolve("c")
 
 
@@ -62,7 +62,7 @@ def test_a_folder_of_ones_own_counts_when_it_is_whole(tmp_path: Path, monkeypatc
     assert minilm_folder() == minilm_folder(pull=True) == tmp_path / MINILM
 
 
-@pytest.mark.parametrize("name, advice", [(MINILM, "set WSAIOS_MODELS=FOLDER"), ("other", f"there are {MINILM}")])
+@pytest.mark.parametrize("name, advice", [(MINILM, "set WSAIOS_MODELS=FOLDER"), ("other", f"known models: {MINILM}")])
 def test_a_pull_that_cannot_be_done_says_what_to_do(tmp_path: Path, name: str, advice: str) -> None:
     offline = {**os.environ, "HF_HUB_OFFLINE": "1", "HF_HUB_CACHE": str(tmp_path), "WSAIOS_MODELS": ""}
     command = [sys.executable, "-m", "wsaios", "model", "pull", name]

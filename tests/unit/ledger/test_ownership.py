@@ -280,7 +280,7 @@ def test_a_folder_that_cannot_be_written_is_named_whoever_reads_or_writes(tmp_pa
     tmp_path.chmod(0o500)
     said = refusals(ledger)
     tmp_path.chmod(0o700)
-    assert said == [f"cannot write in {tmp_path}: Permission denied; a ledger keeps files beside it there"]
+    assert said == [f"cannot write in {tmp_path}: Permission denied; the ledger needs to create files in that folder"]
 
 
 @pytest.mark.skipif(shutil.which("unshare") is None, reason="no unshare on this machine")
@@ -297,5 +297,5 @@ def test_a_file_system_that_takes_no_writes_is_named_whoever_reads_or_writes(tmp
     )
     if not done.stdout.startswith("shut"):
         pytest.skip(f"no file system can be mounted here: {done.stderr.strip()}")
-    said = [f"cannot write in {shut}: Read-only file system; a ledger keeps files beside it there"]
+    said = [f"cannot write in {shut}: Read-only file system; the ledger needs to create files in that folder"]
     assert done.stdout.splitlines()[1:] == [repr(said)], done.stderr

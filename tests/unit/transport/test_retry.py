@@ -10,13 +10,13 @@ from wsaios.transport.retry import ConnectionLost, RetryState
 
 async def test_nobody_is_told_to_start_what_runs_elsewhere() -> None:
     trouble = RetryState("the ledger", 0)
-    with pytest.raises(NoOwner, match="no scheduler runs on the ledger"):
+    with pytest.raises(NoOwner, match="no scheduler is running on the ledger"):
         await trouble.meet(NotRunning())
 
 
 async def test_why_a_scheduler_has_ended_is_told_as_it_says_it() -> None:
     trouble = RetryState("the ledger", 0)
-    with pytest.raises(NotRunning, match="has ended by itself, and a new one is needed: the disk is gone"):
+    with pytest.raises(NotRunning, match="shut itself down and must be replaced by a new one: the disk is gone"):
         await trouble.meet(NotRunning(reason="the disk is gone"))
 
 

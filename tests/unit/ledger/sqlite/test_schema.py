@@ -93,7 +93,7 @@ def test_an_interrupted_migration_leaves_nothing(tmp_path: Path, monkeypatch: py
     ledger = SqliteLedger(tmp_path / "work.db")
     with pytest.raises(LedgerUnavailable, match="added"):
         ledger.open(1, "me")
-    with pytest.raises(LedgerUnavailable, match=f"schema {KNOWN}, this version reads {KNOWN + 1}"):
+    with pytest.raises(LedgerUnavailable, match=f"schema {KNOWN}, but this version needs {KNOWN + 1}"):
         ledger.reads()
     monkeypatch.setattr("wsaios.ledger.sqlite.schema.migrations", lambda _: [*steps, "CREATE TABLE added (a);"])
     opening = ledger.open(1, "me")
