@@ -20,8 +20,8 @@ def work(
         str | None,
         typer.Option(
             "--lane",
-            help="Lane for the --handler functions, such as process. "
-            "By default coroutines use the lane default, and functions thread.",
+            help="Lane for the --handler functions: default, thread or process. "
+            "If omitted: default for coroutines, thread for plain functions.",
         ),
     ] = None,
     watch: Annotated[

@@ -86,8 +86,8 @@ class Why(msgspec.Struct, frozen=True):
         if self.deadline is None or self.in_time is None:
             return line
         over = self.waits_for == "nothing" and self.state != "running"
-        verb = "was" if over else "will likely be"
-        return f"{line}; its deadline of {self.deadline:%H:%M:%S} UTC {verb} {'met' if self.in_time else 'missed'}"
+        tense = "was" if over else "will likely be"
+        return f"{line}; its deadline of {self.deadline:%H:%M:%S} UTC {tense} {'met' if self.in_time else 'missed'}"
 
 
 class BatchView(msgspec.Struct, frozen=True):

@@ -56,7 +56,7 @@ def run(
         str | None,
         typer.Option(
             "--lane",
-            help="Lane to run in, such as process. By default coroutines use the lane default, and functions thread.",
+            help="Lane: default, thread or process. If omitted: default for coroutines, thread for plain functions.",
         ),
     ] = None,
     batch_size: Annotated[
@@ -92,7 +92,7 @@ def run(
 
     If the command is stopped or killed, run it again without --fresh to resume.
 
-    Exit status: 0, 1 (some rows failed), 2 (bad usage or input), 130 or 143 (stopped by SIGINT or SIGTERM).
+    Exit status: 0 (success), 1 (some rows failed), 2 (bad usage or input), 130 or 143 (stopped by SIGINT or SIGTERM).
     """
     from wsaios.cli.batch.run import run_batch
     from wsaios.sdk.batch.plan import BatchRequest

@@ -21,7 +21,9 @@ class TriggerOptions(msgspec.Struct, frozen=True, kw_only=True):
         str | None,
         typer.Option("--at", metavar="TIME", help="Fire once, at a time with a zone, such as 2026-12-24T18:00+01:00."),
     ] = None
-    on_event: Annotated[str | None, typer.Option("--on-event", metavar="NAME", help="Fire on each such event.")] = None
+    on_event: Annotated[
+        str | None, typer.Option("--on-event", metavar="NAME", help="Fire on each event with this name.")
+    ] = None
     on_change: Annotated[
         str | None,
         typer.Option("--on-change", metavar="KEY", help="Fire when this state key, or any under prefix*, changes."),

@@ -40,7 +40,7 @@ def check(
 
     The modules that it names are imported, to check that their functions exist and accept the arguments.
 
-    Exit status: 0, or 2 if the definition is invalid.
+    Exit status: 0 (valid) or 2 (invalid).
     """
     from wsaios.kernel.errors import InvalidDefinition
     from wsaios.sdk.definitions import look_up

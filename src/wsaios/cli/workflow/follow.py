@@ -83,16 +83,16 @@ def run_loop(work: Coroutine[Any, Any, T]) -> T:
 def attach_to(run_id: str) -> Begin:
     """Return a `Begin` that attaches to an existing run."""
 
-    async def begin(verbs: Any) -> Run:
-        await verbs.run_status(run_id)
-        return handle(verbs, run_id)
+    async def begin(operations: Any) -> Run:
+        await operations.run_status(run_id)
+        return handle(operations, run_id)
 
     return begin
 
 
-def handle(verbs: Any, run_id: str) -> Run:
+def handle(operations: Any, run_id: str) -> Run:
     """Return the handle of a run."""
-    return Run(verbs, number_of(run_id, "run"))
+    return Run(operations, number_of(run_id, "run"))
 
 
 Report = tuple[RunView, list[str], dict[str, Any]]
@@ -103,9 +103,9 @@ async def _run_and_follow(
 ) -> Report:
     run_id = ""
 
-    async def begun(verbs: Any) -> Run:
+    async def begun(operations: Any) -> Run:
         nonlocal begin, run_id
-        run = await begin(verbs)
+        run = await begin(operations)
         begin, run_id = attach_to(run.id), run.id
         return run
 
@@ -176,27 +176,27 @@ async def _follow_remote(
             raise
 
 
-async def _follow(verbs: Operations, run_id: str, limit: int, *, quiet: bool) -> Report:
-    end = asyncio.ensure_future(verbs.run_end(run_id))
+async def _follow(operations: Operations, run_id: str, limit: int, *, quiet: bool) -> Report:
+    end = asyncio.ensure_future(operations.run_end(run_id))
     try:
         if not quiet and sys.stderr.isatty():
-            await _draw_live(verbs, run_id, end)
+            await _draw_live(operations, run_id, end)
         else:
             with suppress(LedgerUnavailable):
-                if (await verbs.run_status(run_id)).state == "paused":
+                if (await operations.run_status(run_id)).state == "paused":
                     print_stderr(f"{run_id} is paused; resume it with: wsaios workflow resume {run_id}")
         view = await end
     finally:
         end.cancel()
-    steps = await verbs.run_steps(run_id)
+    steps = await operations.run_steps(run_id)
     lines = [*run_fields(view, steps), "", *step_lines(view, steps, limit), *path_lines(steps)]
     shown: dict[str, Any] = {"run": run_json(view), "steps": [step_json(step) for step in steps]}
     if view.state == "succeeded":
-        shown["result"] = await verbs.run_result(run_id)
+        shown["result"] = await operations.run_result(run_id)
     return view, lines, shown
 
 
-async def _draw_live(verbs: Operations, run_id: str, end: "asyncio.Future[RunView]") -> None:
+async def _draw_live(operations: Operations, run_id: str, end: "asyncio.Future[RunView]") -> None:
     """Redraw the run until it finishes.
 
     Large runs are redrawn less often, so that polling takes at most 10 % of the time.
@@ -210,7 +210,7 @@ async def _draw_live(verbs: Operations, run_id: str, end: "asyncio.Future[RunVie
         while not end.done():
             began = time.monotonic()
             try:
-                view, steps = await verbs.run_status(run_id), await verbs.run_steps(run_id)
+                view, steps = await operations.run_status(run_id), await operations.run_steps(run_id)
             except LedgerUnavailable as error:
                 # The run continues meanwhile. If the outage is permanent, `end` raises.
                 lines = [f"waiting for the ledger: {error.reason}"]

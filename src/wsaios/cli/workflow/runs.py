@@ -57,7 +57,7 @@ def _run(request: RunOptions) -> None:
     If no scheduler is running, this command runs one until the workflow finishes.
     In that case it resumes an unfinished run with the same definition and input, if there is one.
 
-    Exit status: 0, 1 (the run failed or was cancelled), 2 (bad usage or input), 130 (stopped by SIGINT).
+    Exit status: 0 (success), 1 (the run failed or was cancelled), 2 (bad usage or input), 130 (stopped by SIGINT).
     """
     from wsaios.cli.workflow.follow import attach_to, run_and_follow
     from wsaios.sdk.admin.find_run import require_models
@@ -173,9 +173,9 @@ def retry(
         with told(as_json=as_json):
             require_models(ledger, run_id, retrying=True)
 
-    async def begin(verbs: Any) -> "Run":
-        await verbs.retry(run_id, from_step=start)
-        return handle(verbs, run_id)
+    async def begin(operations: Any) -> "Run":
+        await operations.retry(run_id, from_step=start)
+        return handle(operations, run_id)
 
     run_and_follow(ledger, Path.cwd(), begin, limit=limit, as_json=as_json, detach=detach)
 
@@ -233,8 +233,8 @@ def _starter(request: RunOptions, origin: Path) -> Any:
         print_stderr(f"resuming unfinished {left} with its original options; use --fresh to start a separate run")
         return attach_to(left)
 
-    async def begin(verbs: Any) -> "Run":
-        made: Run = await verbs.run_workflow(plan or request.file, input=values, **options)
+    async def begin(operations: Any) -> "Run":
+        made: Run = await operations.run_workflow(plan or request.file, input=values, **options)
         return made
 
     return begin
