@@ -37,7 +37,7 @@ def test_a_batch_that_went_on_and_had_failures() -> None:
     summary = replace(DONE, succeeded=1190, failed=8, lost=2, ran=200, errors="/x/r.errors.jsonl")
     assert list(summary_lines(summary, IN)) == [
         "batch_1 of in.csv: 1,200 rows, 1,190 succeeded, 8 failed, 2 lost",
-        "200 rows in 2.0 s (100 rows/s), 1,000 before",
+        "200 rows in 2.0 s (100 rows/s), 1,000 finished earlier",
         "results: /x/r.jsonl",
         "errors:  /x/r.errors.jsonl",
         "to run them again: wsaios batch replay batch_1, then the same command",
