@@ -1,11 +1,11 @@
-"""Which versions of both sides understand each other."""
+"""Version compatibility between a client and a scheduler."""
 
 from wsaios.api.messages import PROTOCOL
 from wsaios.kernel.version import __version__
 
 
 def understood(protocol: int, version: str) -> bool:
-    """Whether the other side speaks this protocol, in a version that carries the same in it (0.1.x with 0.1.y)."""
+    """Return whether the peer uses this protocol and the same release series (0.1.x works with 0.1.y)."""
     return protocol == PROTOCOL and _series(version) == _series(__version__)
 
 

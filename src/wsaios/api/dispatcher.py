@@ -1,4 +1,4 @@
-"""Answers questions from the service: one desk for each connection, which keeps what is open between two of them."""
+"""Routing of requests to the scheduler's service."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -70,7 +70,10 @@ S = TypeVar("S", BatchFeed, CompletionStream)
 
 
 class Dispatcher:
-    """Everything that comes in is checked here or by the service; nothing it is asked can harm the scheduler."""
+    """Answers the requests of one connection, and holds its open batch uploads and completion streams.
+
+    Every request is validated here or by the service, so a bad request cannot harm the scheduler.
+    """
 
     def __init__(self, service: Service) -> None:
         self._service = service
@@ -121,10 +124,10 @@ class Dispatcher:
         }
 
     async def ask(self, ask: Request[A]) -> A:
-        """The answer.
+        """Execute a request and return its answer.
 
         Raises:
-            WsaiosError: as the service's verbs do.
+            WsaiosError: the service refused the operation or failed.
         """
         answer: A = await self._answers[type(ask)](ask)
         return answer
@@ -145,12 +148,14 @@ class Dispatcher:
         return msgspec.json.encode(await service.workflows.result(ask.run, timeout_s))
 
     def quick(self, ask: Request[Any]) -> "tuple[asyncio.Future[Any], Callable[[Any], Any]] | None":
-        """For what is asked most the answer without a coroutine: a future, and what makes the answer of its result.
+        """Start a submit or a result request without the cost of a coroutine.
 
-        An answer that is None, as no answer to be had this way: `ask` for it.
+        Returns:
+            A future and a function that converts its result into the answer, or None for any other request. If the
+            function returns None, the caller must fall back to `ask`.
 
         Raises:
-            WsaiosError: as `ask`.
+            WsaiosError: the service refused the operation or failed.
         """
         if type(ask) is SubmitOne:
             return self._submitted(ask), _first
@@ -159,7 +164,7 @@ class Dispatcher:
         return None
 
     def close(self) -> None:
-        """Take back what was not finished: open batches, and those who follow."""
+        """Abort the batch uploads that are not sealed, and stop all completion streams."""
         streams: list[BatchFeed | CompletionStream] = [*self._feeds.values(), *self._follows.values()]
         for stream in streams:
             stream.stop()
@@ -239,7 +244,8 @@ class Dispatcher:
 
     def _next(self, streams: dict[int, S]) -> int:
         if len(streams) >= OPEN_AT_ONCE:
-            raise InvalidInput("connection", f"at most {OPEN_AT_ONCE} batches and as many follows are open at once")
+            reason = f"at most {OPEN_AT_ONCE} batch uploads and as many completion streams can be open at once"
+            raise InvalidInput("connection", reason)
         return next(self._handles)
 
 

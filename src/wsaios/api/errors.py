@@ -1,4 +1,4 @@
-"""Errors on their way through the socket: sent by name with their data, raised as the same class."""
+"""Encoding of errors between processes: sent by class name with their data, and raised again as the same class."""
 
 from typing import Any, Final
 
@@ -11,7 +11,7 @@ _LONGEST: Final = 10_000
 
 
 class EncodedError(msgspec.Struct, frozen=True, array_like=True):
-    """An error as data: the name of its class, its arguments, its attributes."""
+    """A serialized error: its class name, arguments and attributes."""
 
     kind: str
     args: list[Any]
@@ -19,7 +19,7 @@ class EncodedError(msgspec.Struct, frozen=True, array_like=True):
 
 
 def fault_of(error: BaseException) -> EncodedError:
-    """The error as data; one that is not of this package becomes its text."""
+    """Serialize an error. For anything but a `WsaiosError`, keep only a message with its type and text."""
     if not isinstance(error, WsaiosError):
         return EncodedError("", [f"the scheduler failed: {type(error).__name__}: {str(error)[:_LONGEST]}"], {})
     attributes = {name: _plain(value) for name, value in vars(error).items()}
@@ -27,7 +27,7 @@ def fault_of(error: BaseException) -> EncodedError:
 
 
 def error_of(fault: EncodedError) -> WsaiosError:
-    """The error again; a class that this version does not know becomes a WsaiosError with the same message and data."""
+    """Rebuild an error. An unknown class becomes a `WsaiosError` with the same message and attributes."""
     kind = _known().get(fault.kind, WsaiosError)
     error = kind.__new__(kind)
     error.args = tuple(fault.args)
@@ -42,9 +42,9 @@ def _known() -> dict[str, type[WsaiosError]]:
 
 
 def _plain(value: object) -> object:
-    """What msgpack carries as it is, and the text of anything else."""
+    """Return the value if msgpack can encode it, otherwise its string form."""
     try:
         msgspec.msgpack.encode(value)
-    except Exception:  # noqa: BLE001  # an error must arrive, whatever its data
+    except Exception:  # noqa: BLE001  # the error must be delivered whatever data it carries
         return str(value)
     return value

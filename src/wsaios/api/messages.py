@@ -22,10 +22,10 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 def written(message: msgspec.Struct) -> bytes:
-    """A question, or what carries it, as it is sent.
+    """Validate and encode a request, or a frame that carries one.
 
     Raises:
-        InvalidInput: something in it cannot be, or is not what belongs there.
+        InvalidInput: a field has the wrong type or cannot be encoded.
     """
     try:
         ask = message.ask if isinstance(message, RequestFrame) else message
@@ -33,7 +33,7 @@ def written(message: msgspec.Struct) -> bytes:
             _CHECK.decode(_encode(ask))
         return _encode(message)
     except msgspec.ValidationError as error:
-        # Its fields stand behind its tag.
+        # Index 0 of the encoded array is the tag, so the fields start at index 1.
         place = _PLACE.search(str(error))
         field = ask.__struct_fields__[int(place[1]) - 1] if place else "options"
         raise InvalidInput(field, str(error).partition(" - at ")[0]) from error
@@ -42,7 +42,12 @@ def written(message: msgspec.Struct) -> bytes:
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True, tag=0):
-    """The first frame of a client; this form never changes. `ledger` is the file's identity."""
+    """The first frame that a client sends. Its layout must never change, so that any two versions can compare.
+
+    Attributes:
+        ledger: the identity of the ledger file.
+        session: identifies the client across reconnects.
+    """
 
     protocol: int
     version: str
@@ -51,47 +56,47 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, tag=0):
 
 
 class Welcome(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """The answer to it."""
+    """The server's reply to a `Hello` that it accepts."""
 
     protocol: int
     version: str
 
 
 class Refused(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """The other answer to it; then the connection ends."""
+    """The server's reply to a `Hello` that it rejects. The server then closes the connection."""
 
     fault: EncodedError
 
 
 class RequestFrame(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """A question; `id` is not in use on this connection."""
+    """A request, with an `id` that no other open request on this connection has."""
 
     id: int
     ask: AnyRequest
 
 
 class Drop(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Nobody waits for this answer any more."""
+    """Tells the server that the client no longer waits for the answer to a request."""
 
     id: int
 
 
 class Done(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """An answer."""
+    """The answer to a request that succeeded."""
 
     id: int
     value: msgspec.Raw
 
 
 class Failed(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """An error instead of an answer."""
+    """The error of a request that failed."""
 
     id: int
     fault: EncodedError
 
 
 class Closing(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """The connection ends, and why."""
+    """The server's notice that it is closing the connection, with the reason."""
 
     reason: str
 
@@ -101,7 +106,7 @@ FromOwner = Done | Failed | Closing
 
 
 def answer_type(ask: type[Request[Any]]) -> Any:
-    """The type that answers a question of this class."""
+    """Return the type of the answer to a request class."""
     (base,) = (base for base in getattr(ask, "__orig_bases__", ()) if get_args(base))
     return get_args(base)[0]
 

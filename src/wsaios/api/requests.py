@@ -19,7 +19,10 @@ A = TypeVar("A")
 MAX_NUMBER: Final = (1 << 63) - 1
 Number = Annotated[int, msgspec.Meta(ge=0, le=MAX_NUMBER)]
 Token = Annotated[str, msgspec.Meta(max_length=200)]
-"""What a client makes up itself. Texts of people have no bound here: a question that cannot be read has no answer."""
+"""A string that the client generates.
+
+Strings that users supply have no length limit here: the server cannot answer a request that fails to decode.
+"""
 Ranges = list[tuple[Number, Number]]
 
 
@@ -104,9 +107,9 @@ class Write(Request[A], frozen=True):
 
 
 class SubmitOne(Write[int], frozen=True, tag="submit"):
-    """Accept a task; `arguments` are a JSON object, the answer is its id.
+    """Submit a task and return its id. `arguments` is a JSON object.
 
-    With `again`, a token that was accepted before stands for the task of that time.
+    With `again`, a token that was already accepted returns the id of the original task.
     """
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
@@ -121,7 +124,10 @@ class SubmitOne(Write[int], frozen=True, tag="submit"):
 
 
 class BatchOpen(Write[int], frozen=True, tag="batch_open"):
-    """Begin a batch on this connection, whose end takes it back; the answer is a handle. `key` is for `BatchFind`."""
+    """Open a batch upload on this connection and return its handle.
+
+    Closing the connection aborts the upload. `key` identifies the batch for `BatchFind`.
+    """
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
     creates_ledger: ClassVar[bool] = True
@@ -133,7 +139,7 @@ class BatchOpen(Write[int], frozen=True, tag="batch_open"):
 
 
 class BatchRows(Request[None], frozen=True, tag="batch_rows"):
-    """Add rows, each a JSON object; answered when there is room for more."""
+    """Add rows, each a JSON object, to an upload. The answer comes when there is room for more rows."""
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
     prechecked: ClassVar[bool] = True
@@ -142,34 +148,34 @@ class BatchRows(Request[None], frozen=True, tag="batch_rows"):
 
 
 class BatchSeal(Request[Batch], frozen=True, tag="batch_seal"):
-    """The batch is whole."""
+    """Complete an upload and return the accepted batch."""
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
     handle: Number
 
 
 class BatchAbort(Request[None], frozen=True, tag="batch_abort"):
-    """Take the batch back."""
+    """Abort an upload and discard its rows."""
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
     handle: Number
 
 
 class BatchFind(Read[Batch | None], frozen=True, tag="batch_find"):
-    """The batch that was opened under this key, if it was not taken back."""
+    """Return the batch that was opened with this key, or None if there is none or it was aborted."""
 
     key: Token
 
 
 class ResultOf(Wait[bytes], frozen=True, tag="result"):
-    """The result of a task as JSON, once it has ended."""
+    """Wait for a task to finish and return its result as JSON."""
 
     prechecked: ClassVar[bool] = True
     task: Number
 
 
 class StatusOf(Read[Status], frozen=True, tag="status"):
-    """Where a task stands."""
+    """Return the status of a task."""
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER_OR_LEDGER
     task: Number
@@ -180,13 +186,13 @@ class StatusOf(Read[Status], frozen=True, tag="status"):
 
 
 class HistoryOf(Read[list[Transition]], frozen=True, tag="history"):
-    """Every change of a task."""
+    """Return all state transitions of a task."""
 
     task: Number
 
 
 class WhyOf(Read[Why], frozen=True, tag="why"):
-    """What a task waits for."""
+    """Explain what a task is waiting for."""
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER_OR_LEDGER
     task: Number
@@ -197,7 +203,7 @@ class WhyOf(Read[Why], frozen=True, tag="why"):
 
 
 class ActOn(Write[str | int], frozen=True, tag="act"):
-    """Cancel, pause, resume or replay; the answer is the state of a task in a word, else a count."""
+    """Cancel, pause, resume or replay work. Return the state's name for a single task, otherwise a count."""
 
     verb: Verb
     scope: Scope
@@ -216,9 +222,11 @@ class ActOn(Write[str | int], frozen=True, tag="act"):
 
 
 class RunStart(Write[int], frozen=True, tag="run_start"):
-    """Begin a run of a definition, given as its canonical JSON; `input` is a JSON object, the answer is its id.
+    """Start a workflow run and return its id.
 
-    Without a definition it is the one that was published under `name`. `again` as in `SubmitOne`.
+    Attributes:
+        definition: the workflow as canonical JSON; empty to run the one published under `name`.
+        input: a JSON object.
     """
 
     creates_ledger: ClassVar[bool] = True
@@ -232,7 +240,7 @@ class RunStart(Write[int], frozen=True, tag="run_start"):
 
 
 class PublishOn(Write[int], frozen=True, tag="publish"):
-    """A definition is that of its name from now on; the answer is its number there."""
+    """Publish a definition as the current version of its workflow name, and return its version number."""
 
     creates_ledger: ClassVar[bool] = True
     definition: bytes
@@ -241,7 +249,7 @@ class PublishOn(Write[int], frozen=True, tag="publish"):
 
 
 class RouteOn(Write[Published], frozen=True, tag="route"):
-    """So many of a hundred new runs of a name get these versions, by number."""
+    """Split new runs of a workflow between its versions. `shares` maps version numbers to percentages."""
 
     creates_ledger: ClassVar[bool] = True
     name: str
@@ -249,43 +257,43 @@ class RouteOn(Write[Published], frozen=True, tag="route"):
 
 
 class PublishedOf(Read[Published], frozen=True, tag="published"):
-    """The versions of a name."""
+    """Return the published versions of a workflow name."""
 
     name: str
 
 
 class RunEnd(Wait[RunView], frozen=True, tag="run_end"):
-    """Where a run stands once it has ended."""
+    """Wait for a run to finish and return its status."""
 
     run: Number
 
 
 class RunResult(Wait[bytes], frozen=True, tag="run_result"):
-    """What a run gives back, as JSON, once it has ended."""
+    """Wait for a run to finish and return its output as JSON."""
 
     run: Number
 
 
 class RunStatus(Read[RunView], frozen=True, tag="run_status"):
-    """Where a run stands."""
+    """Return the status of a run."""
 
     run: Number
 
 
 class RunSteps(Read[list[StepView]], frozen=True, tag="run_steps"):
-    """Where all steps of a run stand."""
+    """Return the status of every step of a run."""
 
     run: Number
 
 
 class RunDefinition(Read[bytes], frozen=True, tag="run_definition"):
-    """The canonical JSON of a version that some run has."""
+    """Return the canonical JSON of a workflow version that a run uses."""
 
     version: str
 
 
 class ListRuns(Read[list[RunView]], frozen=True, tag="runs"):
-    """Runs in one of the states (none: any), latest first, those before an id (0: all)."""
+    """List runs, newest first, in one of `states` (empty: any state) and with an id below `before` (0: any id)."""
 
     states: list[str]
     before: Number
@@ -293,9 +301,9 @@ class ListRuns(Read[list[RunView]], frozen=True, tag="runs"):
 
 
 class SignalOn(Write[int], frozen=True, tag="signal"):
-    """Tell an event to the steps that wait for it, or to one of a run (0: of all); the answer is how many took it.
+    """Deliver an event to the steps that wait for it, and return how many accepted it.
 
-    `again` as in `SubmitOne`.
+    `run` and `step` narrow the recipients; 0 and the empty string match any.
     """
 
     deduplicated: ClassVar[bool] = True
@@ -312,14 +320,14 @@ class SignalOn(Write[int], frozen=True, tag="signal"):
 
 
 class OrderBy(Write[Ordering], frozen=True, tag="order_by"):
-    """Order by another policy, and let tenants share or not; None leaves each as it is. The answer is what holds."""
+    """Set the ordering policy and fair sharing, and return the ordering in effect. None leaves a setting unchanged."""
 
     policy: str | AnyPolicy | None = None
     fair_share: bool | FairShare | None = None
 
 
 class LimitBy(Write[list[LimitView]], frozen=True, tag="limit"):
-    """Have these limits from now on; the answer are all that hold."""
+    """Set these limits and return all limits in effect."""
 
     limits: list[Limit] = []
 
@@ -329,25 +337,25 @@ class LimitBy(Write[list[LimitView]], frozen=True, tag="limit"):
 
 
 class BatchStatusOf(Read[BatchView], frozen=True, tag="batch_status"):
-    """Where a batch stands."""
+    """Return the status of a batch."""
 
     batch: Number
 
 
 class BatchEnd(Wait[BatchView], frozen=True, tag="batch_end"):
-    """Where a batch stands once all its rows have ended."""
+    """Wait for all rows of a batch to finish and return its status."""
 
     batch: Number
 
 
 class FollowOpen(Read[int], frozen=True, tag="follow_open"):
-    """Follow the ends of the tasks of these (first, length) ranges on this connection; the answer is a handle."""
+    """Open a completion stream for the tasks in these (first id, length) ranges, and return its handle."""
 
     ranges: Ranges
 
 
 class FollowNext(Wait[Ranges], frozen=True, tag="follow_next"):
-    """Some (id, state) that ended since the last page, 1…`most`; none when there is nothing more to come."""
+    """Wait for the next page of a completion stream: 1 to `most` (id, state) pairs, or none at the end."""
 
     prechecked: ClassVar[bool] = True
     handle: Number
@@ -355,19 +363,19 @@ class FollowNext(Wait[Ranges], frozen=True, tag="follow_next"):
 
 
 class FollowEnd(Read[None], frozen=True, tag="follow_end"):
-    """No longer follow."""
+    """Close a completion stream."""
 
     handle: Number
 
 
 class ListBatches(Read[list[BatchView]], frozen=True, tag="batches"):
-    """Batches, latest first."""
+    """List batches, newest first."""
 
     limit: int
 
 
 class ListTasks(Read[list[Status]], frozen=True, tag="tasks"):
-    """Tasks above an id in one of the states (none: any), by id."""
+    """List tasks in id order, in one of `states` (empty: any state) and with an id above `after`."""
 
     states: list[Number]
     after: Number
@@ -375,19 +383,19 @@ class ListTasks(Read[list[Status]], frozen=True, tag="tasks"):
 
 
 class OverviewOf(Read[Overview], frozen=True, tag="overview"):
-    """Counts over everything."""
+    """Return summary counts for the whole ledger."""
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER_OR_LEDGER
 
 
 class Flush(Request[None], frozen=True, tag="flush"):
-    """Answered when everything said before is durable."""
+    """Wait until all earlier requests are committed."""
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER
 
 
 class DeclareTrigger(Write[TriggerView], frozen=True, tag="trigger"):
-    """Declare a trigger, or change the one of that name."""
+    """Create a trigger, or replace the one with the same name."""
 
     creates_ledger: ClassVar[bool] = True
     spec: TriggerSpec
@@ -405,13 +413,16 @@ class TriggerAct(Write[TriggerView], frozen=True, tag="trigger_act"):
 
 
 class ListTriggers(Write[list[TriggerView]], frozen=True, tag="triggers"):
-    """All triggers, or the one of that name. Only a core knows how they stand: without an owner it takes the lock."""
+    """List all triggers, or the one called `name`.
+
+    It counts as a write because only the core knows their state: without an owner the client takes the ledger's lock.
+    """
 
     name: str = ""
 
 
 class EmitEvent(Write[int], frozen=True, tag="emit"):
-    """Emit an event; the answer is its number. `again` as in `SubmitOne`."""
+    """Emit an event and return its id."""
 
     creates_ledger: ClassVar[bool] = True
     deduplicated: ClassVar[bool] = True
@@ -437,10 +448,10 @@ else:
 
 
 class Responder(Protocol):
-    """Where questions are answered: a connection to the owner, or a desk of one's own."""
+    """Anything that answers requests: a connection to the owner, or a dispatcher in this process."""
 
     async def ask(self, ask: Request[A]) -> A:
-        """The answer, or the error that it raises."""
+        """Return the answer to a request, or raise its error."""
 
 
 Ask = Request

@@ -1,4 +1,4 @@
-"""What stays open between two questions of a connection: the rows of a batch on their way in, and the ends of tasks."""
+"""Streams that span several requests of a connection: batch uploads and task completions."""
 
 import asyncio
 from collections import deque
@@ -18,39 +18,39 @@ Take = Callable[[AsyncIterator[Mapping[str, object]]], Coroutine[Any, Any, Batch
 
 
 class BatchFeed:
-    """A batch whose rows come chunk by chunk."""
+    """Feeds chunks of uploaded rows into one batch submission."""
 
     def __init__(self, take: Take) -> None:
-        """`take` accepts the rows, all or none, and answers with the batch."""
+        """Start the submission. `take` accepts all rows or none, and returns the batch."""
         self._chunk: asyncio.Queue[tuple[list[bytes], asyncio.Future[None]] | None] = asyncio.Queue()
-        self._task = asyncio.get_running_loop().create_task(take(self._rows()), name="wsaios-door-batch")
+        self._task = asyncio.get_running_loop().create_task(take(self._rows()), name="wsaios-batch-feed")
         self._task.add_done_callback(_heard)
 
     async def add(self, rows: list[bytes]) -> None:
-        """Return when these rows are taken and there is room for more.
+        """Add rows, and wait until they are consumed and there is room for more.
 
         Raises:
-            WsaiosError: the batch was refused, nothing of it remains.
+            WsaiosError: the batch was refused; none of its rows is kept.
         """
         taken: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._chunk.put_nowait((rows, taken))
         await asyncio.wait((taken, self._task), return_when=asyncio.FIRST_COMPLETED)
         if self._task.cancelled():
-            raise InvalidInput("handle", "this batch was taken back")
+            raise InvalidInput("handle", "this batch upload was aborted")
         if self._task.done():
             self._task.result()
 
     async def seal(self) -> Batch:
-        """There are no more rows: the batch as it was accepted."""
+        """End the input and return the accepted batch."""
         self._chunk.put_nowait(None)
         return await asyncio.shield(self._task)
 
     def stop(self) -> None:
-        """Take the batch back, unless it is sealed."""
+        """Abort the batch unless it is already sealed."""
         self._task.cancel()
 
     async def stopped(self) -> None:
-        """The same, and return when that is durable."""
+        """Abort the batch unless it is already sealed, and wait until the abort is committed."""
         self._task.cancel()
         await asyncio.wait((self._task,))
 
@@ -64,18 +64,18 @@ class BatchFeed:
 
 
 class CompletionStream:
-    """The ends of tasks, kept until they are asked for."""
+    """Buffers task completions until the client fetches them."""
 
     def __init__(self, ended: AsyncGenerator[tuple[int, int], None]) -> None:
         self._ended = ended
         self._found: deque[tuple[int, int]] = deque()
         self._told = asyncio.Event()
         self._room = asyncio.Event()
-        self._task = asyncio.get_running_loop().create_task(self._gather(), name="wsaios-door-follow")
+        self._task = asyncio.get_running_loop().create_task(self._gather(), name="wsaios-completion-stream")
         self._task.add_done_callback(self._over)
 
     async def next(self, most: int) -> Ranges:
-        """At least one (id, state) and at most `most`; empty when all have ended."""
+        """Wait for the next 1 to `most` (id, state) pairs. Return an empty list once all tasks are reported."""
         while not self._found:
             if self._task.done():
                 self._task.result()
@@ -87,7 +87,7 @@ class CompletionStream:
         return page
 
     def stop(self) -> None:
-        """No longer gather."""
+        """Stop collecting completions."""
         self._task.cancel()
 
     async def _gather(self) -> None:
@@ -105,10 +105,10 @@ class CompletionStream:
 
 
 def arguments_of(data: bytes) -> dict[str, Any]:
-    """The arguments in a JSON object.
+    """Decode a JSON object of arguments.
 
     Raises:
-        InvalidInput: it is none.
+        InvalidInput: the data is not a JSON object.
     """
     try:
         return _OBJECT.decode(data)
@@ -117,6 +117,6 @@ def arguments_of(data: bytes) -> dict[str, Any]:
 
 
 def _heard(task: "asyncio.Task[Any]") -> None:
-    # Whoever asks gets the error; a connection that ended asks no more.
+    # The next request raises the error. If the connection closes first, asyncio must not log it as never retrieved.
     if not task.cancelled():
         task.exception()

@@ -4,13 +4,16 @@ import time
 
 
 class SystemClock:
-    """Microseconds UTC from this machine's clock. Where that was put back, this one goes at half speed meanwhile."""
+    """The system's wall clock, made monotonic.
+
+    After the system clock is set back, this clock runs at half speed until the system clock catches up.
+    """
 
     def __init__(self) -> None:
         self._last = time.monotonic_ns(), time.time_ns()
 
     def now_us(self) -> int:
-        """The present."""
+        """Return the current time in microseconds since the Unix epoch."""
         steady, machine = time.monotonic_ns(), time.time_ns()
         since, told = self._last
         slow = told + (steady - since) // 2
@@ -20,7 +23,7 @@ class SystemClock:
         return machine // 1000
 
     def not_before(self, at_us: int) -> float:
-        """Go on from `at_us` when the machine's clock stands before it; returns by how much it does, in seconds."""
+        """Advance this clock to `at_us` if it is earlier, and return how far it was behind, in seconds."""
         behind_us = at_us - self.now_us()
         if behind_us > 0:
             self._last = time.monotonic_ns(), at_us * 1000

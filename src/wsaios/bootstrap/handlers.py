@@ -17,7 +17,7 @@ def spec_of(
     options: Options,
     calls: Mapping[str, Any] | None = None,
 ) -> HandlerSpec:
-    """What the core knows of a handler that lanes of this kind can run."""
+    """Build the core's description of a handler that runs in a lane of this kind."""
     required = () if handler.batched else handler.required
     return HandlerSpec(
         handler.name,
@@ -33,10 +33,10 @@ def spec_of(
 
 
 def check_preemptible(preemptible: object, kind: LaneKind) -> None:
-    """Refuse what no call could do.
+    """Validate a handler's `preemptible` option.
 
     Raises:
-        InvalidInput: it is no bool, or the lane runs threads, which nothing can interrupt.
+        InvalidInput: it is not a bool, or it is True in a thread lane, whose calls cannot be interrupted.
     """
     if not isinstance(preemptible, bool):
         raise InvalidInput("preemptible", f"must be True or False, not {preemptible!r:.80}")
@@ -46,31 +46,28 @@ def check_preemptible(preemptible: object, kind: LaneKind) -> None:
 
 
 def check_replaced(before: Handler | None, now: Handler, kind: LaneKind) -> None:
-    """Refuse another function for a name that worker processes know.
+    """Refuse to replace the function of a handler in a process lane.
 
     Raises:
-        InvalidInput: as it says.
+        InvalidInput: the name is registered with another function, which worker processes may have imported.
     """
     if kind == "process" and before is not None and before.function != now.function:
-        reason = f"{now.name!r} is a handler already, and worker processes keep the function that they have imported"
+        reason = f"handler {now.name!r} is already registered, and worker processes keep the function they imported"
         raise InvalidInput("name", f"{reason}; use a new name, or a new Scheduler")
 
 
 def check_lane(handler: Handler, lanes: Mapping[str, LaneSpec]) -> LaneKind:
-    """The kind of the handler's lane.
+    """Check that the handler can run in its lane, and return the lane's kind.
 
     Raises:
-        InvalidInput: it is not there (says which lanes there are) or cannot run this handler.
+        InvalidInput: the lane does not exist (the message lists those that do) or cannot run this handler.
     """
     lane = lanes.get(handler.lane)
     if lane is None:
         raise InvalidInput("lane", f"no lane {handler.lane!r}; there are {', '.join(sorted(lanes))}")
     if (lane.kind == "async") != handler.coroutine:
-        kinds = ("coroutines", "plain functions")
-        runs, wanted = kinds if lane.kind == "async" else kinds[::-1]
-        raise InvalidInput(
-            "lane", f"lane {lane.name!r} runs {runs}, and handler {handler.name!r} is one of the {wanted}"
-        )
+        runs, found = ("coroutines", "a plain function") if lane.kind == "async" else ("plain functions", "a coroutine")
+        raise InvalidInput("lane", f"lane {lane.name!r} runs {runs}, but handler {handler.name!r} is {found}")
     if lane.kind == "process":
         place_of(handler.name, handler.function)
     return lane.kind

@@ -7,7 +7,7 @@ from wsaios.kernel.errors import InvalidInput
 
 
 class HttpHandler:
-    """The handler of actions of type ``api``: one guarded HTTP call."""
+    """The handler for actions of type ``api``: makes one HTTP request, with a guard against private addresses."""
 
     def __init__(self, *, allow_private: bool) -> None:
         self._allow_private = allow_private
@@ -23,15 +23,16 @@ class HttpHandler:
         *,
         allow_private: bool = True,
     ) -> Any:
-        """Call the address; the result is ``{"status", "headers", "json" | "text"}``.
+        """Send the request and return ``{"status", "headers", "json" | "text"}``.
 
-        One that is not public is called where the scheduler allows that and the caller did not forbid it.
+        A private address is allowed only if both the scheduler's settings and `allow_private` permit it.
 
-        A call that is refused or wrong in itself, a status that says so (4xx but 408, 425, 429) and an answer that is
-        not taken end the task; a service that has too much to do is called again as after any refusal.
+        The task fails without a retry if the request is blocked or invalid, if the status is a permanent error (4xx
+        other than 408, 425 and 429), or if the response is rejected. An overloaded service is retried like any other
+        refusal.
         """
-        # httpx takes 0.3 s to import, and most programs never call an address.
-        from wsaios.engines.http import CallRefused, HttpAction, ReplyRefused, StatusFailed  # noqa: PLC0415  # as said
+        # Imported late: httpx takes 0.3 s to import, and most programs make no HTTP calls.
+        from wsaios.engines.http import CallRefused, HttpAction, ReplyRefused, StatusFailed  # noqa: PLC0415
 
         if self._client is None:
             self._client = HttpAction()
@@ -48,7 +49,7 @@ class HttpHandler:
             raise
 
     async def close(self) -> None:
-        """Close its connections."""
+        """Close the HTTP connections."""
         client, self._client = self._client, None
         if client is not None:
             await client.aclose()

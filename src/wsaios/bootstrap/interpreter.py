@@ -9,7 +9,7 @@ _SWITCH_INTERVAL_S: Final = 0.0001
 
 
 class InterpreterTuning:
-    """The interpreter's settings while a scheduler runs; the last one to leave puts them back."""
+    """Tunes garbage collection and the thread switch interval while at least one scheduler runs."""
 
     def __init__(self) -> None:
         self._inside = 0
@@ -17,17 +17,18 @@ class InterpreterTuning:
         self._thresholds = (0, 0, 0)
 
     def enter(self) -> None:
-        """One more scheduler runs."""
+        """Register a running scheduler; the first one applies the settings."""
         if not self._inside:
             self._interval, self._thresholds = sys.getswitchinterval(), gc.get_threshold()
-            # What lives here lives long and holds no rings: the usual threshold costs 5 to 7 % of the loop's time,
-            # one of 3,000 much the same; a larger one than this stops the loop for longer than 10 ms.
+            # Objects are long-lived and acyclic, so collect less often. The default threshold costs 5 to 7 % of the
+            # loop's time, and 3,000 about the same; a threshold larger than this one pauses the loop for more than 10
+            # ms.
             gc.set_threshold(*_GC_THRESHOLDS)
             sys.setswitchinterval(min(self._interval, _SWITCH_INTERVAL_S))
         self._inside += 1
 
     def leave(self) -> None:
-        """One scheduler less."""
+        """Unregister a scheduler; the last one restores the original settings."""
         self._inside -= 1
         if not self._inside:
             sys.setswitchinterval(self._interval)

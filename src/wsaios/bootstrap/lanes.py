@@ -18,15 +18,15 @@ MIN_IMPORT_S: Final = 0.01
 
 
 def lanes_of(settings: Settings) -> dict[str, LaneSpec]:
-    """All lanes by name.
+    """Validate the configured lanes and return them, merged with the default lanes, by name.
 
     Raises:
-        InvalidInput: one of them has no slots, a kind that there is not, or another kind than its name stands for.
+        InvalidInput: a lane has no slots, an unknown kind or an invalid option, or changes the kind of a default lane.
     """
     given = [*LANES, LaneSpec("process", len(usable_cpus()), "process")]
     if callback_keys(settings):
-        # One of their own, so that they neither wait behind other work nor keep it waiting. Each call holds a
-        # connection, and many systems let a process have 1,024 files and connections.
+        # Callbacks get their own lane, so that they neither wait for other work nor delay it. Each call holds a
+        # connection, and many systems limit a process to 1,024 file descriptors.
         given.append(LaneSpec(CALLBACK_LANE, 500, "async"))
     fixed = {lane.name: lane.kind for lane in given}
     for lane in settings.lanes:
@@ -37,8 +37,8 @@ def lanes_of(settings: Settings) -> dict[str, LaneSpec]:
                 f"{field}.kind", f"must be one of {', '.join(get_args(LaneKind))}, not {lane.kind!r:.80}"
             )
         if lane.kind != fixed.get(lane.name, lane.kind):
-            reason = f"must be {fixed[lane.name]!r}, handlers that name no lane rely on it; give the lane another name"
-            raise InvalidInput(f"{field}.kind", reason)
+            reason = f"must be {fixed[lane.name]!r}, because handlers that name no lane rely on it"
+            raise InvalidInput(f"{field}.kind", f"{reason}; give the lane another name")
         _check_processes(field, lane)
         kept_slots(f"{field}.reserved", lane.reserved, lane.slots)
         if any(lane.reserved.values()) and _lacks_workers(lane):
@@ -49,13 +49,13 @@ def lanes_of(settings: Settings) -> dict[str, LaneSpec]:
 
 
 def _lacks_workers(lane: LaneSpec) -> bool:
-    """Whether a call that has a slot may wait for others to leave a process."""
+    """Return whether a call that holds a slot may still have to wait for a free worker process."""
     options = lane.processes
     return (options.least if options.wait_s else options.count or lane.slots) < lane.slots
 
 
 def usable_cpus() -> set[int]:
-    """The processors that this process may use."""
+    """Return the ids of the CPUs that this process may run on."""
     if hasattr(os, "sched_getaffinity"):
         return os.sched_getaffinity(0)
     return set(range(os.cpu_count() or 1))
@@ -66,7 +66,7 @@ def _check_processes(field: str, lane: LaneSpec) -> None:
     if not isinstance(options, Processes):
         raise InvalidInput(field, f"must be Processes(…), not {options!r:.80}")
     if lane.kind != "process" and options != Processes():
-        raise InvalidInput(field, f"a lane of kind {lane.kind!r} has none; use kind 'process'")
+        raise InvalidInput(field, f"a lane of kind {lane.kind!r} has no worker processes; use kind 'process'")
     if options.count is not None:
         whole(f"{field}.count", options.count, 1, lane.slots)
     whole(f"{field}.max_tasks", options.max_tasks, 0, MAX_LIMIT)
@@ -87,4 +87,4 @@ def _check_processes(field: str, lane: LaneSpec) -> None:
     missing = set(options.cpus) - usable_cpus()
     if missing:
         usable = ", ".join(map(str, sorted(usable_cpus())))
-        raise InvalidInput(f"{field}.cpus", f"there is no processor {min(missing)!r} to use; there are {usable}")
+        raise InvalidInput(f"{field}.cpus", f"there is no processor {min(missing)!r} to use; available: {usable}")

@@ -12,15 +12,15 @@ from wsaios.ports.ledger import Ledger, Reads, RecoveryState
 
 
 class TemporaryLedger(SqliteLedger):
-    """A ledger that a client holds for a moment while no owner lives."""
+    """A SQLite ledger that a client owns briefly while no scheduler is running."""
 
     def open(self, now_us: int, who: str) -> RecoveryState:
-        """As `Ledger.open`, but a starting owner waits for this holder; ids are made in the ledger's own slot."""
+        """Open the ledger as a client: a starting scheduler waits for it, and new ids use the ledger's own id slot."""
         return self.open_as_client(now_us, who)
 
 
 class LazyReads:
-    """A ledger's reads, opened at the first question, in the thread that asks."""
+    """A proxy for a ledger's `Reads` that opens it on the first query, in the calling thread."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
@@ -35,21 +35,21 @@ class LazyReads:
         return asked
 
     def renew(self) -> None:
-        """The ledger was closed, and what it gave out with it."""
+        """Forget the cached `Reads`, which was closed together with the ledger."""
         self._reads = None
 
 
 def ledger_of(url: str, settings: Settings, failpoint: Failpoint = nothing) -> Ledger:
-    """The ledger at an address, not opened yet.
+    """Return the adapter for the ledger at a URL, without opening it.
 
     Raises:
-        InvalidInput: the address names no ledger.
-        MissingExtra: what its database needs is not installed.
+        InvalidInput: the URL is not a ledger URL.
+        MissingExtra: the database driver is not installed.
     """
     if not locate(url).remote:
         return (TemporaryLedger if settings.only_client else SqliteLedger)(url, failpoint=failpoint)
     try:
-        # Its driver is an extra, and takes 0.1 s to import.
+        # Imported late: the driver is optional and takes 0.1 s to import.
         from wsaios.ledger.postgres.ledger import PostgresLedger, TemporaryPostgresLedger  # noqa: PLC0415  # see above
     except ModuleNotFoundError as error:
         raise MissingExtra("asyncpg, the driver of PostgreSQL,", "postgres") from error
@@ -58,5 +58,5 @@ def ledger_of(url: str, settings: Settings, failpoint: Failpoint = nothing) -> L
 
 
 def ledger_url(given: str | None) -> str:
-    """The ledger's address: as given, else WSAIOS_LEDGER, else ``sqlite:///wsaios.db`` in the working folder."""
+    """Return `given`, or else ``WSAIOS_LEDGER``, or else ``sqlite:///wsaios.db`` in the working directory."""
     return given or os.environ.get("WSAIOS_LEDGER") or "sqlite:///wsaios.db"

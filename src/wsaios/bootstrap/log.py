@@ -7,18 +7,18 @@ from typing import Any
 
 
 class StderrLog:
-    """A log that needs nothing: one line on standard error for each message."""
+    """A log without dependencies that writes one line per message to standard error."""
 
     def warning(self, event: str, **fields: Any) -> None:
-        """Something is odd and handled."""
+        """Log a problem that the scheduler handles itself."""
         self._say("warning", event, fields)
 
     def error(self, event: str, **fields: Any) -> None:
-        """Something is wrong and needs a hand."""
+        """Log a problem that needs an operator."""
         self._say("error", event, fields)
 
     def _say(self, level: str, event: str, fields: Mapping[str, object]) -> None:
         told = " ".join(f"{name}={value!r}" for name, value in fields.items())
-        # A log that nobody can read must not stop the scheduler that writes it.
+        # A closed or missing stderr must not stop the scheduler.
         with suppress(OSError, ValueError, AttributeError):
             sys.stderr.write(f"wsaios {level}: {event} {told}".rstrip() + "\n")

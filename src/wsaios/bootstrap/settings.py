@@ -23,7 +23,7 @@ MAX_LIMIT: Final = 1 << 40
 
 
 class Secret(str):
-    """A text that does not show itself."""
+    """A string whose `repr` hides its content."""
 
     __slots__ = ()
 
@@ -32,22 +32,29 @@ class Secret(str):
 
 
 class Settings(msgspec.Struct, frozen=True):
-    """How a scheduler is set up; `lanes` are added to, or replace, the lanes ``default``,
-    ``thread`` and ``process`` (a slot for each processor, and short calls at hand beyond them).
+    """The configuration of a scheduler.
 
-    `retention_s` is how long finished work is kept; None: as the last owner of this ledger who named it, else 7
-    days. `http_allow_private`: actions of type ``api``, steps with ``http`` and callbacks may call addresses that are
-    not public; WSAIOS_HTTP_ALLOW_PRIVATE=1 allows it, too.
-    `only_client`: it decides nothing, and only takes work in; with `carries` runs of workflows go on as far as nothing
-    must start for it. `who` is what others are told of this process.
-
-    `serves` False: it works for its own process alone, pursues no goals and opens no door. `policy` (a name such as
-    ``"deadline"``, or a policy of `wsaios.policies`) and `fair_share` (True, or `FairShare` with weights) say what
-    starts next. They are kept in the ledger, so that everyone who takes work in gives it its place by the same measure;
-    None: as the ledger says, else ``"priority"`` without shares. What waits gets its new place step by step. `bounds`
-    are limits of what runs; they are kept in the ledger, too, beside those that it has under other names. `lease_s`
-    is how long an owner of a ledger on a server may be silent before another one may take over. `callback_secret` signs
-    callbacks: ``whsec_…``, or several parted by spaces; None: what WSAIOS_CALLBACK_SECRET says. It is not shown.
+    Attributes:
+        lanes: extra lanes, or replacements for the built-in lanes ``default``, ``thread`` and ``process``. The
+        ``process`` lane has one slot per CPU and prefetches short calls beyond that.
+        limits: bounds on the size of a payload and on how much submitted work may wait for its commit.
+        grace_s: how long running calls may take to finish when the scheduler stops.
+        retention_s: how long finished work is kept. None uses the value last set by an owner of this ledger, or 7 days.
+        policy: the order in which work starts: a name such as ``"deadline"``, or a policy from `wsaios.policies`. It is
+        stored in the ledger, so that every process that accepts work computes the same sort keys. None uses the stored
+        policy, or ``"priority"``. After a change, waiting work is reordered incrementally.
+        fair_share: True, or a `FairShare` with weights, to share capacity between tenants. It is stored like `policy`.
+        None uses the stored value, or no sharing.
+        only_client: only accept work; make no scheduling decisions and run nothing.
+        carries: with `only_client`, also advance workflow runs as far as possible without starting a task.
+        who: the name under which other processes see this one as the ledger's owner.
+        serves: False makes the scheduler work for its own process only: it accepts no clients and pursues no goals.
+        http_allow_private: let actions of type ``api``, ``http`` steps and callbacks call addresses that are not
+        public. ``WSAIOS_HTTP_ALLOW_PRIVATE=1`` has the same effect.
+        lease_s: how long the owner of a PostgreSQL ledger may fail to renew its lease before another may take over.
+        bounds: limits on running work. They are stored in the ledger, alongside any stored under other names.
+        callback_secret: the secret that signs callbacks: ``whsec_…``, or several separated by spaces. None uses
+        ``WSAIOS_CALLBACK_SECRET``. It is hidden in `repr`.
     """
 
     lanes: tuple[LaneSpec, ...] = ()
@@ -66,16 +73,16 @@ class Settings(msgspec.Struct, frozen=True):
     callback_secret: str | None = None
 
     def __post_init__(self) -> None:
-        """Keep what must not be seen out of logs and tracebacks."""
+        """Wrap the secret so that it stays out of logs and tracebacks."""
         if self.callback_secret is not None:
             msgspec.structs.force_setattr(self, "callback_secret", Secret(self.callback_secret))
 
 
 def callback_keys(settings: Settings) -> tuple[bytes, ...]:
-    """What signs callbacks; nothing where there is no secret, or nothing runs.
+    """Return the keys that sign callbacks; none if no secret is set or this process is only a client.
 
     Raises:
-        InvalidInput: the secret is none.
+        InvalidInput: the secret is malformed.
     """
     if settings.only_client:
         return ()
@@ -83,12 +90,12 @@ def callback_keys(settings: Settings) -> tuple[bytes, ...]:
 
 
 def allows_private(settings: Settings) -> bool:
-    """Whether addresses that are not public may be called."""
+    """Return whether HTTP calls may go to addresses that are not public."""
     return settings.http_allow_private or os.environ.get("WSAIOS_HTTP_ALLOW_PRIVATE") == "1"
 
 
 def check_settings(settings: Settings) -> None:
-    """Refuse what no scheduler could work with, before anything is made."""
+    """Raise `InvalidInput` if a setting is invalid. Call it before creating anything."""
     if not isinstance(settings, Settings):
         raise InvalidInput("settings", f"must be Settings(…), not {settings!r:.80}")
     if not isinstance(settings.limits, Limits):

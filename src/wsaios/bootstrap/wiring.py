@@ -46,14 +46,14 @@ from wsaios.scheduler.service.service import Service
 
 LANGUAGES: Final = TriggerParsers(ZoneInfo, Cel())
 CEL_STEPS: Final = 1_000_000
-"""How much an expression of a run may cost: about 50 ms, in which nothing else is decided."""
+"""The cost limit for a workflow expression, in evaluation steps: about 50 ms, during which the core is blocked."""
 CEL_PIECE_STEPS: Final = 20_000_000
-"""The same of ``map`` and ``filter`` over a long list: about a second."""
+"""The cost limit for ``map`` and ``filter`` over a long list: about one second."""
 _BEHIND_S: Final = 60.0
 
 
 class DefaultComponents:
-    """The five components that the hub asks, all saying their changes to one sink."""
+    """The five components that the core uses besides the executor. Those with stored state share one change sink."""
 
     def __init__(self, changes: Changes, state_watchers: StateWatchers) -> None:
         self.goals = GoalQueue(sink=changes)
@@ -64,10 +64,10 @@ class DefaultComponents:
 
 
 class Wiring:
-    """One scheduler, wired."""
+    """Creates and connects the parts of one scheduler: ledger, engine, components, loop and service."""
 
     def __init__(self, url: str, settings: Settings, handlers: Handlers, specs: Mapping[str, HandlerSpec]) -> None:
-        """`specs` may grow until `start`; later ones go in by `know`."""
+        """Build the parts without starting them. `specs` may grow until `start`; add later handlers with `know`."""
         check_settings(settings)
         self.settings = settings
         self.clock = SystemClock()
@@ -109,13 +109,16 @@ class Wiring:
         self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log)
         self.lifecycle = Lifecycle(self.loop, self.engine, reader, self.pruning, settings.grace_s)
         self._language = Cel(CEL_STEPS, CEL_PIECE_STEPS)
-        self._rng = random.Random()  # noqa: S311  # jitter, no secret
+        self._rng = random.Random()  # noqa: S311  # used for jitter, not for secrets
         self._tuned = False
         self._loaded = False
         self._declared: Sequence[TriggerSpec] = ()
 
     async def start(self, who: str, declared: Sequence[TriggerSpec] = ()) -> RecoveryState:
-        """Own the ledger and begin, with the triggers that the code has `declared`; also again after `stop`."""
+        """Take ownership of the ledger and start scheduling, with the triggers `declared` in code.
+
+        It may be called again after `stop`.
+        """
         refuse_while_loading()
         self._declared = declared
         self._reads.renew()
@@ -125,7 +128,7 @@ class Wiring:
         return opening
 
     async def stop(self, closing: Callable[[], None] = lambda: None) -> None:
-        """End in good order; `closing` as in `Lifecycle.stop`."""
+        """Shut down gracefully. `closing` is passed to `Lifecycle.stop`."""
         await self.lifecycle.stop(closing)
         self.state_watchers.stop()
         if self._tuned:
@@ -133,17 +136,17 @@ class Wiring:
             TUNING.leave()
 
     def know(self, spec: HandlerSpec) -> None:
-        """Make a handler known to the running core."""
+        """Register a handler with the core, if the core is running."""
         if self.loop.core is not None:
             self.loop.post(HandlerRegistered(spec))
 
     def load(self, facts: Iterable[tuple[str, str, object]]) -> None:
-        """Give the components what the ledger has of them, and over it what was said here and is not in it yet."""
+        """Load the ledger's facts into the components, keeping local changes that are not committed yet."""
         loaded = by_component(facts)
         if self._loaded:
             self.changes.put_over(loaded)
         else:
-            # What was said before the first time they say again themselves.
+            # On the first load, the components report their earlier changes again themselves.
             self.changes.clear()
         self._loaded = True
         load(self.components, loaded)
@@ -151,13 +154,13 @@ class Wiring:
     def _core(self, opening: RecoveryState, *, died: bool) -> Core:
         behind_s = self.clock.not_before(opening.clock_us)
         if behind_s > _BEHIND_S:
-            does = "times come too early for twice as long as it is behind; see that the clock is right"
-            self.log.warning("this machine's clock is behind the ledger's", behind_s=round(behind_s), reason=does)
+            effect = "timers fire early for twice as long as the clock is behind; check the system clock"
+            self.log.warning("this machine's clock is behind the ledger's", behind_s=round(behind_s), reason=effect)
         if died:
             self.load(opening.facts)
         else:
             self.changes.again()
-            # Nobody was told of runs that triggers began with a commit that seemed to fail.
+            # Triggers may have started runs in a commit that seemed to fail, and those runs were never announced.
             self.loop.watch.begun([run.version for run in opening.runs])
         stored = _ordering_of(opening)
         pursues = self.settings.serves and not self.settings.only_client
@@ -181,11 +184,11 @@ class Wiring:
         return core
 
     def _watcher_failed(self, error: BaseException) -> None:
-        self.log.warning("a watcher of state raised", reason=f"{type(error).__name__}: {error}")
+        self.log.warning("a state watcher raised an exception", reason=f"{type(error).__name__}: {error}")
 
 
 def _ordering_of(opening: RecoveryState) -> Ordering:
-    """By which policy this ledger orders its work."""
+    """Return the ordering stored in the ledger, or the default."""
     for component, key, value in opening.facts:
         if (component, key) == ORDER:
             return msgspec.convert(value, Ordering)

@@ -1,4 +1,4 @@
-"""Which line leads from a client to its ledger, and which door a scheduler opens to clients."""
+"""Selection of the client transport and of the scheduler's server for a ledger URL."""
 
 from collections.abc import AsyncGenerator
 from typing import TYPE_CHECKING, Protocol, cast
@@ -17,16 +17,16 @@ if TYPE_CHECKING:
 
 
 class OpenUpload(Protocol):
-    """A batch that is open for rows."""
+    """A batch upload in progress."""
 
     async def add(self, rows: list[bytes]) -> None:
-        """Return when there is room for the next chunk."""
+        """Add a chunk of rows, and wait until there is room for the next."""
 
     async def seal(self) -> Batch:
-        """There are no more rows: the batch as it was accepted."""
+        """Complete the upload and return the accepted batch."""
 
     async def abort(self) -> None:
-        """Take it back; safe to call whatever happened."""
+        """Discard the upload. Safe to call in any state."""
 
 
 class Transport(Protocol):
@@ -48,29 +48,29 @@ class Transport(Protocol):
 
 
 class Server(Protocol):
-    """What a scheduler does with its door."""
+    """The scheduler's side of a transport."""
 
     async def open(self) -> None:
-        """Let clients in."""
+        """Start accepting clients."""
 
     def shut(self) -> None:
-        """Let nobody in; the ledger must still be owned."""
+        """Stop accepting clients. Call it while the scheduler still owns the ledger."""
 
     async def close(self) -> None:
-        """End every connection; the scheduler has stopped."""
+        """Close every connection. Call it after the scheduler has stopped."""
 
 
 def line_of(url: str, retry_s: float) -> Transport:
-    """The line to the ledger at an address; that of a ledger on a server has the same verbs.
+    """Return the client transport for a ledger: a Unix socket for SQLite, the intake for PostgreSQL.
 
     Raises:
-        InvalidInput: no other process can reach it.
-        MissingExtra: the driver of its database is not installed.
+        InvalidInput: the ledger cannot be reached from another process.
+        MissingExtra: the database driver is not installed.
     """
     if not locate(url).remote:
         return SocketClient(url, retry_s)
     try:
-        # The driver is an extra, and takes 0.1 s to import.
+        # Imported late: the driver is optional and takes 0.1 s to import.
         from wsaios.transport.postgres.client import PostgresClient  # noqa: PLC0415  # see above
     except ModuleNotFoundError as error:
         raise MissingExtra("asyncpg, the driver of PostgreSQL,", "postgres") from error
@@ -91,12 +91,12 @@ async def open_upload(transport: Transport, request: BatchOpen) -> OpenUpload:
 
 
 def door_of(url: str, parts: Wiring) -> Server:
-    """The door of a scheduler; one that works for its own process alone, or in memory, has none."""
+    """Return the server for a scheduler; a `NullServer` if it serves no clients or its ledger is in memory."""
     place = locate(url)
     if not parts.settings.serves:
         return NullServer()
     if place.remote:
-        # As in `line_of`; the ledger has imported it already.
+        # Imported late because the driver is optional. The ledger has already loaded it, so this cannot fail.
         from wsaios.transport.postgres.server import IntakeServer  # noqa: PLC0415  # see above
 
         return IntakeServer(url, parts)

@@ -1,4 +1,4 @@
-"""What a client does while no owner lives: it reads the ledger, and holds it for the moment of a commit."""
+"""Client access to a ledger while no scheduler is running: direct reads, and temporary ownership for writes."""
 
 import asyncio
 import os
@@ -25,7 +25,7 @@ Errand = Callable[[Responder], Awaitable[A]]
 
 
 class _Waiting(NamedTuple):
-    """What a visit is to do."""
+    """An operation that waits for temporary ownership of the ledger."""
 
     errand: Errand[Any]
     answer: "asyncio.Future[Any]"
@@ -33,7 +33,7 @@ class _Waiting(NamedTuple):
 
 
 class OfflineAccess:
-    """Answers as an owner would, as far as nothing must run for that."""
+    """Answers requests in the client's process, as far as that is possible without running any task."""
 
     def __init__(
         self,
@@ -42,9 +42,13 @@ class OfflineAccess:
         identity: Callable[[], str],
         first: Callable[[Wiring], Awaitable[None]] | None = None,
     ) -> None:
-        """`name` is what messages call the ledger; `identity` tells it from others under its name, empty: none.
+        """Prepare the access without opening the ledger.
 
-        `first` is done in a visit before its errands, when one of them is about tasks.
+        Args:
+            url: the ledger's URL.
+            name: the ledger's name in messages.
+            identity: returns a string that changes when the ledger is replaced, and is empty if the ledger is missing.
+            first: runs at the start of a temporary ownership in which an operation changes existing tasks.
         """
         self._first = first
         self._url = url
@@ -56,12 +60,12 @@ class OfflineAccess:
         self._worker: asyncio.Task[None] | None = None
 
     async def ask(self, ask: Request[A]) -> A:
-        """The answer.
+        """Execute a request and return its answer.
 
         Raises:
-            NoOwner: only a live scheduler can give it.
-            LedgerOwned: a scheduler has come, ask that one.
-            LedgerUnavailable: there is no such ledger, or it cannot be read.
+            NoOwner: only a running scheduler can answer it.
+            LedgerOwned: a scheduler has started in the meantime; send the request there.
+            LedgerUnavailable: the ledger does not exist or cannot be read.
         """
         if ask.writes:
             self._check(ask)
@@ -70,13 +74,13 @@ class OfflineAccess:
         try:
             return await reader.ask(ask)
         except NotRunning:
-            raise NoOwner(self._name, "not everything that was asked for has ended") from None
+            raise NoOwner(self._name, "the requested work has not finished") from None
 
     def reader(self) -> Dispatcher:
-        """A desk that reads.
+        """Return a dispatcher for reads, reopening it if the ledger was replaced.
 
         Raises:
-            NoOwner: this process cannot use the file.
+            NoOwner: this process was forked while the file was open.
         """
         self._check_fork()
         now = self._identity()
@@ -89,20 +93,20 @@ class OfflineAccess:
         return self._reading[2]
 
     async def visit(self, errand: Errand[A], *, about: Changes = "") -> A:
-        """Run the errand while this process holds the ledger; errands that come together share a visit.
+        """Run an operation under temporary ownership of the ledger. Concurrent operations share one ownership.
 
         Raises:
-            LedgerOwned: a scheduler has it.
+            LedgerOwned: a scheduler owns the ledger.
         """
         self._check_fork()
         future: asyncio.Future[A] = asyncio.get_running_loop().create_future()
         self._errands.append(_Waiting(errand, future, about))
         if self._worker is None:
-            self._worker = asyncio.get_running_loop().create_task(self._work(), name="wsaios-client-visit")
+            self._worker = asyncio.get_running_loop().create_task(self._work(), name="wsaios-temporary-owner")
         return await future
 
     async def close(self) -> None:
-        """Finish what was begun."""
+        """Wait for the pending operations, then close the reader."""
         if self._worker is not None:
             await asyncio.wait((self._worker,))
         self._stop_reading()
@@ -134,7 +138,7 @@ class OfflineAccess:
                 await self._visit()
         finally:
             self._worker = None
-            self._fail(NotRunning("what would have written to the ledger"))
+            self._fail(NotRunning("the client's ledger writer"))
 
     async def _visit(self) -> None:
         on_runs = self._errands[0].about == "runs"
@@ -148,7 +152,7 @@ class OfflineAccess:
         dispatcher = Dispatcher(parts.service)
         errands = [each for each in self._errands if (each.about == "runs") == on_runs]
         self._errands = deque(each for each in self._errands if (each.about == "runs") != on_runs)
-        answers: list[Any] = [NotRunning("what would have written to the ledger")] * len(errands)
+        answers: list[Any] = [NotRunning("the client's ledger writer")] * len(errands)
         try:
             if self._first is not None and any(each.about == "tasks" for each in errands):
                 await self._first(parts)
@@ -157,7 +161,7 @@ class OfflineAccess:
             dispatcher.close()
             await parts.loop.stop()
             parts.reader.stop()
-            # Told only now: whoever asked may start an owner next, which must not find this holder.
+            # Answer only after releasing the ledger: the caller may start a scheduler next.
             for each, answer in zip(errands, answers, strict=True):
                 _settle(each.answer, answer)
 

@@ -23,7 +23,7 @@ from wsaios.kernel.errors import (
 
 
 class ConnectionLost(Exception):
-    """The connection ended before the answer came; nobody knows what became of the question."""
+    """The connection ended before the answer arrived, so the outcome of the request is unknown."""
 
 
 RETRY_S: Final = 10.0
@@ -39,7 +39,7 @@ _WANTED: Final = {
 
 
 class RetryState:
-    """How long one question goes on when its owner is away."""
+    """Decides whether and when to retry one request while the owner is unreachable."""
 
     def __init__(
         self,
@@ -51,9 +51,15 @@ class RetryState:
         patient: bool = False,
         left_s: float = -math.inf,
     ) -> None:
-        """`waits`: the answer may take as long as work does, and so may an owner that stands still.
+        """Start with no failed attempt.
 
-        `left_s` is when there was an owner last, by the monotonic clock.
+        Args:
+            ledger: the ledger's name in messages.
+            retry_s: how long to wait for an owner to come back.
+            writes: the request is a write, so giving up after a lost answer raises `Unacknowledged`.
+            waits: the request waits for work to finish, so it also waits for an owner that hangs.
+            patient: wait for an owner without a time limit.
+            left_s: when an owner was last seen, by the monotonic clock.
         """
         self._ledger = ledger
         self._writes = writes
@@ -68,25 +74,25 @@ class RetryState:
 
     @property
     def lost(self) -> bool:
-        """Whether what was asked may have been done, and the answer did not come."""
+        """Whether an answer was lost, so the request may already have taken effect."""
         return bool(self._reason)
 
     async def meet(self, error: Exception, *, again: bool = True) -> None:
-        """Pause before the next try; `again` False: there is none when the answer was lost.
+        """Record a failed attempt and sleep until the next one. With `again` False, a lost answer is not retried.
 
         Raises:
-            WsaiosError: what to tell the caller, when there should be none.
+            WsaiosError: the error for the caller, if the request must not be retried.
         """
         now = time.monotonic()
         if self._waits and isinstance(error, ConnectionLost) and now - self._met > min(_SERVED_S, self._retry_s):
-            # An owner had come back, and has had the question since then.
+            # An owner came back and held the request for a while, so this is a new outage.
             self.over()
         if self._since is None:
             self._since = now
         if isinstance(error, ConnectionLost | Unacknowledged):
             self._reason = self._reason or str(getattr(error, "reason", error))
         if isinstance(error, LedgerUnavailable) and error.still:
-            # It is there: should it die, the next one has all the time to come.
+            # The owner hangs but exists. If it dies, its successor gets the full `retry_s` to start.
             self._since, self._away = now, True
         self._away = self._away or self.lost or type(error) is NotRunning
         if self._hopeless(error, now - self._since) or (self.lost and not again):
@@ -96,7 +102,7 @@ class RetryState:
         self._pause_s = min(self._pause_s * 1.5, _PAUSES_S[1])
 
     def over(self) -> None:
-        """It goes on."""
+        """Reset the state, because the request has made progress."""
         self._since, self._pause_s, self._reason, self._away = None, _PAUSES_S[0], "", False
 
     def _hopeless(self, error: Exception, for_s: float) -> bool:
@@ -110,20 +116,20 @@ class RetryState:
         return nobody or for_s >= (self._retry_s if self._away else min(self._retry_s, _OPENING_S))
 
     def _give_up(self, error: Exception) -> NoReturn:
-        # Nothing but a fault of the call itself says that what was lost was not done.
+        # Only an error in the request itself proves that the lost attempt had no effect.
         certain = isinstance(error, CallerError) and not isinstance(error, QueueFull | UnknownLane)
         if self.lost and self._writes and not certain:
             raise Unacknowledged(self._reason) from error
         if isinstance(error, ConnectionLost):
             raise LedgerUnavailable(self._ledger, str(error)) from error
         if type(error) is NotRunning and not error.reason:
-            # What the scheduler said of itself would read as if its caller had to start it.
-            raise NoOwner(self._ledger, "there is no answer") from error
+            # The scheduler's own message would suggest that the caller has to start it.
+            raise NoOwner(self._ledger, "the request was not answered") from error
         raise error
 
 
 def reached(ask: Request[Any], error: Exception) -> str | None:
-    """The state of a task, when a verb that is asked for again finds that the first time has worked."""
+    """Return the task's state if the error of a resent request shows that the first attempt succeeded, else None."""
     if isinstance(ask, ActOn) and isinstance(error, NotPossible) and error.state in _WANTED.get(ask.verb, ()):
         return error.state
     return None

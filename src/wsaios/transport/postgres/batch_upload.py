@@ -1,4 +1,4 @@
-"""A batch on its way into the intake of a ledger on a server; nobody sees its rows before it is whole."""
+"""Upload of a batch into the intake of a PostgreSQL ledger. Its rows stay invisible until it is sealed."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -19,14 +19,20 @@ _LONGEST_RUN: Final = 1 << 20
 
 
 class PostgresBatchUpload:
-    """Rows go out chunk by chunk, one under way while the next is gathered; `seal` makes all of them exist, or none."""
+    """Uploads rows in chunks, with one chunk in flight while the caller builds the next. `seal` accepts all or none."""
 
     def __init__(
         self, outbox: IntakeWriter, name: str, like: IntakeTask, made: Made, *, keep: bool, meta: dict[str, Any]
     ) -> None:
-        """`name` is what messages call the ledger; `like` is every row but for its arguments.
+        """Prepare the upload without writing anything.
 
-        `made` does its first work, and makes a ledger for it when there is none.
+        Args:
+            outbox: writes to the intake.
+            name: the ledger's name in messages.
+            like: the template for every row; only the arguments differ.
+            made: runs the first write, creating the ledger if it does not exist.
+            keep: whether the batch keeps the results of its rows.
+            meta: the batch's metadata.
         """
         self._made = made
         self._outbox = outbox
@@ -47,10 +53,10 @@ class PostgresBatchUpload:
         await self._outbox.add([IntakeEntry(IntakeKind.BATCH, ids, self._batch, ready=False, body=self._head())])
 
     async def add(self, rows: list[bytes]) -> None:
-        """Return when there is room for the next chunk.
+        """Add a chunk of rows, and wait until there is room for the next.
 
         Raises:
-            Interrupted: the server went away; nothing remains.
+            Interrupted: the database became unreachable; no row is kept.
         """
         await self._begun()
         entries = [
@@ -62,11 +68,11 @@ class PostgresBatchUpload:
         self._last = asyncio.get_running_loop().create_task(self._outbox.add(entries))
 
     async def seal(self) -> Batch:
-        """The batch as it was accepted, once.
+        """Complete the upload and return the batch, which is accepted exactly once.
 
         Raises:
-            Interrupted: the server went away before; nothing remains.
-            Unacknowledged: nobody knows whether it was accepted.
+            Interrupted: the database became unreachable before the batch was sealed; no row is kept.
+            Unacknowledged: it is unknown whether the batch was accepted.
         """
         await self._begun()
         await self._settle()
@@ -88,7 +94,7 @@ class PostgresBatchUpload:
         return batch
 
     async def abort(self) -> None:
-        """Take it back; safe to call whatever happened."""
+        """Discard the upload. Safe to call in any state."""
         last, self._last = self._last, None
         if last is not None:
             await asyncio.wait((last,))
@@ -98,12 +104,12 @@ class PostgresBatchUpload:
                 await self._outbox.link.change("intake_drop", batch=self._batch)
 
     async def _begun(self) -> None:
-        # Not before there is a row: one that is refused leaves no trace.
+        # The header is written lazily, so a batch whose first rows are refused leaves nothing behind.
         if not self._batch:
             await self._made(self._start)
 
     async def _placed(self, rows: list[bytes]) -> list[tuple[IdRange, list[bytes]]]:
-        """Ids for rows: each run is twice as long as the one before it."""
+        """Assign ids to the rows. Each new id range is twice as long as the previous one, up to a limit."""
         placed = []
         while rows:
             if not self._runs or self._used == self._runs[-1].length:

@@ -1,6 +1,7 @@
-"""The line from a client to a ledger on a server: work is left there, and reads look into it.
+"""The client transport for a PostgreSQL ledger.
 
-The scheduler, when one lives, is asked through a table what only it knows.
+New work is written to the intake, and reads query the ledger directly. Requests that need the running scheduler are
+sent to it through a table.
 """
 
 import asyncio
@@ -62,9 +63,10 @@ _LOOKS: Final = 3
 
 
 class RemoteLoop:
-    """Stands for the loop of a scheduler in another process: what ends is heard, and nothing can be posted.
+    """A stand-in for the `Loop` of a scheduler in another process. It reports completions but accepts no events.
 
-    Whatever is asked inside of ``with afar`` ends with InvalidInput when the client is closed.
+    As a context manager, it raises `InvalidInput` if the client is closed before the block, or if closing it made the
+    block fail with `LedgerUnavailable`.
     """
 
     core = None
@@ -82,39 +84,40 @@ class RemoteLoop:
             self.check()
 
     def running(self) -> bool:
-        """Whoever waits here goes on waiting until the client is closed; the line sees to it that this ends."""
+        """Return whether the client is open. `PostgresClient` itself ends waits when no owner is running."""
         return self._open
 
     def not_running(self) -> InvalidInput:
-        """What everyone is told who waits then, or asks."""
+        """Return the error that waits and requests get once the client is closed."""
         return InvalidInput("client", "it was closed; make a new one")
 
     def check(self) -> None:
-        """Raise that, if so."""
+        """Raise `InvalidInput` if the client is closed."""
         if not self._open:
             raise self.not_running()
 
     def close(self) -> None:
-        """The client is closed."""
+        """Mark the client as closed and fail all waits."""
         self._open = False
         self.watch.fail(self.not_running())
 
     def rebuilding(self) -> bool:
-        """What another process does at the moment is not known here: the ledger can be asked."""
+        """Return False: the state of a remote core is unknown here, and the ledger can always be queried."""
         return False
 
 
 class PostgresClient:
-    """One client of one ledger on a server.
+    """A client of one PostgreSQL ledger.
 
-    `expects_owner`: whoever waits goes on when no owner lives, for one will come.
+    Attributes:
+        expects_owner: keep waiting when no scheduler is running, because one is going to start.
     """
 
     def __init__(self, url: str, retry_s: float) -> None:
-        """`retry_s` is how long whatever was begun goes on while the server or the owner is away.
+        """Prepare the client. `retry_s` is how long an operation is retried while the database or owner is away.
 
         Raises:
-            InvalidInput: `url` names no place for a ledger.
+            InvalidInput: `url` is not a valid ledger URL.
             MissingExtra: the driver is not installed.
         """
         self.name = locate(url).name
@@ -139,14 +142,14 @@ class PostgresClient:
         self._replies: msgspec.msgpack.Decoder[Done | Failed] = msgspec.msgpack.Decoder(Done | Failed)
 
     async def ask(self, ask: Request[A], *, patient: bool = False) -> A:
-        """The answer; `patient`: wait for an owner as long as it takes.
+        """Route a request and return its answer. With `patient`, wait for an owner without a time limit.
 
         Raises:
-            Unacknowledged: nobody knows whether a write was done.
-            NoOwner: nobody lives who could answer.
-            LedgerOwned: a scheduler lives that answers no clients.
-            LedgerUnavailable: the server is not there.
-            InvalidInput: the client is closed, or was meanwhile.
+            Unacknowledged: it is unknown whether a write took effect.
+            NoOwner: the request needs a scheduler and none is running.
+            LedgerOwned: the running scheduler does not answer clients.
+            LedgerUnavailable: the database is unreachable.
+            InvalidInput: the client was closed before or during the request.
         """
         with self._afar:
             if isinstance(ask, SubmitOne):
@@ -154,7 +157,7 @@ class PostgresClient:
             if ask.answered_by is AnsweredBy.OWNER:
                 return await self._asked(ask)
             if isinstance(ask, OverviewOf):
-                # It counts everything, which takes long on a large ledger.
+                # An overview counts everything, which is slow on a large ledger, so the owner gets more time.
                 found = await self._known_better(ask, self.retry_s)
                 return cast("A", msgspec.structs.replace(found, owned=await self._ends.owner() is not None))
             if ask.answered_by is AnsweredBy.OWNER_OR_LEDGER:
@@ -164,11 +167,11 @@ class PostgresClient:
             return await self._read(ask)
 
     async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
-        """Pages of (id, state) of every task of the ranges as it ends, each once.
+        """Yield pages of (id, state) for the tasks in these ranges as they finish, each task once.
 
         Raises:
-            NoOwner: nobody lives, and not all have ended.
-            InvalidInput: the client is closed, or was meanwhile.
+            NoOwner: some tasks are unfinished and no scheduler is running.
+            InvalidInput: the client was closed before or during the iteration.
         """
         places, dispatcher = IdSet(ranges), self._dispatcher
         with self._afar:
@@ -190,10 +193,10 @@ class PostgresClient:
                     await dispatcher.ask(FollowEnd(handle))
 
     async def upload(self, opening: BatchOpen) -> PostgresBatchUpload:
-        """A batch that is open for rows.
+        """Start the upload of a batch.
 
         Raises:
-            InvalidInput: an option that no row can have.
+            InvalidInput: an option is not allowed for a batch.
         """
         meta: Any = checked(opening.meta, "meta")
         like = leave_rows(self._calls, opening.handler, opening.options)
@@ -202,16 +205,16 @@ class PostgresClient:
         )
 
     async def flush(self) -> None:
-        """Return when everything that the owner was told before is durable."""
+        """Wait until everything that the owner has received is committed; return at once if there is no owner."""
         with self._afar:
             if await self._ends.owner(now=True) is not None:
                 await self.ask(Flush())
 
     async def close(self) -> None:
-        """End every wait, and the connections; what was submitted stays."""
+        """Fail all waits and close the connections. Submitted work is not affected."""
         if not self._afar.running():
             return
-        # First of all, for the rest may take long when the server is away. It ends those who follow, too.
+        # Fail the waits and completion streams first: the rest can be slow if the database is unreachable.
         self._afar.close()
         self._ends.give_up()
         await asyncio.gather(*self._withdrawing, return_exceptions=True)
@@ -232,7 +235,7 @@ class PostgresClient:
 
     async def _await(self, ask: Request[A], *, patient: bool) -> A:
         if isinstance(ask, ResultOf):
-            # It may have ended long ago.
+            # The task may have finished already, and then there is no need to listen.
             closed = await self._insist(lambda: self._results.ended(ask.task))
             if closed is not None:
                 return cast("A", result_of(closed))
@@ -245,17 +248,20 @@ class PostgresClient:
         async with self._insisting(self._ends.heard):
             if patient or self.expects_owner:
                 return cast("A", await work())
-            return cast("A", await self._attended(work, lambda: "not everything that was asked for has ended"))
+            return cast("A", await self._attended(work, lambda: "the requested work has not finished"))
 
     async def _read(self, ask: Request[A]) -> A:
-        """An answer out of the ledger itself."""
+        """Answer a request by querying the ledger."""
         return await self._insist(lambda: self._dispatcher.ask(ask))
 
     async def _attended(self, work: Callable[[], Awaitable[T]], what: Callable[[], str]) -> T:
-        """Wait for what an owner must do; when none lives for too long, no more. `what` is what it was, for people."""
+        """Await work that needs an owner, and raise `NoOwner` if none is running for too long.
+
+        `what` describes the unfinished work for the error message.
+        """
         task: asyncio.Future[T] = asyncio.ensure_future(work())
         try:
-            # Most of what is waited for is there at once, or a moment later.
+            # Most waits end almost at once, which saves the check for an owner.
             await asyncio.wait((task,), timeout=None if self.expects_owner else _AT_ONCE_S)
             if task.done():
                 return task.result()
@@ -269,14 +275,14 @@ class PostgresClient:
             await asyncio.gather(task, return_exceptions=True)
 
     async def _known_better(self, ask: Request[A], within_s: float) -> A:
-        """The owner's answer when it comes in time, for it knows more than the ledger; else the ledger's."""
+        """Return the owner's answer, which is more detailed, if it arrives in time; otherwise query the ledger."""
         with suppress(ConnectionLost, NotRunning, LedgerOwned, LedgerUnavailable):
             if await self._ends.owner(now=True) is not None:
                 return await self._talk(ask, within_s)
         return await self._read(ask)
 
     async def _over_restarts(self, ask: Request[A]) -> A:
-        """The owner's answer, or that of whoever holds the ledger while there is none."""
+        """Send a request to the owner, retrying across restarts. Without an owner, answer it offline."""
         trouble = RetryState(self.name, self.retry_s, writes=ask.writes)
         while True:
             try:
@@ -291,11 +297,11 @@ class PostgresClient:
                 ask = ask.resent()
 
     async def _without_owner(self, ask: Request[A]) -> A:
-        """The answer of whoever holds the ledger for it.
+        """Answer a request in this process, taking temporary ownership if needed.
 
         Raises:
-            NoOwner: only an owner can give it.
-            NotRunning: the same, but one is about to take over: ask again.
+            NoOwner: the request needs a running scheduler.
+            NotRunning: it needs one and a standby is about to take over, so the caller should retry.
         """
         try:
             return await self.alone.ask(ask)
@@ -305,17 +311,19 @@ class PostgresClient:
             raise
 
     async def _talk(self, ask: Request[A], within_s: float, *, patient: bool = False) -> A:
-        """The owner's answer; `patient`: an owner that lives and has the question may take longer.
+        """Send a request to the owner and return its answer.
+
+        With `patient`, a running owner that has picked up the request may take longer than `within_s`.
 
         Raises:
-            Lost: nobody knows whether the owner had the question; it is not there any more.
-            LedgerUnavailable: nothing was asked.
+            ConnectionLost: the owner may or may not have received the request, which is no longer queued.
+            LedgerUnavailable: the request was not sent.
         """
         async with self._ends.heard():
             return await self._answered(ask, within_s, patient=patient)
 
     async def _answered(self, ask: Request[A], within_s: float, *, patient: bool) -> A:
-        """The same; the question is withdrawn when its caller gives up, be it on its way still."""
+        """Insert the request and await the reply. If the caller is cancelled, withdraw it, even during the insert."""
         number = (await self._outbox.lease(1)).first
         asked = asyncio.ensure_future(self._link.change("ask", question=number, body=written(ask)))
         try:
@@ -352,12 +360,12 @@ class PostgresClient:
                         continue
                     looks += 1
                     if patient and looks < _LOOKS:
-                        # The answer may just have come.
+                        # The answer may have been written just now.
                         continue
-                    raise ConnectionLost("the scheduler took the question and gave no answer")
+                    raise ConnectionLost("the scheduler received the request but did not answer")
                 if owner is None:
                     raise NotRunning
-                raise LedgerOwned(self.name, owner.described(), "it gives no answers; see whether it stands still")
+                raise LedgerOwned(self.name, owner.described(), "it is not responding; check whether it is hung")
         finally:
             answers.pop(number, None)
         return told.result()
@@ -368,7 +376,7 @@ class PostgresClient:
             await self._link.change("withdraw", question=number)
 
     async def _retract(self, number: int) -> None:
-        """Have nobody take a question that may come to the server still over a session that was lost."""
+        """Withdraw a request whose insert may still reach the database over a lost connection."""
 
         async def withdraw(*, again: bool) -> None:
             del again
@@ -379,7 +387,7 @@ class PostgresClient:
             await self._outbox.insist(withdraw, writes=False)
 
     async def _insist(self, work: Callable[[], Awaitable[T]]) -> T:
-        """Ask again while the server is away, for it may be restarting."""
+        """Run `work`, retrying for up to `retry_s` after a lost connection, since the database may be restarting."""
         until_s = time.monotonic() + self.retry_s
         while True:
             self._afar.check()
@@ -392,12 +400,12 @@ class PostgresClient:
 
     @asynccontextmanager
     async def _insisting(self, block: Callable[[], AbstractAsyncContextManager[T]]) -> AsyncIterator[T]:
-        """The same for entering a block."""
+        """Enter a context manager, retrying after a lost connection as `_insist` does."""
         async with AsyncExitStack() as stack:
             yield await self._insist(lambda: stack.enter_async_context(block()))
 
     async def _made(self, work: Callable[[], Awaitable[T]]) -> T:
-        """What the work brings, on a ledger that is made for it when there is none."""
+        """Run `work`. If the ledger does not exist, create it and run `work` again."""
         try:
             return await work()
         except LedgerUnavailable as error:
@@ -411,9 +419,9 @@ class PostgresClient:
             return await work()
 
     async def _take_in(self, parts: Wiring) -> None:
-        """What changes tasks must know those that were left before.
+        """Admit everything in the intake, so that an offline change to tasks covers those submitted earlier.
 
-        Nobody here knows their handlers, whose defaults they then miss.
+        This process does not know their handlers, so these tasks do not get the handlers' default options.
         """
         link = SharedConnection(self._url)
         try:
@@ -429,4 +437,4 @@ def _awaited(read: Callable[..., Awaitable[Any]], *given: object) -> Awaitable[A
 
 
 async def _nothing(_: object) -> None:
-    """Hold the ledger, which makes it."""
+    """Do nothing: taking ownership is enough to create the ledger."""

@@ -1,4 +1,4 @@
-"""How a client of a ledger on a server hears what has ended: it is woken, and reads on in the order of ends."""
+"""Detection of finished work by a PostgreSQL client: a NOTIFY wakes it, and it reads outcomes in finishing order."""
 
 import asyncio
 import time
@@ -24,15 +24,15 @@ _NOTHING: Final = Body(0)
 
 
 class CompletionListener:
-    """Feeds a `Waiters` while somebody waits, and knows whether an owner lives."""
+    """Delivers completions and the owner's replies to the waiting callers, and tracks whether an owner is running."""
 
     def __init__(self, url: str, watch: Waiters, retry_s: float) -> None:
-        """`retry_s` is how long an owner that went away may take to come back."""
+        """Prepare the listener. `retry_s` is how long an owner that went away may take to come back."""
         self._alarm = Wakeup()
         self.link = SharedConnection(url, heard=self._alarm.ring)
         self._watch = watch
         self._retry_s = retry_s
-        # Since when each of them waits.
+        # The futures from `abandoned`, each with the time at which its wait began.
         self._impatient: dict[asyncio.Future[None], float] = {}
         self._gone_s: float | None = None
         self._waiting = 0
@@ -46,26 +46,26 @@ class CompletionListener:
 
     @asynccontextmanager
     async def heard(self) -> AsyncIterator[None]:
-        """Whatever ends inside of this is told to the watch."""
+        """Report all work that finishes during this block to the `Waiters`."""
         async with self._begun:
             if not self._waiting:
                 found = await self.link.rows("ends_from")
                 self._place = (found[0][0], found[0][1]) if found else (0, 0)
-                # Whoever listens slept without an end while nobody waited.
+                # With no waiters, the listener task sleeps without a timeout.
                 self._alarm.ring()
             self._waiting += 1
             if self._task is None:
-                self._task = asyncio.get_running_loop().create_task(self._listen(), name="wsaios-ends")
+                self._task = asyncio.get_running_loop().create_task(self._listen(), name="wsaios-completions")
         try:
             yield
         finally:
             self._waiting -= 1
 
     async def owner(self, *, now: bool = False) -> Holder | None:
-        """The scheduler that owns the ledger; None when none lives. Unless `now` is set that may be a second old.
+        """Return the scheduler that owns the ledger, or None. Without `now`, the answer may be up to 1 s old.
 
         Raises:
-            LedgerUnavailable: the server cannot be asked.
+            LedgerUnavailable: the database is unreachable.
         """
         if now or time.monotonic() - self._seen_s > _LOOK_S:
             claim = await self.link.ask(claim_of)
@@ -78,14 +78,18 @@ class CompletionListener:
         return self._owner
 
     async def standby_there(self) -> bool:
-        """Whether a scheduler lives that takes over when no other one owns the ledger. Raises as `owner`."""
+        """Return whether a standby scheduler is ready to take over.
+
+        Raises:
+            LedgerUnavailable: the database is unreachable.
+        """
         return bool((await self.link.rows("standby_there"))[0][0])
 
     @asynccontextmanager
     async def abandoned(self) -> AsyncIterator["asyncio.Future[None]"]:
-        """A future that is done when no owner lives, and none comes back in time.
+        """Yield a future that completes when no owner has been running for `retry_s`.
 
-        At once where the last one stopped in good order before this, or there never was one, and none stands by.
+        It completes at once if there is no standby and the last owner shut down cleanly, or there never was one.
         """
         nobody: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         if await self.owner(now=self._owner is None) is None and self._clean and not await self.standby_there():
@@ -97,21 +101,21 @@ class CompletionListener:
             del self._impatient[nobody]
 
     def give_up(self) -> None:
-        """No answer will come any more: whoever waits for one hears that it is lost."""
+        """Fail every wait for a reply from the owner with `ConnectionLost`."""
         for told in self.answers.values():
             if not told.done():
                 told.set_exception(ConnectionLost("the client was closed"))
                 told.exception()
 
     async def close(self) -> None:
-        """Listen no more."""
+        """Stop listening."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
 
     async def _listen(self) -> None:
         while True:
-            # Whoever should have woken us may be dead.
+            # Poll as well: the process that should send the NOTIFY may have died.
             await self._alarm.wait(_LOOK_S if self._waiting else None)
             if not self._waiting:
                 continue
@@ -142,7 +146,7 @@ class CompletionListener:
             self._watch.look_again([number for (number,) in over])
         if self._impatient and await self.owner() is None and self._gone_for_s() > self._retry_s:
             for nobody, since_s in self._impatient.items():
-                # Owners may have come and gone while nobody looked.
+                # Give each waiter the full `retry_s`: owners may have come and gone while nothing was polling.
                 if not nobody.done() and time.monotonic() - since_s > self._retry_s:
                     nobody.set_result(None)
 
@@ -155,7 +159,7 @@ class CompletionListener:
                 self._place = (page[-1][0], page[-1][1])
             if len(page) < _PAGE:
                 break
-        # Another commit of the same microsecond may hold smaller ids.
+        # Another commit in the same microsecond may contain smaller ids.
         self._place = (self._place[0], 0)
 
     def _gone_for_s(self) -> float:

@@ -1,4 +1,4 @@
-"""From the intake of a ledger on a server into its scheduler."""
+"""Admission of work from the intake of a PostgreSQL ledger into its scheduler."""
 
 import asyncio
 from collections.abc import Mapping
@@ -25,13 +25,15 @@ _OUT_OF_TURN: Final = 4
 
 
 class IntakeReader:
-    """Reads rows of the intake in their order; the commit that accepts one takes it out.
+    """Reads intake rows in order and posts them to the core. The commit that admits a row also deletes it.
 
-    Where there are many, tasks of their own and the first rows of batches go before the rest, and later batches take
-    turns beside the oldest: they may be urgent, and who left them may wait for them. Those that are worked on and would
-    run out of rows get more out of turn; so whatever the policy prefers, comes in first.
+    When there is a backlog, single tasks and the first rows of batches go first, and newer batches take turns alongside
+    the oldest: they may be urgent, and their clients may be waiting. Running batches that are about to run out of rows
+    get more out of turn. As a result, the work that the policy prefers is admitted first.
 
-    `unread` are places of rows that this version cannot read, and why: they stay for one that can.
+    Attributes:
+        unread: the reason for each row that this version cannot decode, by position. Such rows stay in the intake for a
+        version that can.
     """
 
     def __init__(self, link: SharedConnection, loop: Loop, max_payload_bytes: int) -> None:
@@ -40,21 +42,21 @@ class IntakeReader:
         self._max_payload_bytes = max_payload_bytes
         self.unread: dict[int, str] = {}
         self._awaited: list[tuple[int, asyncio.Future[None]]] = []
-        # First and last id of each of them.
+        # The first and last id of each undecodable row.
         self._barred: list[tuple[int, int]] = []
         self._over = False
         self._ahead: list[int] = []
-        # Behind this place there may be more; 0: there is no more.
+        # The position after which the backlog has not been searched for single tasks; 0 if there is no backlog.
         self._seen = 0
         # The batch that had the last turn.
         self._turn = 0
 
     async def some(self) -> bool:
-        """Take in what is there, up to some thousand tasks; whether there was anything.
+        """Admit one round of rows, up to a few thousand tasks, and return whether there were any.
 
         Raises:
-            NotRunning: the scheduler stops.
-            LedgerUnavailable: the server cannot be asked.
+            NotRunning: the scheduler is stopping.
+            LedgerUnavailable: the database is unreachable.
         """
         if self._ahead:
             ahead, self._ahead = self._ahead, []
@@ -85,7 +87,7 @@ class IntakeReader:
                 return
 
     def _running_low(self) -> list[int]:
-        """Batches of which rows have ended and no more wait than are in memory, that with the fewest first."""
+        """Return the batches that have finished rows and all their waiting rows in memory, fewest waiting first."""
         core, waiting = self._loop.core, dict[int, int]()
         if core is None:
             return []
@@ -109,7 +111,7 @@ class IntakeReader:
         return leavings_of(found)
 
     async def _with_parents(self, ids: list[int]) -> list[IntakeRecord]:
-        """What holds these ids, and all that it depends on and is there as well, in their order."""
+        """Return the rows that hold these ids and their dependencies in the intake: batch headers first, then in order."""
         found: dict[int, IntakeRecord] = {}
         while ids:
             rows = leavings_of(await self._link.rows("intake_ahead", ids=ids, unread=list(self.unread)))
@@ -118,11 +120,11 @@ class IntakeReader:
         return sorted(found.values(), key=lambda row: (row.kind != IntakeKind.BATCH, row.place))
 
     async def call_off(self, link: SharedConnection, scope: Scope, reason: str) -> int:
-        """Have all that is there of a lane or a batch, or everything, be cancelled when it is taken in; how many tasks.
+        """Mark the intake rows of a lane, a batch or everything to be cancelled on admission; return the task count.
 
         Raises:
-            LedgerUnavailable: the server cannot be asked.
-            NotRunning, Unacknowledged: the scheduler stops, or cannot commit; nothing was noted.
+            LedgerUnavailable: the database is unreachable.
+            NotRunning, Unacknowledged: the scheduler is stopping or cannot commit; no row was marked.
         """
         if scope.kind == "lane":
             await self._core_ready()
@@ -131,7 +133,7 @@ class IntakeReader:
             return 0
         reason = reason or "cancelled"
         found = leavings_of(await link.rows("intake_call_off", scope=scope.key, batch=scope.number, reason=reason))
-        # Each task is counted for the first cancel that it meets.
+        # Count each task only for the first cancellation that covers it.
         rows = [
             row
             for row in found
@@ -139,11 +141,11 @@ class IntakeReader:
         ]
         if core is None:
             return sum(row.length for row in rows if row.kind != IntakeKind.BATCH)
-        # Whoever takes them in may not know in which lane a handler was.
+        # Mark the rows by handler too: the process that admits them may not know the handler's lane.
         for name, places in _by_handler(found, core.table.batches).items():
             if (spec := core.executor.handlers.get(name)) is not None and spec.lane == scope.name:
                 await link.change("intake_call_off_at", scope=LANE_OF + name, reason=reason, places=places)
-        # Rows of one batch are alike; where its head was taken in before them, some are known.
+        # All rows of a batch share a lane. If its header is already admitted, its shards give that lane.
         lanes = {shard.batch: lane_of(shard, core.executor.handlers) for shard in core.table.shards.values()}
         count = 0
         for row in sorted(rows, key=lambda row: row.kind):
@@ -157,7 +159,7 @@ class IntakeReader:
         return count
 
     async def _core_ready(self) -> None:
-        """Wait for a core that has taken a step: one that is built anew knows no lanes and handlers before that."""
+        """Wait until the core has taken a step. Before that, a rebuilt core knows no lanes or handlers."""
         while self._loop.running():
             token: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._loop.post(Barrier(token))
@@ -167,7 +169,7 @@ class IntakeReader:
         raise self._loop.not_running()
 
     async def _free(self, rows: list[IntakeRecord]) -> list[IntakeRecord]:
-        """Those whose tasks depend on nothing that stays in the intake when these are taken in, in their order."""
+        """Return, in order, the rows that depend on nothing that would remain in the intake after their admission."""
         parents = {row.place: _parents(row) for row in rows}
         ids = list({parent for each in parents.values() for parent in each})
         left = {number for (number,) in await self._link.rows("intake_left", ids=ids, unread=[])} if ids else set()
@@ -180,9 +182,9 @@ class IntakeReader:
         return free
 
     def taken(self, number: int) -> "asyncio.Future[None]":
-        """Done when this task or batch is in the intake no more, before others if it waits for none of them.
+        """Return a future that completes when this task or batch has left the intake, or the reader has stopped.
 
-        Also when nothing more is taken in here.
+        The task or batch is admitted ahead of the rows that it does not depend on.
         """
         told: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         if self._over:
@@ -193,13 +195,13 @@ class IntakeReader:
         return told
 
     def end(self) -> None:
-        """Nothing more is taken in here: what is left waits for the next owner, and nobody for that."""
+        """Stop admitting and release all waiters. The remaining rows stay for the next owner."""
         self._over = True
         self._release(set())
 
     async def _tell(self) -> None:
         ids = [number for number, _ in self._awaited]
-        # Who begins to wait during the question is not part of it.
+        # The query says nothing about waiters that are added while it runs, so they keep waiting.
         asked = set(ids)
         left = {number for (number,) in await self._link.rows("intake_left", ids=ids, unread=list(self.unread))}
         self._release(left | {number for number, _ in self._awaited if number not in asked})
@@ -213,7 +215,7 @@ class IntakeReader:
                 told.set_result(None)
 
     async def _take(self, rows: list[IntakeRecord]) -> None:
-        # What was not committed is still there at the next look, whatever the reason.
+        # A row that was not committed, for any reason, is still there at the next poll.
         told = await asyncio.gather(*(self._posted(leaving) for leaving in rows), return_exceptions=True)
         for each in told:
             if isinstance(each, NotRunning):
@@ -225,7 +227,7 @@ class IntakeReader:
         try:
             needs = {leaving.batch, *_parents(leaving)} if self._barred else ()
             if any(first <= number <= last for number in needs for first, last in self._barred):
-                self._pass_over(leaving, "what it belongs to, or depends on, cannot be read")
+                self._pass_over(leaving, "its batch or one of its dependencies cannot be decoded")
                 return
             token = self._post(leaving)
         except (msgspec.DecodeError, msgspec.ValidationError) as error:
@@ -269,7 +271,7 @@ class IntakeReader:
 
 
 def _by_handler(rows: list[IntakeRecord], batches: Mapping[int, Batch]) -> dict[str, list[int]]:
-    """The places of rows that have tasks of each handler; `batches` are those whose heads were taken in."""
+    """Return the positions of the rows that hold each handler's tasks. `batches` are those already admitted."""
     of_batch = {number: {batch.handler} for number, batch in batches.items()}
     places: dict[str, list[int]] = {}
     for row in sorted(rows, key=lambda row: row.kind):
@@ -280,7 +282,7 @@ def _by_handler(rows: list[IntakeRecord], batches: Mapping[int, Batch]) -> dict[
 
 
 def _parents(leaving: IntakeRecord) -> set[int]:
-    """What the tasks of a row depend on."""
+    """Return the ids on which the tasks of a row depend."""
     if leaving.kind != IntakeKind.TASKS:
         return set()
     try:

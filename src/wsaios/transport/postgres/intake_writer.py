@@ -1,4 +1,4 @@
-"""What a client leaves in the intake of a ledger on a server: many calls in one row, one statement at a time."""
+"""Writes to the intake of a PostgreSQL ledger. Concurrent submits share a row, and are sent one statement at a time."""
 
 import asyncio
 import time
@@ -31,7 +31,7 @@ _TAKEN_S: Final = (0.01, 0.25)
 
 
 class IntakeEntry(NamedTuple):
-    """A row for the intake."""
+    """A row to insert into the intake."""
 
     kind: IntakeKind
     ids: IdRange
@@ -41,22 +41,22 @@ class IntakeEntry(NamedTuple):
 
 
 class PendingSubmit(NamedTuple):
-    """A call on its way; whoever left it waits for its id."""
+    """A task that is queued for writing, and the future that receives its id."""
 
     left: IntakeTask
     told: "asyncio.Future[int]"
 
     @property
     def alone(self) -> bool:
-        """Whether the server must look at it by itself."""
+        """Whether it needs its own row, so that the database can check its idempotency key or dependencies."""
         return bool(self.left.task.idempotency_key or self.left.task.depends_on)
 
 
 class IntakeWriter:
-    """Writes to the intake; over a connection that broke nothing is written twice."""
+    """Writes to the intake, and retries after a lost connection without writing anything twice."""
 
     def __init__(self, link: SharedConnection, retry_s: float, written: Callable[[], None]) -> None:
-        """`written` is called when something new is there to be taken in."""
+        """Prepare the writer. `written` is called whenever there are new rows to admit."""
         self.link = link
         self.retry_s = retry_s
         self.written = written
@@ -67,15 +67,15 @@ class IntakeWriter:
         self._encode = msgspec.msgpack.Encoder().encode
 
     async def leave(self, left: IntakeTask) -> int:
-        """The id of a call that is durable now; those that are left together share a commit.
+        """Write a task and return its id once it is committed. Concurrent submits share a commit.
 
-        While a transaction that is still open has its idempotency key, it waits for that and holds up no other; so it
-        does for a step of pruning, if it depends on something.
+        If an open transaction holds the task's idempotency key, the task waits for it without blocking other submits. A
+        task with dependencies waits for a pruning step in the same way.
 
         Raises:
-            InvalidInput, IdempotencyConflict: nothing was left.
-            LedgerUnavailable: the server is not there; nothing was left.
-            Unacknowledged: nobody knows.
+            InvalidInput, IdempotencyConflict: the task was refused.
+            LedgerUnavailable: the database is unreachable; nothing was written.
+            Unacknowledged: it is unknown whether the task was written.
         """
         pause_s = _TAKEN_S[0]
         while (number := await self._sent(left)) == _TAKEN:
@@ -84,21 +84,25 @@ class IntakeWriter:
         return number
 
     async def ids(self, count: int) -> IdRange:
-        """A run of new ids.
+        """Allocate a range of new ids in the database.
 
         Raises:
-            LedgerUnavailable: the server is not there.
+            LedgerUnavailable: the database is unreachable.
         """
 
         async def fetch(*, again: bool) -> int:
-            # Those of an answer that was lost are nobody's.
+            # Retrying is safe: the ids in a lost answer are never used.
             del again
             return int((await self.link.rows("intake_ids", wanted=count))[0][0])
 
         return IdRange(await self.insist(fetch, writes=False), count)
 
     async def lease(self, count: int) -> IdRange:
-        """A run of ids that nobody else gets; they carry the time, so that none is kept for long. Raises as `ids`."""
+        """Return new ids from a cached range. Ids encode their creation time, so the cache expires after 5 s.
+
+        Raises:
+            LedgerUnavailable: the database is unreachable.
+        """
         if self._ids.length < count or time.monotonic() - self._leased_s > _LEASE_S:
             self._ids, self._leased_s = await self.ids(max(count, _LEASE)), time.monotonic()
         taken = IdRange(self._ids.first, count)
@@ -106,7 +110,12 @@ class IntakeWriter:
         return taken
 
     async def add(self, entries: Sequence[IntakeEntry]) -> None:
-        """Write rows, once. Raises as `leave`."""
+        """Insert rows exactly once.
+
+        Raises:
+            LedgerUnavailable: the database is unreachable; nothing was written.
+            Unacknowledged: it is unknown whether the rows were written.
+        """
         columns: dict[str, list[Any]] = {
             "kinds": [int(entry.kind) for entry in entries],
             "firsts": [entry.ids.first for entry in entries],
@@ -125,13 +134,13 @@ class IntakeWriter:
         await self.insist(write)
 
     async def insist(self, work: Callable[..., Awaitable[T]], *, writes: bool = True) -> T:
-        """What the work brings; when the connection breaks, once more with `again` True, while there is patience.
+        """Return the result of `work`. After a lost connection, call it with ``again=True``, for up to `retry_s`.
 
-        `writes` False: it changes nothing that somebody must know of.
+        Pass ``writes=False`` if the caller need not know whether `work` took effect.
 
         Raises:
-            LedgerUnavailable: the server is not there, and nothing was done.
-            Unacknowledged: nobody knows what was done.
+            LedgerUnavailable: the database is unreachable; nothing was written.
+            Unacknowledged: it is unknown whether the write took effect.
         """
         again, until_s, pause_s = False, time.monotonic() + self.retry_s, _PAUSES_S[0]
         sent = False
@@ -152,7 +161,7 @@ class IntakeWriter:
             pause_s = min(pause_s * 2, _PAUSES_S[1])
 
     async def close(self) -> None:
-        """Finish what was begun."""
+        """Wait until the queued submits are written."""
         if self._sender is not None:
             await asyncio.wait((self._sender,))
 
@@ -160,7 +169,7 @@ class IntakeWriter:
         told: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._calls.append(PendingSubmit(left, told))
         if self._sender is None:
-            self._sender = asyncio.get_running_loop().create_task(self._send(), name="wsaios-outbox")
+            self._sender = asyncio.get_running_loop().create_task(self._send(), name="wsaios-intake-writer")
         return told
 
     async def _send(self) -> None:
@@ -178,7 +187,7 @@ class IntakeWriter:
             ids = await self.lease(len(calls))
             told = await (self._leave_alone(calls, ids) if calls[0].alone else self._leave_all(calls, ids))
             self.written()
-        except Exception as error:  # noqa: BLE001  # everyone who waits must hear it, whatever it is
+        except Exception as error:  # noqa: BLE001  # any error must reach every waiting caller
             told = [error] * len(calls)
         for call, each in zip(calls, told, strict=True):
             if call.told.done():

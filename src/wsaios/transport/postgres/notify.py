@@ -1,4 +1,4 @@
-"""Tells the other side that there is something to look at: at once, and then not more often than 20 times a second."""
+"""Rate-limited wake-ups over LISTEN/NOTIFY: the first is sent at once, later ones at most 20 times a second."""
 
 import asyncio
 import time
@@ -14,9 +14,9 @@ _AGAIN_S: Final = (0.004, 0.02)
 
 
 class Wakeup:
-    """Wakes who waits when the bell rings; since that is seldom, it then wakes by itself for a while, and often.
+    """Decides when a listener polls: on a NOTIFY, then every 4 to 20 ms for 100 ms, because NOTIFYs are rate-limited.
 
-    Who needs long for a look is woken less often, so that looking takes half of the time at most.
+    Within those bounds the pause matches the duration of the last poll, so that polling takes at most half the time.
     """
 
     def __init__(self) -> None:
@@ -25,17 +25,17 @@ class Wakeup:
         self._woken_s = 0.0
 
     def ring(self) -> None:
-        """Wake who waits."""
+        """Wake the waiter."""
         self._rung.set()
 
     async def wait(self, longest_s: float | None) -> None:
-        """Return when it is time to look again, after `longest_s` at the latest (None: there is no latest)."""
+        """Wait until it is time to poll, or for at most `longest_s` (None: no limit)."""
         now_s = time.monotonic()
         again_s = min(max(_AGAIN_S[0], now_s - self._woken_s), _AGAIN_S[1])
-        # A look that began in that time may have missed what rang no bell for its sake, however long it took.
+        # A poll that began in the 100 ms window may have missed a write that sent no NOTIFY, however long it took.
         if self._woken_s < self._alert_s:
             longest_s = again_s
-        # wait_for() of Python 3.11 forgets that its task was cancelled when what it waits for comes at the same time.
+        # Not wait_for(): in Python 3.11 it loses a cancellation that coincides with the awaited event.
         with suppress(TimeoutError):
             async with asyncio.timeout(longest_s):
                 await self._rung.wait()
@@ -46,7 +46,7 @@ class Wakeup:
 
 
 class Notifier:
-    """Rings for everyone who pressed since it rang last."""
+    """Coalesces wake-ups into at most one NOTIFY per `gap_s`."""
 
     def __init__(self, ring: Callable[[], Awaitable[None]], gap_s: float = GAP_S) -> None:
         self._ring = ring
@@ -56,13 +56,13 @@ class Notifier:
         self._task: asyncio.Task[None] | None = None
 
     def press(self) -> None:
-        """Ring soon."""
+        """Request a NOTIFY: at once, or when the gap since the previous one has passed."""
         self._pressed = True
         if self._task is None and not self._closing.is_set():
-            self._task = asyncio.get_running_loop().create_task(self._run(), name="wsaios-bell")
+            self._task = asyncio.get_running_loop().create_task(self._run(), name="wsaios-notifier")
 
     async def close(self) -> None:
-        """Ring once more if that is due, and no more."""
+        """Send the pending NOTIFY, if there is one, and stop."""
         self._closing.set()
         if self._task is not None:
             await asyncio.wait((self._task,))
@@ -74,7 +74,7 @@ class Notifier:
                 try:
                     await self._ring()
                 except WsaiosError:
-                    # Those who listen look by themselves when they hear nothing for long.
+                    # A lost NOTIFY only causes a delay: listeners also poll periodically.
                     return
                 try:
                     await asyncio.wait_for(self._closing.wait(), self._gap_s)

@@ -1,4 +1,4 @@
-"""Results of tasks in a ledger on a server: looked up there, and waited for."""
+"""Task results for a client of a PostgreSQL ledger."""
 
 from typing import Any
 
@@ -11,7 +11,7 @@ from wsaios.scheduler.service.wait import result_of
 
 
 class Results:
-    """Looks into the ledger, and waits for what has not ended."""
+    """Looks up the outcomes of tasks in the ledger, and waits for unfinished tasks."""
 
     def __init__(self, link: SharedConnection, watch: Waiters) -> None:
         reads: Any = AsyncReads(link)
@@ -19,20 +19,21 @@ class Results:
         self._ends = ResultLoader(reads, lambda read, *given: read(*given))
 
     async def ended(self, number: int) -> Closed | None:
-        """How a task ended; None when it has not.
+        """Return the outcome of a task, or None if it has not finished.
 
         Raises:
-            UnknownTask: there is none.
-            LedgerUnavailable: the server is not there.
+            UnknownTask: the task does not exist.
+            LedgerUnavailable: the database is unreachable.
         """
         return await self._ends.of(number)
 
     async def awaited(self, number: int) -> bytes:
-        """The result of a task as JSON, once it has ended; only while the watch is told what ends.
+        """Wait for a task to finish and return its result as JSON. A `CompletionListener` must be listening.
 
         Raises:
-            TaskFailed: it ended otherwise.
-            UnknownTask, LedgerUnavailable: as `ended`.
+            TaskFailed: the task did not succeed.
+            UnknownTask: the task does not exist.
+            LedgerUnavailable: the database is unreachable.
         """
         while True:
             future = self._watch.task(number)

@@ -1,4 +1,4 @@
-"""The door of a scheduler whose ledger is on a server: it takes in what clients left there, and answers them."""
+"""The scheduler's server for a PostgreSQL ledger: it admits work from the intake and answers clients' requests."""
 
 import asyncio
 import time
@@ -36,7 +36,10 @@ _HOUR_S: Final = 3600.0
 
 
 class IntakeServer:
-    """Woken by the server when something was left; now and then it looks by itself, for who died before waking it."""
+    """Serves the intake and the request table when a NOTIFY arrives.
+
+    It also polls periodically, because a client may die between its write and its NOTIFY.
+    """
 
     def __init__(self, url: str, parts: Wiring) -> None:
         self._loop = parts.loop
@@ -47,7 +50,7 @@ class IntakeServer:
         self._link = SharedConnection(url, heard=self._alarm.ring, channel="in")
         self._bell = Notifier(lambda: self._link.ring("out"))
         self._taking = IntakeReader(self._link, parts.loop, parts.settings.limits.payload_bytes)
-        # Not the link of the door, which must not wait for what is left here.
+        # A second connection, because admission must never wait for the owner's own writes to the intake.
         self._own = SharedConnection(url)
         self._outbox = IntakeWriter(self._own, RETRY_S, self._alarm.ring)
         parts.service.submissions.keyed, parts.service.control.elsewhere = self._keyed, self._reach
@@ -65,27 +68,28 @@ class IntakeServer:
         self._deaf: Callable[[], object] = lambda: None
 
     async def open(self) -> None:
-        """Take in what waits, and from now on what comes.
+        """Start admitting work from the intake and answering requests.
 
-        Work starts after the first look, also when that fails or takes too long; it is awaited here for a part of that.
+        The scheduler starts tasks once the first poll has finished or failed, or after 5 s. This method waits up to 2 s
+        for that poll.
         """
         self._open = True
         self._deaf = self._loop.watch.listen(self._ended)
         self._loop.watch.completed = self._bell.press
-        # Who waited for the owner before this one has missed how its work ended.
+        # Wake the clients: they may have missed the previous owner's results.
         self._bell.press()
-        self._task = asyncio.get_running_loop().create_task(self._serve(), name="wsaios-mailroom")
+        self._task = asyncio.get_running_loop().create_task(self._serve(), name="wsaios-intake-server")
         with suppress(TimeoutError):
             async with asyncio.timeout(_AWAITED_S):
                 await self._first_look.wait()
 
     def shut(self) -> None:
-        """Take in nothing more; what is left waits for the next owner. Safe to call twice."""
+        """Stop admitting work; the remaining rows stay for the next owner. Calling it twice is safe."""
         self._open = False
         self._alarm.ring()
 
     async def close(self) -> None:
-        """Answer what was asked, and let go of the server."""
+        """Answer the pending requests and close the database connections."""
         self.shut()
         self._deaf()
         if self._task is not None:
@@ -100,9 +104,9 @@ class IntakeServer:
         await self._link.close()
 
     async def _keyed(self, new: NewTask) -> list[int]:
-        """Accept a task with an idempotency key through the intake, as any client does.
+        """Accept a task with an idempotency key through the intake, as a client does.
 
-        Another transaction may have that key, for as long as it likes; the commits of the owner must never wait for it.
+        Another transaction may hold that key indefinitely, and the owner's commits must never wait for it.
         """
         if not self._loop.running():
             raise NotRunning
@@ -148,10 +152,10 @@ class IntakeServer:
                 pause_s = _PAUSES_S[0]
             except NotRunning:
                 return
-            except Exception as error:  # noqa: BLE001  # whatever it is, the next client must still be heard
+            except Exception as error:  # noqa: BLE001  # no error may stop the server
                 self._looked()
                 reason = str(error) if isinstance(error, WsaiosError) else f"{type(error).__name__}: {error}"
-                self._log.warning("clients of this scheduler must wait", reason=reason, again_in_s=pause_s)
+                self._log.warning("cannot read the intake, so clients must wait", reason=reason, again_in_s=pause_s)
                 await asyncio.sleep(pause_s)
                 pause_s = min(pause_s * 2, _PAUSES_S[1])
                 continue
@@ -159,12 +163,12 @@ class IntakeServer:
                 await self._alarm.wait(_LOOK_S)
 
     async def _look(self) -> None:
-        """Take in and answer until the intake is empty."""
+        """Admit work and answer requests until the intake is empty."""
         first = True
         while self._open:
             async with self._turn:
                 more = await self._taking.some()
-            # Where much waits, only the second round reaches single tasks behind it.
+            # With a backlog, only the second round reaches the single tasks behind it.
             if not (first and more):
                 self._looked()
             first = False
@@ -177,18 +181,20 @@ class IntakeServer:
         for place in sorted(self._taking.unread.keys() - self._told):
             self._told.add(place)
             reason = self._taking.unread[place]
-            self._log.error("a row of the intake cannot be read; a newer client left it?", place=place, reason=reason)
+            self._log.error(
+                "an intake row cannot be read; a newer client may have written it", place=place, reason=reason
+            )
 
     async def _send_back(self) -> None:
-        """Refuse what an owner before this one was asked: whoever still waits asks again.
+        """Reject the requests that were sent to a previous owner; clients that still wait resend them.
 
-        Nobody else may be served, for `cancel("all")` would meet work that came after its caller had given up.
+        Executing them is unsafe: a stale ``cancel("all")`` would hit work submitted after its caller gave up.
         """
         if await self._link.change("send_back", body=self._encode(Failed(0, fault_of(NotRunning())))):
             self._bell.press()
 
     async def _hear(self) -> None:
-        """Answer what was asked."""
+        """Start a task to answer each new request."""
         for number, body in await self._link.rows("asked", in_hand=list(self._in_hand)):
             self._in_hand.add(number)
             task = asyncio.get_running_loop().create_task(self._answer(number, body), name="wsaios-answer")
@@ -201,23 +207,23 @@ class IntakeServer:
             if task := ask.inspects():
                 await self._taken_in(task)
             answer = self._encode(Done(number, msgspec.Raw(self._encode(await self._dispatcher.ask(ask)))))
-        except Exception as error:  # noqa: BLE001  # whatever it is, this client is told and the others do not notice
+        except Exception as error:  # noqa: BLE001  # any error is sent to this client and must not affect the others
             answer = self._encode(Failed(number, fault_of(self._heard_of(error))))
         await self._tell(number, answer)
 
     def _heard_of(self, error: Exception) -> Exception:
-        """What a client hears of an error."""
+        """Return the error to send to the client, and log it if it is unexpected."""
         if isinstance(error, Fenced):
-            # Whoever owns the ledger by now can answer.
+            # The client retries on this error, and the new owner can answer.
             return NotRunning()
         if isinstance(error, msgspec.DecodeError):
             return WrongVersion(__version__, "of another version")
         if not isinstance(error, WsaiosError):
-            self._log.error("a client's question failed", reason=f"{type(error).__name__}: {error}")
+            self._log.error("a client's request failed", reason=f"{type(error).__name__}: {error}")
         return error
 
     async def _tell(self, number: int, body: bytes) -> None:
-        """Leave an answer, as soon as the server is there; who asked waits as long as this scheduler lives."""
+        """Write a reply, retrying until the server stops, because the client waits as long as this scheduler runs."""
         pause_s = _PAUSES_S[0]
         while True:
             try:
@@ -233,15 +239,15 @@ class IntakeServer:
                 return
 
     async def _reach(self, verb: Verb, scope: Scope, reason: str) -> int:
-        """Have a verb concern what is in the intake as well; how many tasks of it are cancelled when they come in.
+        """Extend a control operation to work in the intake; return how many tasks will be cancelled on admission.
 
         Raises:
-            NotPossible: a task stands behind what it depends on, or only a newer version can read it.
+            NotPossible: the work is stuck in the intake behind a dependency, or only a newer version can decode it.
         """
 
         async def note(*, again: bool) -> int:
             del again
-            # Not beside `IntakeReader.some`, which may have read the rows already.
+            # Must not overlap with `IntakeReader.admit_round`, which may have read the rows already.
             async with self._turn:
                 if verb == "cancel":
                     return await self._taking.call_off(self._own, scope, reason)
@@ -254,13 +260,13 @@ class IntakeServer:
         if verb == "replay" and scope.kind == "batch":
             await self._outbox.insist(note, writes=False)
         if not await self._taken_in(scope.number):
-            hint = "it waits to be taken in, behind what it depends on or for a newer version; try again later"
+            hint = "it is still in the intake, waiting for a dependency or for a newer scheduler; try again later"
             name = encode(scope.number, "batch" if scope.kind == "batch" else "task")
             raise NotPossible(verb, name, State.PENDING.word, hint)
         return await self._outbox.insist(note, writes=False) if (verb, scope.kind) == ("cancel", "batch") else 0
 
     async def _taken_in(self, number: int) -> bool:
-        """Take a task or batch in before others, if it is in the intake; False: that takes too long."""
+        """Admit a task or batch ahead of others if it is in the intake. Return False if that times out."""
 
         async def there(*, again: bool) -> bool:
             del again

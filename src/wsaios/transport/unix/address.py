@@ -1,4 +1,4 @@
-"""Where the socket of a ledger is: beside it, or in a private folder when that path is too long for a socket."""
+"""The path of a ledger's socket: next to the ledger, or in a private folder if that path is too long."""
 
 import os
 import socket
@@ -12,18 +12,18 @@ from typing import Final
 
 from wsaios.kernel.errors import LedgerUnavailable
 
-# Source: unix(7), sun_path holds 108 bytes, the last one is zero.
+# Source: unix(7). sun_path holds 108 bytes, including the terminating zero.
 MAX_PATH_BYTES: Final = 107
 _PRIVATE: Final = 0o600
 
 
 def beside(ledger: Path) -> Path:
-    """The socket's name in the ledger's folder; a link when the socket itself is elsewhere."""
+    """Return the socket's path in the ledger's folder. It is a symlink if the socket itself is elsewhere."""
     return ledger.with_name(f"{ledger.name}.sock")
 
 
 def socket_of(ledger: Path) -> Path | None:
-    """Where to connect, or None when nobody can be there."""
+    """Return the path to connect to, or None if no socket can exist for this ledger."""
     name = beside(ledger)
     with suppress(OSError):
         return name.readlink()
@@ -31,12 +31,12 @@ def socket_of(ledger: Path) -> Path | None:
 
 
 def identity(ledger: Path) -> str:
-    """What tells this file from any other that stood or will stand under its name; empty when there is none."""
+    """Return the file's device and inode, to distinguish it from a replacement; empty if the file is missing."""
     return _name_of(ledger, follow=True)
 
 
 class SocketAddress:
-    """The place of one live owner's socket, from `bind` to `leave`. Only who holds the ledger's lock may use it."""
+    """Creates and removes an owner's socket file. Use it only while holding the ledger's lock."""
 
     def __init__(self, ledger: Path) -> None:
         self._ledger = ledger
@@ -44,10 +44,10 @@ class SocketAddress:
         self._made: list[tuple[Path, str]] = []
 
     def bind(self) -> socket.socket:
-        """A socket of mode 0600 in place, not listening yet; what a dead owner left there is replaced.
+        """Return a bound socket with mode 0600 that is not listening yet. A dead owner's socket is replaced.
 
         Raises:
-            LedgerUnavailable: something else is in the way, or the file system takes no sockets.
+            LedgerUnavailable: another kind of file has that path, or the file system does not support sockets.
         """
         place = self._name if _fits(self._name) else self._elsewhere()
         made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
@@ -61,7 +61,7 @@ class SocketAddress:
                 self._made.append((self._name, _name_of(self._name)))
         except OSError as error:
             made.close()
-            reason = f"cannot serve clients at {place}: {error.strerror}; Settings(serves=False) does without"
+            reason = f"cannot serve clients at {place}: {error.strerror}; use Settings(serves=False) to go without them"
             raise LedgerUnavailable(str(self._ledger), reason) from error
         except BaseException:
             made.close()
@@ -69,10 +69,10 @@ class SocketAddress:
         return made
 
     def leave(self) -> None:
-        """Take the name away, while the lock is still held; safe to call twice."""
+        """Remove the socket file and its symlink. Call it while still holding the lock; calling it twice is safe."""
         while self._made:
             path, made = self._made.pop()
-            # A file of another owner stands there when the ledger was deleted under this one.
+            # If the ledger was deleted while this owner ran, the path may now belong to another owner.
             if _name_of(path) == made:
                 path.unlink(missing_ok=True)
 
@@ -80,7 +80,7 @@ class SocketAddress:
         with suppress(FileNotFoundError):
             mode = path.lstat().st_mode
             if not stat.S_ISSOCK(mode) and not stat.S_ISLNK(mode):
-                reason = f"{path} is in the way, clients are served there; move it elsewhere"
+                reason = f"{path} is in the way of the scheduler's socket; move it elsewhere"
                 raise LedgerUnavailable(str(self._ledger), reason)
             path.unlink()
 
@@ -89,13 +89,13 @@ class SocketAddress:
         for folder in _folders():
             if _fits(folder / name) and _made_private(folder):
                 return folder / name
-        reason = f"the path {self._name} is too long for a socket, and no private folder is short; set XDG_RUNTIME_DIR"
-        raise LedgerUnavailable(str(self._ledger), reason)
+        reason = f"the path {self._name} is too long for a socket, and no private folder has a short enough path"
+        raise LedgerUnavailable(str(self._ledger), f"{reason}; set XDG_RUNTIME_DIR")
 
 
 def _bind(made: socket.socket, place: Path) -> None:
     try:
-        # Linux gives the file the bits of the socket, so it is never open to others, not even for a moment.
+        # Linux gives the file the socket's mode, so it is never accessible to other users, even briefly.
         os.fchmod(made.fileno(), _PRIVATE)
     except OSError:
         before = os.umask(0o777 & ~_PRIVATE)
@@ -116,7 +116,7 @@ def _folders() -> Iterator[Path]:
 
 
 def _made_private(folder: Path) -> bool:
-    """Whether the folder is there, ours alone and no link of somebody else's."""
+    """Create the folder if needed, and return whether it is a real directory that only this user can access."""
     try:
         folder.mkdir(mode=0o700, exist_ok=True)
         found = folder.lstat()

@@ -1,4 +1,4 @@
-"""A batch on its way from a client: streamed to the owner, or gathered in a file until the ledger can be held."""
+"""Upload of a batch to a SQLite ledger: streamed to the owner, or spooled and delivered at the end if there is none."""
 
 import asyncio
 import tempfile
@@ -20,17 +20,17 @@ _PREFIX: Final = 4
 
 
 class SocketBatchUpload:
-    """Rows go out chunk by chunk, one under way while the next is gathered; `seal` makes all of them exist, or none."""
+    """Uploads rows in chunks, with one chunk in flight while the caller builds the next. `seal` accepts all or none."""
 
     def __init__(self, line: SocketClient, opening: BatchOpen) -> None:
-        """`opening.key` is like no other."""
+        """Prepare the upload. `opening.key` must be unique, because it finds the batch after a lost answer."""
         self._line = line
         self._opening = opening
         self._to: _Sending | _Spool = _Spool()
         self._rows = 0
 
     async def start(self) -> None:
-        """Find out whom to send to."""
+        """Open the batch with the owner if one is running; otherwise rows will be spooled."""
         try:
             wire = await self._line.reach()
             if wire is not None:
@@ -38,15 +38,15 @@ class SocketBatchUpload:
                 await sending.open(self._opening)
                 self._to = sending
         except (ConnectionLost, NotRunning):
-            # Whoever is there when all rows have come gets them.
+            # Keep spooling. `seal` delivers the rows to the process that owns the ledger by then.
             return
 
     async def add(self, rows: list[bytes]) -> None:
-        """Return when there is room for the next chunk.
+        """Add a chunk of rows, and wait until there is room for the next.
 
         Raises:
             InvalidInput: a row was refused.
-            Interrupted: the owner went away; nothing remains.
+            Interrupted: the owner went away; no row is kept.
         """
         self._rows += len(rows)
         if isinstance(self._to, _Spool):
@@ -58,11 +58,11 @@ class SocketBatchUpload:
             raise Interrupted(self._line.name, self._rows) from error
 
     async def seal(self) -> Batch:
-        """The batch as it was accepted, once.
+        """Complete the upload and return the batch, which is accepted exactly once.
 
         Raises:
-            Interrupted: the owner went away before; nothing remains.
-            Unacknowledged: nobody came back to say whether it was accepted.
+            Interrupted: the owner went away before it sealed the batch; no row is kept.
+            Unacknowledged: the answer was lost, and no owner came back to confirm the outcome.
         """
         if isinstance(self._to, _Spool):
             with closing(self._to):
@@ -78,7 +78,7 @@ class SocketBatchUpload:
             return found
 
     async def abort(self) -> None:
-        """Take it back; safe to call whatever happened."""
+        """Discard the upload. Safe to call in any state."""
         if isinstance(self._to, _Spool):
             self._to.close()
             return
@@ -114,7 +114,7 @@ class SocketBatchUpload:
             raise
 
     async def _found(self, why: Exception) -> Batch | None:
-        """The batch when it was sealed, None when it was not and never will be."""
+        """Look the batch up after a lost answer. Return it if it was sealed, or None if it never will be."""
         trouble = RetryState(self._line.name, self._line.retry_s, writes=True)
         find = BatchFind(self._opening.key)
         while True:
@@ -122,7 +122,7 @@ class SocketBatchUpload:
             try:
                 wire = await self._line.reach()
                 if wire is None:
-                    # Who holds the lock knows that no owner is about to seal it.
+                    # Holding the lock guarantees that no owner is about to seal the batch.
                     found = await self._line.alone.visit(lambda dispatcher: dispatcher.ask(find))
                     return found if found is not None and found.state == BatchState.SEALED else None
                 found = await wire.ask(find)
@@ -134,7 +134,7 @@ class SocketBatchUpload:
 
 
 class _Sending:
-    """Chunks to one who answers, in order."""
+    """Sends the chunks of one batch to a `Responder`, in order."""
 
     def __init__(self, asker: Responder) -> None:
         self._asker = asker
@@ -167,7 +167,7 @@ class _Sending:
 
 
 class _Spool:
-    """Chunks of rows in order, in memory while they are few, else in a file without a name."""
+    """Stores chunks of rows in order: in memory up to 8 MiB, then in an anonymous temporary file."""
 
     def __init__(self) -> None:
         self._file: tempfile.SpooledTemporaryFile[bytes] | None = None

@@ -1,4 +1,4 @@
-"""The line from a client to its ledger: over the owner's socket while one lives, else alone."""
+"""The client transport for a SQLite ledger: the owner's socket if a scheduler is running, otherwise offline access."""
 
 import asyncio
 import math
@@ -29,18 +29,18 @@ _PAGE: Final = 2000
 
 
 class SocketClient:
-    """One client of one ledger; a new connection is made whenever the last one broke."""
+    """A client of one SQLite ledger. It reconnects whenever the connection breaks."""
 
     def __init__(self, url: str, retry_s: float = RETRY_S) -> None:
-        """`retry_s` is how long a question whose answer was lost waits for an owner to come back.
+        """Prepare the client. `retry_s` is how long a request whose answer was lost waits for an owner to come back.
 
         Raises:
-            InvalidInput: the ledger cannot be reached from another process.
+            InvalidInput: the ledger is in memory, so another process cannot reach it.
         """
         place = locate(url)
         path = place.path
         if path is None:
-            raise InvalidInput("ledger", "one in memory is inside its process, no client can reach it; name a file")
+            raise InvalidInput("ledger", "a client cannot reach a ledger that is in memory; name a file")
         self.name = place.name
         self.retry_s = retry_s
         self.session = token_hex(8)
@@ -54,15 +54,15 @@ class SocketClient:
 
     @property
     def _owned_s(self) -> float:
-        """When there was an owner last, by the monotonic clock."""
+        """When an owner was last seen, by the monotonic clock."""
         return self._left_s if self._wire is None or self._wire.alive else self._wire.gone_s
 
     async def reach(self) -> Connection | None:
-        """A connection to the owner, or None when nobody listens.
+        """Return a connection to the owner, connecting if needed, or None if no owner is listening.
 
         Raises:
-            WrongVersion, LedgerUnavailable: somebody does, and does not let us in.
-            Lost: it went away while it was asked.
+            WrongVersion, LedgerUnavailable: an owner is listening but refuses the connection or does not respond.
+            ConnectionLost: the owner went away during the handshake.
         """
         if self._wire is not None and self._wire.alive:
             return self._wire
@@ -71,7 +71,7 @@ class SocketClient:
             self._check_open()
             if self._wire is None or not self._wire.alive:
                 if self._unanswered != before:
-                    # Another question has just waited in vain to be let in, and each takes long.
+                    # Another request's handshake has just timed out. Fail now instead of waiting that long again.
                     raise standing_still(self.name)
                 self._left_s = self._owned_s
                 try:
@@ -79,17 +79,19 @@ class SocketClient:
                 except LedgerUnavailable as error:
                     self._unanswered += error.still
                     raise
-                # If it was closed meanwhile, nobody would end what is begun now.
+                # The client may have been closed during the handshake, and nothing else would close this connection.
                 self._check_open()
             return self._wire
 
     async def ask(self, ask: Request[A], *, patient: bool = False) -> A:
-        """The answer, over a restart of the owner if need be; `patient`: wait for an owner as long as it takes.
+        """Send a request and return its answer, retrying across a restart of the owner.
+
+        With `patient`, wait for an owner without a time limit.
 
         Raises:
-            Unacknowledged: the answer to a write was lost, and no owner came back to say what became of it.
-            NoOwner: nobody lives who could answer.
-            LedgerOwned: a scheduler lives that lets no clients in.
+            Unacknowledged: the answer to a write was lost, and no owner came back to confirm the outcome.
+            NoOwner: the request needs a scheduler and none is running.
+            LedgerOwned: the running scheduler accepts no clients.
         """
         trouble: RetryState | None = None
         while True:
@@ -104,15 +106,15 @@ class SocketClient:
                 )
                 wanted = reached(ask, error) if trouble.lost else None
                 if wanted is not None:
-                    return wanted  # type: ignore[return-value]  # ActOn is an Ask[str | int]
+                    return wanted  # type: ignore[return-value]  # ActOn is a Request[str | int]
                 await trouble.meet(error, again=ask.may_resend())
                 ask = ask.resent()
 
     async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
-        """Pages of (id, state) of every task of the ranges as it ends, each once.
+        """Yield pages of (id, state) for the tasks in these ranges as they finish, each task once.
 
         Raises:
-            NoOwner: nobody lives, and not all have ended.
+            NoOwner: some tasks are unfinished and no scheduler is running.
         """
         places = IdSet(ranges)
         trouble = RetryState(self.name, self.retry_s, waits=True, left_s=self._owned_s)
@@ -132,12 +134,12 @@ class SocketClient:
                 await trouble.meet(NoOwner(self.name, f"{places.left} of the tasks have not ended") if alone else error)
 
     async def flush(self) -> None:
-        """Return when everything that the owner was told before is durable."""
+        """Wait until everything that the owner has received is committed; return at once if there is no owner."""
         if await self.reach() is not None:
             await self.ask(Flush())
 
     async def close(self) -> None:
-        """End the connection; what was submitted stays."""
+        """Close the connection. Submitted work is not affected."""
         self._closed = True
         wire, self._wire = self._wire, None
         if wire is not None:
@@ -169,7 +171,7 @@ class SocketClient:
         try:
             return await Connection.open(place, hello, self.name)
         except PermissionError as error:
-            reason = f"its scheduler belongs to another user, who alone may use {place}"
+            reason = f"its scheduler runs as another user, and only that user may connect to {place}"
             raise LedgerUnavailable(self.name, reason) from error
         except OSError:
             return None

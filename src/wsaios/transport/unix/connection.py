@@ -1,4 +1,4 @@
-"""A client's connection to the owner: many questions at once, each answer to the one that asked."""
+"""A client's socket connection to the owner, which multiplexes concurrent requests."""
 
 import asyncio
 import math
@@ -34,24 +34,24 @@ from wsaios.transport.unix.frames import BadFrame, FrameReader, FrameWriter
 _HELLO_S: Final = 10.0
 _LATE_S: Final = 5.0
 _STILL: Final = (
-    "its scheduler listens and does not answer; see whether its process is stopped, or this call blocks its event loop"
+    "the scheduler is not responding; check whether its process is stopped or this call blocks its event loop"
 )
 _WAITS: Final = 10_000
 _End = BatchAbort | FollowEnd
-"""What must reach the owner, also when whoever says it does not wait for the answer."""
+"""Requests that close a stream. They must reach the owner even if the caller stops waiting for the answer."""
 _ENDED_BY: Final[dict[type, type[_End]]] = {BatchOpen: BatchAbort, FollowOpen: FollowEnd}
 
 
 def standing_still(ledger: str) -> LedgerUnavailable:
-    """Somebody listens and says nothing."""
+    """Return the error for an owner that listens on its socket but does not respond."""
     return LedgerUnavailable(ledger, _STILL, still=True)
 
 
 class Connection(asyncio.Protocol):
-    """One connection. It never comes back: make another one."""
+    """One connection to the owner. It does not reconnect: once it is lost, open a new one."""
 
     def __init__(self, ledger: str, place: Path) -> None:
-        """`ledger` is what messages call it, `place` where its owner listens."""
+        """Create the protocol object. `ledger` is the ledger's name in messages, and `place` is the socket's path."""
         self._ledger = ledger
         self._place = place
         self._frames = FrameReader()
@@ -63,7 +63,7 @@ class Connection(asyncio.Protocol):
         self._reason = "the connection to the scheduler broke"
         self._gone: asyncio.Future[None] = self._loop.create_future()
         self.gone_s = math.inf
-        """Since when it is not alive, by the monotonic clock."""
+        """When the connection was lost, by the monotonic clock; infinite while it is open."""
         self._greetings = msgspec.msgpack.Decoder(Welcome | Refused | Closing)
         self._answers = msgspec.msgpack.Decoder(FromOwner)
         self._encode = msgspec.msgpack.Encoder().encode
@@ -74,11 +74,11 @@ class Connection(asyncio.Protocol):
 
     @classmethod
     async def open(cls, place: Path, hello: Hello, ledger: str) -> "Connection":
-        """A connection over which the owner has answered the hello.
+        """Connect to the owner and complete the handshake.
 
         Raises:
-            OSError: nobody listens.
-            WrongVersion, LedgerUnavailable: somebody does, and does not let us in.
+            OSError: no process is listening.
+            WrongVersion, LedgerUnavailable: the owner refuses the connection or does not respond.
         """
         loop = asyncio.get_running_loop()
         _, wire = await loop.create_unix_connection(lambda: cls(ledger, place), str(place))
@@ -90,33 +90,33 @@ class Connection(asyncio.Protocol):
         return wire
 
     async def greet(self, hello: Hello) -> None:
-        """Say who we are, and be let in; the first thing to do."""
+        """Perform the handshake, and raise if the owner refuses or does not respond. It must precede any request."""
         self._hello = hello
         if not await self.hail(hello):
             raise standing_still(self._ledger)
         self._welcome.result()
 
     async def hail(self, hello: Hello) -> bool:
-        """Say who we are; whether there was an answer, whatever it was."""
+        """Send `hello` and return whether any reply, including a refusal, arrived in time."""
         self._out.put(self._encode(hello))
         answered, _ = await asyncio.wait((self._welcome,), timeout=_HELLO_S)
         if answered:
-            # Heard of by whoever asks for the result.
+            # Mark the exception as retrieved; a caller that needs it reads the future's result.
             self._welcome.exception()
         return bool(answered)
 
     @property
     def alive(self) -> bool:
-        """Whether questions can be asked."""
+        """Whether the connection is still open."""
         return not self._gone.done()
 
     async def ask(self, ask: Request[A]) -> A:
-        """The answer.
+        """Send a request and return its answer.
 
         Raises:
-            WsaiosError: the error that the owner answered with.
-            Lost: no answer came.
-            InvalidInput: the question is too large for one message.
+            WsaiosError: the owner answered with this error.
+            ConnectionLost: the connection ended before the answer arrived.
+            InvalidInput: the request is too large for one frame.
         """
         if ask.waits:
             async with self._waits:
@@ -130,20 +130,20 @@ class Connection(asyncio.Protocol):
             self._due -= 1
 
     def close(self) -> None:
-        """End the connection."""
+        """Start closing the connection."""
         self._transport.close()
 
     async def closed(self) -> None:
-        """Return when the connection has ended."""
+        """Wait until the connection is closed."""
         await asyncio.shield(self._gone)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """The owner's socket took the connection."""
+        """Store the transport of the new connection."""
         self._transport = cast("asyncio.Transport", transport)
         self._out = FrameWriter(self._transport)
 
     def data_received(self, data: bytes) -> None:
-        """Take in what came."""
+        """Buffer the data and handle every complete frame."""
         self._heard = True
         self._frames.feed(data)
         try:
@@ -153,19 +153,19 @@ class Connection(asyncio.Protocol):
                 else:
                     self._greeted(body)
         except (BadFrame, msgspec.DecodeError) as error:
-            self._reason = f"what the scheduler sent cannot be understood: {error}"
+            self._reason = f"cannot decode the scheduler's message: {error}"
             self._transport.abort()
 
     def pause_writing(self) -> None:
-        """The owner has enough to do."""
+        """Hold back new requests while the write buffer is full."""
         self._out.pause()
 
     def resume_writing(self) -> None:
-        """The owner reads again."""
+        """Release the requests that wait for room in the write buffer."""
         self._out.go_on()
 
-    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002  # whatever ended it
-        """Tell everyone who waits."""
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002  # the cause makes no difference
+        """Fail the handshake and every pending request with `ConnectionLost`."""
         self._out.go_on()
         if not self._welcome.done():
             self._welcome.set_exception(ConnectionLost(self._reason))
@@ -180,7 +180,7 @@ class Connection(asyncio.Protocol):
             self._watcher.cancel()
 
     async def _watch(self) -> None:
-        """Break the connection when answers are late, and the scheduler does not greet anybody else either."""
+        """Abort the connection if answers are overdue and the scheduler ignores a new connection's handshake too."""
         while self._due:
             self._heard = False
             await asyncio.sleep(_LATE_S)
@@ -195,10 +195,10 @@ class Connection(asyncio.Protocol):
                 lambda: Connection(self._ledger, self._place), str(self._place)
             )
         except OSError:
-            # It is gone, and this connection will hear of it.
+            # The owner is gone, and this connection is about to be closed.
             return False
         try:
-            # Under our own name it would take the place of this connection.
+            # Use a new session id: with the same one, the probe would replace this connection.
             return not await other.hail(msgspec.structs.replace(self._hello, session=token_hex(8)))
         finally:
             other.close()
@@ -219,7 +219,7 @@ class Connection(asyncio.Protocol):
         end = _ENDED_BY.get(type(ask))
         try:
             if end is not None:
-                # Unlike the future itself this can be cancelled and the answer still comes.
+                # Cancelling `asyncio.wait` leaves the future pending, so the handle still arrives and can be closed.
                 await asyncio.wait((future,))
             value = await future
         except asyncio.CancelledError:
@@ -232,7 +232,7 @@ class Connection(asyncio.Protocol):
         return answer
 
     def _end(self, end: type[_End], told: "asyncio.Future[msgspec.Raw]") -> None:
-        """Nobody wants what was opened: it must not stay open."""
+        """Close a stream whose caller was cancelled while it was being opened."""
         if told.exception() is None and self.alive:
             handle = msgspec.msgpack.decode(told.result(), type=int)
             self._out.put(self._encode(RequestFrame(next(self._numbers), end(handle))))
@@ -248,7 +248,7 @@ class Connection(asyncio.Protocol):
         if isinstance(greeting, Refused):
             self._welcome.set_exception(error_of(greeting.fault))
         elif isinstance(greeting, Closing):
-            self._welcome.set_exception(LedgerUnavailable(self._ledger, f"its scheduler says: {greeting.reason}"))
+            self._welcome.set_exception(LedgerUnavailable(self._ledger, f"the scheduler refused: {greeting.reason}"))
         elif not understood(greeting.protocol, greeting.version):
             self._welcome.set_exception(WrongVersion(greeting.version, __version__))
         else:

@@ -1,4 +1,4 @@
-"""Frames on the socket: four bytes of length, big-endian, and that many bytes of msgpack."""
+"""Framing on the socket: a four-byte big-endian length, followed by that many bytes of msgpack."""
 
 import asyncio
 from collections import deque
@@ -9,22 +9,22 @@ _PREFIX: Final = 4
 
 
 class BadFrame(Exception):
-    """What came is no frame that this side takes."""
+    """A frame is too long or violates the protocol."""
 
 
 def framed(body: bytes) -> bytes:
-    """The body with its length before it.
+    """Return the body with its length prefix.
 
     Raises:
-        BadFrame: it is longer than the other side would take.
+        BadFrame: the body is longer than the peer accepts.
     """
     if len(body) > MAX_FRAME_BYTES:
-        raise BadFrame(f"{len(body)} bytes, a message may have {MAX_FRAME_BYTES}")
+        raise BadFrame(f"a message of {len(body)} bytes exceeds the limit of {MAX_FRAME_BYTES}")
     return len(body).to_bytes(_PREFIX, "big") + body
 
 
 class FrameReader:
-    """Cuts a stream of bytes into frames."""
+    """Splits a byte stream into frames."""
 
     def __init__(self, limit_bytes: int = MAX_FRAME_BYTES) -> None:
         self.limit_bytes = limit_bytes
@@ -32,24 +32,24 @@ class FrameReader:
         self._place = 0
 
     def feed(self, data: bytes) -> None:
-        """Take in what came, whole frames or pieces."""
+        """Append received bytes, which need not end at a frame boundary."""
         if self._place:
             del self._buffer[: self._place]
             self._place = 0
         self._buffer += data
 
     def take(self) -> bytes | None:
-        """The next whole frame's body, or None when there is none yet.
+        """Remove and return the body of the next complete frame, or None if there is none yet.
 
         Raises:
-            BadFrame: a frame announces itself that is longer than the limit.
+            BadFrame: the frame's length prefix exceeds the limit.
         """
         start = self._place + _PREFIX
         if len(self._buffer) < start:
             return None
         length = int.from_bytes(self._buffer[self._place : start], "big")
         if length > self.limit_bytes:
-            raise BadFrame(f"a frame of {length} bytes, at most {self.limit_bytes} are taken")
+            raise BadFrame(f"a frame of {length} bytes exceeds the limit of {self.limit_bytes}")
         if len(self._buffer) < start + length:
             return None
         self._place = start + length
@@ -57,7 +57,7 @@ class FrameReader:
 
 
 class FrameWriter:
-    """Gathers frames and writes them once a turn of the loop; `room` waits while the other side does not read."""
+    """Buffers frames and writes them once per event loop iteration, with backpressure when the peer does not read."""
 
     def __init__(self, transport: asyncio.WriteTransport) -> None:
         self._transport = transport
@@ -67,10 +67,10 @@ class FrameWriter:
         self.paused = False
 
     def put(self, body: bytes) -> None:
-        """Send a frame soon.
+        """Queue a frame for the next write.
 
         Raises:
-            BadFrame: it is too long.
+            BadFrame: the body is too long.
         """
         frame = framed(body)
         if not self._frames:
@@ -78,24 +78,24 @@ class FrameWriter:
         self._frames.append(frame)
 
     def flush(self) -> None:
-        """Send what has gathered now."""
+        """Write the queued frames now."""
         frames, self._frames = self._frames, []
         if frames and not self._transport.is_closing():
             self._transport.write(b"".join(frames))
 
     async def room(self) -> None:
-        """Return when the other side reads again, at once while it does."""
+        """Wait until writing is not paused."""
         while self.paused:
             future: asyncio.Future[None] = self._loop.create_future()
             self._waiting.append(future)
             await future
 
     def pause(self) -> None:
-        """The transport has more than enough to send."""
+        """Pause writing, because the transport's buffer is full."""
         self.paused = True
 
     def go_on(self) -> None:
-        """The transport takes more, or is gone and takes everything."""
+        """Resume writing and wake all waiters, because the buffer has drained or the connection is lost."""
         self.paused = False
         waiting, self._waiting = self._waiting, deque()
         for future in waiting:

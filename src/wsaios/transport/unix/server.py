@@ -1,4 +1,4 @@
-"""The door of a live scheduler: opened after it owns the ledger, shut before it lets go."""
+"""The scheduler's Unix socket server. It listens only while the scheduler owns the ledger."""
 
 import asyncio
 from pathlib import Path
@@ -19,23 +19,23 @@ _LAST_S: Final = 1.0
 
 
 class NullServer:
-    """The door of a scheduler that lets nobody in."""
+    """The server of a scheduler that accepts no clients."""
 
     async def open(self) -> None:
-        """Nothing."""
+        """Do nothing."""
 
     def shut(self) -> None:
-        """Nothing."""
+        """Do nothing."""
 
     async def close(self) -> None:
-        """Nothing."""
+        """Do nothing."""
 
 
 class SocketServer:
-    """Serves `service` on a Unix socket of mode 0600 beside the ledger."""
+    """Serves a scheduler's `Service` on a Unix socket with mode 0600, next to the ledger."""
 
     def __init__(self, ledger: Path, service: Service, log: Log, rules: SessionLimits | None = None) -> None:
-        """`ledger` is the SQLite file that this process owns."""
+        """Prepare the server. `ledger` is the SQLite file that this process owns."""
         self._ledger = ledger
         self._address = SocketAddress(ledger)
         self._host = SessionHost(lambda: Dispatcher(service), self._admit, rules or SessionLimits(), log)
@@ -43,10 +43,10 @@ class SocketServer:
         self._identity = ""
 
     async def open(self) -> None:
-        """Let clients in.
+        """Start accepting clients.
 
         Raises:
-            LedgerUnavailable: the socket cannot be made.
+            LedgerUnavailable: the socket cannot be created.
         """
         self._identity = identity(self._ledger)
         loop = asyncio.get_running_loop()
@@ -61,7 +61,7 @@ class SocketServer:
             raise
 
     def shut(self) -> None:
-        """Let nobody in and take no more calls; the ledger must still be owned. Safe to call twice."""
+        """Stop accepting clients and requests. Call it while the ledger is still owned; calling it twice is safe."""
         self._address.leave()
         if self._server is not None:
             self._server.close()
@@ -69,15 +69,15 @@ class SocketServer:
                 session.hush()
 
     async def close(self) -> None:
-        """Answer what was asked, and end every connection; call it when the service has stopped."""
+        """Answer the pending requests and close every connection. Call it after the service has stopped."""
         self.shut()
         self._server = None
-        await asyncio.gather(*(session.leave("the scheduler stops", _LAST_S) for session in list(self._host.sessions)))
+        await asyncio.gather(*(session.leave("it is stopping", _LAST_S) for session in list(self._host.sessions)))
 
     def _admit(self, hello: Hello) -> Welcome:
         if not understood(hello.protocol, hello.version):
             raise WrongVersion(__version__, hello.version)
         if hello.ledger != self._identity:
-            reason = "its scheduler works on another file that had this name before; restart that scheduler"
+            reason = "its scheduler still uses another file that had this name before; restart that scheduler"
             raise LedgerUnavailable(str(self._ledger), reason)
         return Welcome(PROTOCOL, __version__)

@@ -1,4 +1,4 @@
-"""One client's connection at the owner's side: bounded, checked, and unable to harm another one."""
+"""The owner's side of one client connection, with limits and validation that isolate it from other clients."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
@@ -18,9 +18,15 @@ _HELLO_BYTES: Final = 65_536
 
 
 class SessionLimits(msgspec.Struct, frozen=True):
-    """How much the door takes: connections, and for each of them requests and waits at once.
+    """The limits of a socket server.
 
-    `hello_s` is how soon a client must say who it is, `stalled_s` for how long it may leave its answers unread.
+    Attributes:
+        connections: the maximum number of connected clients.
+        requests: the maximum number of unanswered requests per connection, not counting waits.
+        waits: the maximum number of concurrent waits per connection.
+        hello_s: how soon after connecting a client must send its `Hello`.
+        stalled_s: how long a client may leave its answers unread before it is disconnected.
+        frame_bytes: the maximum size of a frame from a client.
     """
 
     connections: int = 512
@@ -32,7 +38,13 @@ class SessionLimits(msgspec.Struct, frozen=True):
 
 
 class SessionHost(msgspec.Struct):
-    """What every session of a door needs: a new desk, who may come in, and the others that are in."""
+    """What all sessions of one server share.
+
+    Attributes:
+        dispatcher: creates the dispatcher for a new session.
+        admit: validates a client's `Hello`, and raises a `WsaiosError` to refuse it.
+        sessions: the open sessions.
+    """
 
     dispatcher: Callable[[], Dispatcher]
     admit: Callable[[Hello], Welcome]
@@ -42,7 +54,10 @@ class SessionHost(msgspec.Struct):
 
 
 class ClientSession(asyncio.Protocol):
-    """Answers each call by itself; reads no more while too many are unanswered or answers stay unread."""
+    """Serves one client's requests concurrently.
+
+    It stops reading from the socket while too many requests are unanswered or the client does not read its answers.
+    """
 
     def __init__(self, host: SessionHost) -> None:
         self._host = host
@@ -60,7 +75,7 @@ class ClientSession(asyncio.Protocol):
         self.name = ""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Let it in, or say that there is no room."""
+        """Register the session and wait for the handshake, or close it if too many clients are connected."""
         self._transport = cast("asyncio.Transport", transport)
         self._out = FrameWriter(self._transport)
         self._loop = asyncio.get_running_loop()
@@ -68,29 +83,29 @@ class ClientSession(asyncio.Protocol):
         sessions = self._host.sessions
         sessions.add(self)
         if len(sessions) > self._rules.connections:
-            reason = f"{self._rules.connections} clients are connected, the most that are let in; try again later"
+            reason = f"the limit of {self._rules.connections} connected clients is reached; try again later"
             self.end(reason)
         else:
-            self._after(self._rules.hello_s, "no hello came")
+            self._after(self._rules.hello_s, "the handshake timed out")
 
     def data_received(self, data: bytes) -> None:
-        """Take in what came."""
+        """Buffer the data and handle the complete frames for which there is room."""
         self._frames.feed(data)
         self._take()
 
     def pause_writing(self) -> None:
-        """The client does not read: nothing more is taken from it, and after a while it is let go."""
+        """Stop handling requests while the client does not read, and disconnect it if that lasts `stalled_s`."""
         self._out.pause()
         self._after(self._rules.stalled_s, "")
 
     def resume_writing(self) -> None:
-        """The client reads again."""
+        """Resume handling requests, because the client reads again."""
         self._stop_timer()
         self._out.go_on()
         self._take()
 
-    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002  # whatever ended it
-        """Forget the client: its waits end, its open batches are taken back, what it submitted stays."""
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002  # the cause makes no difference
+        """Cancel the client's pending requests and abort its open uploads. Submitted work is not affected."""
         self._host.sessions.discard(self)
         self._stop_timer()
         self._out.go_on()
@@ -100,7 +115,7 @@ class ClientSession(asyncio.Protocol):
         self._gone.set_result(None)
 
     def end(self, reason: str) -> None:
-        """Say why, and close."""
+        """Send the reason to the client and close the connection."""
         if not self._transport.is_closing():
             self.hush()
             self._out.put(self._encode(Closing(reason)))
@@ -108,12 +123,12 @@ class ClientSession(asyncio.Protocol):
             self._transport.close()
 
     def hush(self) -> None:
-        """Take no more calls; those taken are still answered."""
+        """Stop accepting requests. Those already accepted are still answered."""
         self._rules = msgspec.structs.replace(self._rules, requests=0)
         self._flow()
 
     async def leave(self, reason: str, within_s: float) -> None:
-        """Answer what was taken, end the connection and return when it is gone; what takes longer is cut off."""
+        """Answer the pending requests, then close the connection. Each of the two may take `within_s`."""
         if self._open:
             await asyncio.wait(self._open.values(), timeout=within_s)
         self.end(reason)
@@ -125,8 +140,8 @@ class ClientSession(asyncio.Protocol):
         try:
             while not self._full() and (body := self._frames.take()) is not None:
                 self._hear(body)
-        except Exception as error:  # noqa: BLE001  # whatever came, this connection ends and the others do not notice
-            self.end(f"what came cannot be understood: {error}")
+        except Exception as error:  # noqa: BLE001  # bad input ends this connection and must not affect the others
+            self.end(f"invalid message: {error}")
         self._flow()
 
     def _full(self) -> bool:
@@ -134,7 +149,7 @@ class ClientSession(asyncio.Protocol):
         return quick >= self._rules.requests or self._out.paused or self._transport.is_closing()
 
     def _flow(self) -> None:
-        """Read from the socket exactly while there is room for calls."""
+        """Pause or resume reading from the socket, depending on whether there is room for more requests."""
         full = self._full()
         if full == self._reading and not self._transport.is_closing():
             self._reading = not full
@@ -150,17 +165,17 @@ class ClientSession(asyncio.Protocol):
                 self._open[call.id].cancel()
             return
         if call.id in self._open:
-            raise BadFrame(f"call {call.id} is not answered yet")
+            raise BadFrame(f"request id {call.id} is still in use")
         waits = call.ask.waits
         if waits and self._waits >= self._rules.waits:
-            error = InvalidInput("connection", f"{self._rules.waits} waits at once are the most")
+            error = InvalidInput("connection", f"the limit of {self._rules.waits} concurrent waits is reached")
             self._out.put(self._encode(Failed(call.id, fault_of(error))))
             return
         self._unanswered[call.id] = waits
         self._waits += waits
         try:
             quick = self._dispatcher.quick(cast("Request[object]", call.ask))
-        except Exception as error:  # noqa: BLE001  # as in `_serve`
+        except Exception as error:  # noqa: BLE001  # any error is sent to this client
             self._settle(call.id)
             self._out.put(self._encode(Failed(call.id, self._fault(call, error))))
             return
@@ -184,24 +199,24 @@ class ClientSession(asyncio.Protocol):
             return
         self.name = hello.session
         self._frames.limit_bytes = self._rules.frame_bytes
-        # A client whose connection broke comes back on a new one: what is still under way in the old one must not come.
+        # The client has reconnected. Requests still buffered on its old connection must not be executed later.
         for other in list(self._host.sessions):
             if other is not self and other.name == self.name:
-                other.end("its client has a new connection")
+                other.end("the client has opened a new connection")
 
     def _begin(self, call: RequestFrame, work: Coroutine[Any, Any, None]) -> None:
         self._open[call.id] = task = self._loop.create_task(work)
         task.add_done_callback(lambda task: self._done(call, task))
 
     def _told(self, call: RequestFrame, future: "asyncio.Future[Any]", answer: Callable[[Any], Any]) -> None:
-        """The quick way has come to its end, which may be that another one must be gone."""
+        """Send the answer from the dispatcher's fast path, or fall back to the normal path if there is none."""
         if future.cancelled() or call.id not in self._unanswered or self._gone.done():
             self._done(call, future)
             return
         try:
             value = answer(future.result())
             body = None if value is None else self._answer(call.id, value)
-        except Exception as error:  # noqa: BLE001  # as in `_serve`
+        except Exception as error:  # noqa: BLE001  # any error is sent to this client
             body = self._encode(Failed(call.id, self._fault(call, error)))
         if body is None:
             self._begin(call, self._serve(call))
@@ -215,38 +230,38 @@ class ClientSession(asyncio.Protocol):
     async def _serve(self, call: RequestFrame) -> None:
         try:
             body = self._answer(call.id, await self._dispatcher.ask(cast("Request[object]", call.ask)))
-        except Exception as error:  # noqa: BLE001  # whatever it is, this client is told and the others do not notice
+        except Exception as error:  # noqa: BLE001  # any error is sent to this client and must not affect the others
             body = self._encode(Failed(call.id, self._fault(call, error)))
         await self._hand_out(call.id, body)
 
     async def _hand_out(self, number: int, body: bytes) -> None:
         await self._out.room()
-        # Settled before it leaves: the client may ask anew as soon as it has the answer.
+        # Mark it as answered before sending: the client may send its next request as soon as it has the answer.
         if self._settle(number):
             self._out.put(body)
 
     def _answer(self, number: int, value: object) -> bytes:
-        # The other side reads it as bytes that stand for a value; here it is written in one go.
+        # The client decodes the value as `Raw`. Passing the value itself here encodes the frame in one pass.
         body = self._encode(Done(number, cast("msgspec.Raw", value)))
         if len(body) > MAX_FRAME_BYTES:
-            raise InvalidInput("answer", f"it has {len(body)} bytes, a message may have {MAX_FRAME_BYTES}")
+            raise InvalidInput("answer", f"a message of {len(body)} bytes exceeds the limit of {MAX_FRAME_BYTES}")
         return body
 
     def _fault(self, call: RequestFrame, error: Exception) -> EncodedError:
         if not isinstance(error, WsaiosError):
-            asked = type(call.ask).__name__
-            self._host.log.error("a client's question failed", asked=asked, reason=f"{type(error).__name__}: {error}")
+            kind = type(call.ask).__name__
+            self._host.log.error("a client's request failed", request=kind, reason=f"{type(error).__name__}: {error}")
         return fault_of(error)
 
     def _done(self, call: RequestFrame, task: "asyncio.Future[Any]") -> None:
         del self._open[call.id]
         if self._settle(call.id) and task.cancelled() and not self._transport.is_closing():
-            self._out.put(self._encode(Failed(call.id, fault_of(NotRunning("what would have answered")))))
+            self._out.put(self._encode(Failed(call.id, fault_of(NotRunning("the request handler")))))
         if not self._reading:
             self._take()
 
     def _settle(self, number: int) -> bool:
-        """Whether the call was unanswered; from now on it is not."""
+        """Mark a request as answered, and return whether it was still unanswered."""
         waits = self._unanswered.pop(number, None)
         self._waits -= bool(waits)
         return waits is not None
