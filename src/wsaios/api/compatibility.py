@@ -4,7 +4,7 @@ from wsaios.api.messages import PROTOCOL
 from wsaios.kernel.version import __version__
 
 
-def understood(protocol: int, version: str) -> bool:
+def is_compatible(protocol: int, version: str) -> bool:
     """Return whether the peer uses this protocol and the same release series (0.1.x works with 0.1.y)."""
     return protocol == PROTOCOL and _series(version) == _series(__version__)
 

@@ -7,7 +7,7 @@ import msgspec
 from wsaios.kernel import errors
 from wsaios.kernel.errors import WsaiosError
 
-_LONGEST: Final = 10_000
+_MAX_MESSAGE_CHARS: Final = 10_000
 
 
 class EncodedError(msgspec.Struct, frozen=True, array_like=True):
@@ -18,30 +18,32 @@ class EncodedError(msgspec.Struct, frozen=True, array_like=True):
     attributes: dict[str, Any]
 
 
-def fault_of(error: BaseException) -> EncodedError:
+def encode_error(error: BaseException) -> EncodedError:
     """Serialize an error. For anything but a `WsaiosError`, keep only a message with its type and text."""
     if not isinstance(error, WsaiosError):
-        return EncodedError("", [f"the scheduler failed: {type(error).__name__}: {str(error)[:_LONGEST]}"], {})
-    attributes = {name: _plain(value) for name, value in vars(error).items()}
-    return EncodedError(type(error).__name__, [_plain(value) for value in error.args], attributes)
+        return EncodedError(
+            "", [f"the scheduler failed: {type(error).__name__}: {str(error)[:_MAX_MESSAGE_CHARS]}"], {}
+        )
+    attributes = {name: _encodable(value) for name, value in vars(error).items()}
+    return EncodedError(type(error).__name__, [_encodable(value) for value in error.args], attributes)
 
 
-def error_of(fault: EncodedError) -> WsaiosError:
+def decode_error(encoded: EncodedError) -> WsaiosError:
     """Rebuild an error. An unknown class becomes a `WsaiosError` with the same message and attributes."""
-    kind = _known().get(fault.kind, WsaiosError)
+    kind = _error_classes().get(encoded.kind, WsaiosError)
     error = kind.__new__(kind)
-    error.args = tuple(fault.args)
-    error.__dict__.update(fault.attributes)
+    error.args = tuple(encoded.args)
+    error.__dict__.update(encoded.attributes)
     return error
 
 
-def _known() -> dict[str, type[WsaiosError]]:
+def _error_classes() -> dict[str, type[WsaiosError]]:
     return {
         name: kind for name, kind in vars(errors).items() if isinstance(kind, type) and issubclass(kind, WsaiosError)
     }
 
 
-def _plain(value: object) -> object:
+def _encodable(value: object) -> object:
     """Return the value if msgpack can encode it, otherwise its string form."""
     try:
         msgspec.msgpack.encode(value)

@@ -21,21 +21,21 @@ PROTOCOL: Final = 3
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
-def written(message: msgspec.Struct) -> bytes:
+def encode_request(message: msgspec.Struct) -> bytes:
     """Validate and encode a request, or a frame that carries one.
 
     Raises:
         InvalidInput: a field has the wrong type or cannot be encoded.
     """
     try:
-        ask = message.ask if isinstance(message, RequestFrame) else message
-        if not getattr(ask, "prechecked", False):
-            _CHECK.decode(_encode(ask))
+        request = message.ask if isinstance(message, RequestFrame) else message
+        if not getattr(request, "prechecked", False):
+            _CHECK.decode(_encode(request))
         return _encode(message)
     except msgspec.ValidationError as error:
         # Index 0 of the encoded array is the tag, so the fields start at index 1.
-        place = _PLACE.search(str(error))
-        field = ask.__struct_fields__[int(place[1]) - 1] if place else "options"
+        position = _FIELD_INDEX.search(str(error))
+        field = request.__struct_fields__[int(position[1]) - 1] if position else "options"
         raise InvalidInput(field, str(error).partition(" - at ")[0]) from error
     except (TypeError, OverflowError, UnicodeEncodeError, RecursionError) as error:
         raise InvalidInput("options", f"cannot be sent to the scheduler: {error}") from error
@@ -105,11 +105,11 @@ FromClient = RequestFrame | Drop
 FromOwner = Done | Failed | Closing
 
 
-def answer_type(ask: type[Request[Any]]) -> Any:
+def answer_type(request: type[Request[Any]]) -> Any:
     """Return the type of the answer to a request class."""
-    (base,) = (base for base in getattr(ask, "__orig_bases__", ()) if get_args(base))
+    (base,) = (base for base in getattr(request, "__orig_bases__", ()) if get_args(base))
     return get_args(base)[0]
 
 
 _CHECK: Final = msgspec.msgpack.Decoder(AnyRequest)
-_PLACE: Final = re.compile(r"\$\[(\d+)\]")
+_FIELD_INDEX: Final = re.compile(r"\$\[(\d+)\]")

@@ -450,7 +450,7 @@ else:
 class Responder(Protocol):
     """Anything that answers requests: a connection to the owner, or a dispatcher in this process."""
 
-    async def ask(self, ask: Request[A]) -> A:
+    async def ask(self, request: Request[A]) -> A:
         """Return the answer to a request, or raise its error."""
 
 

@@ -14,13 +14,13 @@ class SystemClock:
 
     def now_us(self) -> int:
         """Return the current time in microseconds since the Unix epoch."""
-        steady, machine = time.monotonic_ns(), time.time_ns()
-        since, told = self._last
-        slow = told + (steady - since) // 2
-        if machine < slow:
+        monotonic, wall = time.monotonic_ns(), time.time_ns()
+        last_monotonic, last_wall = self._last
+        slow = last_wall + (monotonic - last_monotonic) // 2
+        if wall < slow:
             return slow // 1000
-        self._last = steady, machine
-        return machine // 1000
+        self._last = monotonic, wall
+        return wall // 1000
 
     def not_before(self, at_us: int) -> float:
         """Advance this clock to `at_us` if it is earlier, and return how far it was behind, in seconds."""

@@ -12,25 +12,25 @@ class InterpreterTuning:
     """Tunes garbage collection and the thread switch interval while at least one scheduler runs."""
 
     def __init__(self) -> None:
-        self._inside = 0
+        self._running = 0
         self._interval = 0.0
         self._thresholds = (0, 0, 0)
 
     def enter(self) -> None:
         """Register a running scheduler; the first one applies the settings."""
-        if not self._inside:
+        if not self._running:
             self._interval, self._thresholds = sys.getswitchinterval(), gc.get_threshold()
             # Objects are long-lived and acyclic, so collect less often. The default threshold costs 5 to 7 % of the
             # loop's time, and 3,000 about the same; a threshold larger than this one pauses the loop for more than 10
             # ms.
             gc.set_threshold(*_GC_THRESHOLDS)
             sys.setswitchinterval(min(self._interval, _SWITCH_INTERVAL_S))
-        self._inside += 1
+        self._running += 1
 
     def leave(self) -> None:
         """Unregister a scheduler; the last one restores the original settings."""
-        self._inside -= 1
-        if not self._inside:
+        self._running -= 1
+        if not self._running:
             sys.setswitchinterval(self._interval)
             gc.set_threshold(*self._thresholds)
 

@@ -27,12 +27,12 @@ class LazyReads:
         self._reads: Reads | None = None
 
     def __getattr__(self, name: str) -> Any:
-        def asked(*arguments: object) -> Any:
+        def query(*arguments: object) -> Any:
             if self._reads is None:
                 self._reads = self._ledger.reads()
             return getattr(self._reads, name)(*arguments)
 
-        return asked
+        return query
 
     def renew(self) -> None:
         """Forget the cached `Reads`, which was closed together with the ledger."""

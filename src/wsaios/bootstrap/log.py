@@ -11,14 +11,14 @@ class StderrLog:
 
     def warning(self, event: str, **fields: Any) -> None:
         """Log a problem that the scheduler handles itself."""
-        self._say("warning", event, fields)
+        self._write("warning", event, fields)
 
     def error(self, event: str, **fields: Any) -> None:
         """Log a problem that needs an operator."""
-        self._say("error", event, fields)
+        self._write("error", event, fields)
 
-    def _say(self, level: str, event: str, fields: Mapping[str, object]) -> None:
-        told = " ".join(f"{name}={value!r}" for name, value in fields.items())
+    def _write(self, level: str, event: str, fields: Mapping[str, object]) -> None:
+        details = " ".join(f"{name}={value!r}" for name, value in fields.items())
         # A closed or missing stderr must not stop the scheduler.
         with suppress(OSError, ValueError, AttributeError):
-            sys.stderr.write(f"wsaios {level}: {event} {told}".rstrip() + "\n")
+            sys.stderr.write(f"wsaios {level}: {event} {details}".rstrip() + "\n")

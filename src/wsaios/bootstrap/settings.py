@@ -36,25 +36,25 @@ class Settings(msgspec.Struct, frozen=True):
 
     Attributes:
         lanes: extra lanes, or replacements for the built-in lanes ``default``, ``thread`` and ``process``. The
-        ``process`` lane has one slot per CPU and prefetches short calls beyond that.
+            ``process`` lane has one slot per CPU and prefetches short calls beyond that.
         limits: bounds on the size of a payload and on how much submitted work may wait for its commit.
         grace_s: how long running calls may take to finish when the scheduler stops.
         retention_s: how long finished work is kept. None uses the value last set by an owner of this ledger, or 7 days.
         policy: the order in which work starts: a name such as ``"deadline"``, or a policy from `wsaios.policies`. It is
-        stored in the ledger, so that every process that accepts work computes the same sort keys. None uses the stored
-        policy, or ``"priority"``. After a change, waiting work is reordered incrementally.
+            stored in the ledger, so that every process that accepts work computes the same sort keys. None uses the
+            stored policy, or ``"priority"``. After a change, waiting work is reordered incrementally.
         fair_share: True, or a `FairShare` with weights, to share capacity between tenants. It is stored like `policy`.
-        None uses the stored value, or no sharing.
+            None uses the stored value, or no sharing.
         only_client: only accept work; make no scheduling decisions and run nothing.
         carries: with `only_client`, also advance workflow runs as far as possible without starting a task.
         who: the name under which other processes see this one as the ledger's owner.
         serves: False makes the scheduler work for its own process only: it accepts no clients and pursues no goals.
         http_allow_private: let actions of type ``api``, ``http`` steps and callbacks call addresses that are not
-        public. ``WSAIOS_HTTP_ALLOW_PRIVATE=1`` has the same effect.
+            public. ``WSAIOS_HTTP_ALLOW_PRIVATE=1`` has the same effect.
         lease_s: how long the owner of a PostgreSQL ledger may fail to renew its lease before another may take over.
         bounds: limits on running work. They are stored in the ledger, alongside any stored under other names.
         callback_secret: the secret that signs callbacks: ``whsec_…``, or several separated by spaces. None uses
-        ``WSAIOS_CALLBACK_SECRET``. It is hidden in `repr`.
+            ``WSAIOS_CALLBACK_SECRET``. It is hidden in `repr`.
     """
 
     lanes: tuple[LaneSpec, ...] = ()

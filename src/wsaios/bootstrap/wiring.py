@@ -49,7 +49,7 @@ CEL_STEPS: Final = 1_000_000
 """The cost limit for a workflow expression, in evaluation steps: about 50 ms, during which the core is blocked."""
 CEL_PIECE_STEPS: Final = 20_000_000
 """The cost limit for ``map`` and ``filter`` over a long list: about one second."""
-_BEHIND_S: Final = 60.0
+_CLOCK_WARNING_S: Final = 60.0
 
 
 class DefaultComponents:
@@ -83,7 +83,7 @@ class Wiring:
             self.ledger,
             self.engine,
             self.clock,
-            self._core,
+            self._build_core,
             log=self.log,
             failpoint=failpoint,
             state_watchers=self.state_watchers,
@@ -122,10 +122,10 @@ class Wiring:
         refuse_while_loading()
         self._declared = declared
         self._reads.renew()
-        opening = await self.lifecycle.start(who)
+        recovery = await self.lifecycle.start(who)
         TUNING.enter()
         self._tuned = True
-        return opening
+        return recovery
 
     async def stop(self, closing: Callable[[], None] = lambda: None) -> None:
         """Shut down gracefully. `closing` is passed to `Lifecycle.stop`."""
@@ -151,9 +151,9 @@ class Wiring:
         self._loaded = True
         load(self.components, loaded)
 
-    def _core(self, opening: RecoveryState, *, died: bool) -> Core:
+    def _build_core(self, opening: RecoveryState, *, died: bool) -> Core:
         behind_s = self.clock.not_before(opening.clock_us)
-        if behind_s > _BEHIND_S:
+        if behind_s > _CLOCK_WARNING_S:
             effect = "timers fire early for twice as long as the clock is behind; check the system clock"
             self.log.warning("this machine's clock is behind the ledger's", behind_s=round(behind_s), reason=effect)
         if died:
@@ -163,13 +163,13 @@ class Wiring:
             # Triggers may have started runs in a commit that seemed to fail, and those runs were never announced.
             self.loop.watch.begun([run.version for run in opening.runs])
         stored = _ordering_of(opening)
-        pursues = self.settings.serves and not self.settings.only_client
+        pursues_goals = self.settings.serves and not self.settings.only_client
         core = assemble(
             opening,
             stored,
             self._rng,
             specs=(*self.lanes.values(), *self._specs.values()),
-            components=CoreComponents(self.components, self.changes, LANGUAGES) if pursues else None,
+            components=CoreComponents(self.components, self.changes, LANGUAGES) if pursues_goals else None,
             died=died,
             recover=self.settings.carries or not self.settings.only_client,
         )
@@ -187,9 +187,9 @@ class Wiring:
         self.log.warning("a state watcher raised an exception", reason=f"{type(error).__name__}: {error}")
 
 
-def _ordering_of(opening: RecoveryState) -> Ordering:
+def _ordering_of(recovery: RecoveryState) -> Ordering:
     """Return the ordering stored in the ledger, or the default."""
-    for component, key, value in opening.facts:
+    for component, key, value in recovery.facts:
         if (component, key) == ORDER:
             return msgspec.convert(value, Ordering)
     return Ordering()

@@ -34,7 +34,7 @@ class Transport(Protocol):
 
     session: str
 
-    async def ask(self, ask: Request[A], *, patient: bool = False) -> A:
+    async def ask(self, request: Request[A], *, patient: bool = False) -> A:
         """Send a request and return its answer; with `patient`, wait for an owner without a time limit."""
 
     def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
@@ -90,17 +90,17 @@ async def open_upload(transport: Transport, request: BatchOpen) -> OpenUpload:
     return upload
 
 
-def door_of(url: str, parts: Wiring) -> Server:
+def door_of(url: str, wiring: Wiring) -> Server:
     """Return the server for a scheduler; a `NullServer` if it serves no clients or its ledger is in memory."""
-    place = locate(url)
-    if not parts.settings.serves:
+    location = locate(url)
+    if not wiring.settings.serves:
         return NullServer()
-    if place.remote:
+    if location.remote:
         # Imported late because the driver is optional. The ledger has already loaded it, so this cannot fail.
         from wsaios.transport.postgres.server import IntakeServer  # noqa: PLC0415  # see above
 
-        return IntakeServer(url, parts)
-    return NullServer() if place.path is None else SocketServer(place.path, parts.service, parts.log)
+        return IntakeServer(url, wiring)
+    return NullServer() if location.path is None else SocketServer(location.path, wiring.service, wiring.log)
 
 
 Going = OpenUpload

@@ -21,15 +21,15 @@ from wsaios.kernel.errors import LedgerUnavailable, NoOwner, NotRunning, WsaiosE
 from wsaios.ledger.location import locate
 from wsaios.ledger.sqlite.forks import inherited
 
-Errand = Callable[[Responder], Awaitable[A]]
+Operation = Callable[[Responder], Awaitable[A]]
 
 
-class _Waiting(NamedTuple):
+class _Pending(NamedTuple):
     """An operation that waits for temporary ownership of the ledger."""
 
-    errand: Errand[Any]
+    operation: Operation[Any]
     answer: "asyncio.Future[Any]"
-    about: Changes
+    changes: Changes
 
 
 class OfflineAccess:
@@ -40,7 +40,7 @@ class OfflineAccess:
         url: str,
         name: str,
         identity: Callable[[], str],
-        first: Callable[[Wiring], Awaitable[None]] | None = None,
+        before_task_changes: Callable[[Wiring], Awaitable[None]] | None = None,
     ) -> None:
         """Prepare the access without opening the ledger.
 
@@ -48,18 +48,18 @@ class OfflineAccess:
             url: the ledger's URL.
             name: the ledger's name in messages.
             identity: returns a string that changes when the ledger is replaced, and is empty if the ledger is missing.
-            first: runs at the start of a temporary ownership in which an operation changes existing tasks.
+            before_task_changes: runs first in a temporary ownership that changes existing tasks.
         """
-        self._first = first
+        self._before_task_changes = before_task_changes
         self._url = url
         self._path = locate(url).path
         self._identity = identity
         self._name = name
         self._reading: tuple[str, Wiring, Dispatcher] | None = None
-        self._errands: deque[_Waiting] = deque()
+        self._pending: deque[_Pending] = deque()
         self._worker: asyncio.Task[None] | None = None
 
-    async def ask(self, ask: Request[A]) -> A:
+    async def ask(self, request: Request[A]) -> A:
         """Execute a request and return its answer.
 
         Raises:
@@ -67,12 +67,12 @@ class OfflineAccess:
             LedgerOwned: a scheduler has started in the meantime; send the request there.
             LedgerUnavailable: the ledger does not exist or cannot be read.
         """
-        if ask.writes:
-            self._check(ask)
-            return await self.visit(lambda dispatcher: dispatcher.ask(ask), about=ask.changes())
+        if request.writes:
+            self._check(request)
+            return await self.run_as_owner(lambda dispatcher: dispatcher.ask(request), changes=request.changes())
         reader = self.reader()
         try:
-            return await reader.ask(ask)
+            return await reader.ask(request)
         except NotRunning:
             raise NoOwner(self._name, "the requested work has not finished") from None
 
@@ -87,12 +87,12 @@ class OfflineAccess:
         if self._reading is not None and self._reading[0] != now:
             self._stop_reading()
         if self._reading is None:
-            parts = self._parts()
-            parts.reader.start()
-            self._reading = (now, parts, Dispatcher(parts.service))
+            wiring = self._new_wiring()
+            wiring.reader.start()
+            self._reading = (now, wiring, Dispatcher(wiring.service))
         return self._reading[2]
 
-    async def visit(self, errand: Errand[A], *, about: Changes = "") -> A:
+    async def run_as_owner(self, operation: Operation[A], *, changes: Changes = "") -> A:
         """Run an operation under temporary ownership of the ledger. Concurrent operations share one ownership.
 
         Raises:
@@ -100,9 +100,9 @@ class OfflineAccess:
         """
         self._check_fork()
         future: asyncio.Future[A] = asyncio.get_running_loop().create_future()
-        self._errands.append(_Waiting(errand, future, about))
+        self._pending.append(_Pending(operation, future, changes))
         if self._worker is None:
-            self._worker = asyncio.get_running_loop().create_task(self._work(), name="wsaios-temporary-owner")
+            self._worker = asyncio.get_running_loop().create_task(self._run_pending(), name="wsaios-temporary-owner")
         return await future
 
     async def close(self) -> None:
@@ -115,59 +115,59 @@ class OfflineAccess:
         if self._path is not None and inherited(self._path):
             raise NoOwner(self._name, "this process was forked while the file was open and cannot use it")
 
-    def _check(self, ask: Request[Any]) -> None:
-        if not ask.may_create_ledger() and self._identity() == "":
+    def _check(self, request: Request[Any]) -> None:
+        if not request.may_create_ledger() and self._identity() == "":
             raise LedgerUnavailable.missing(self._name)
-        if isinstance(ask, ActOn) and ask.scope.kind == "lane":
+        if isinstance(request, ActOn) and request.scope.kind == "lane":
             raise NoOwner(self._name, "only a scheduler knows what belongs to a lane")
 
-    def _parts(self, *, on_runs: bool = False) -> Wiring:
+    def _new_wiring(self, *, on_runs: bool = False) -> Wiring:
         return Wiring(self._url, Settings(only_client=True, carries=on_runs), Handlers(), {})
 
     def _stop_reading(self) -> None:
         reading, self._reading = self._reading, None
         if reading is not None:
-            _, parts, dispatcher = reading
+            _, wiring, dispatcher = reading
             dispatcher.close()
-            parts.reader.stop()
-            parts.ledger.close()
+            wiring.reader.stop()
+            wiring.ledger.close()
 
-    async def _work(self) -> None:
+    async def _run_pending(self) -> None:
         try:
-            while self._errands:
-                await self._visit()
+            while self._pending:
+                await self._run_as_owner()
         finally:
             self._worker = None
             self._fail(NotRunning("the client's ledger writer"))
 
-    async def _visit(self) -> None:
-        on_runs = self._errands[0].about == "runs"
-        parts = self._parts(on_runs=on_runs)
+    async def _run_as_owner(self) -> None:
+        on_runs = self._pending[0].changes == "runs"
+        wiring = self._new_wiring(on_runs=on_runs)
         try:
-            await parts.loop.start(f"client, process {os.getpid()}")
+            await wiring.loop.start(f"client, process {os.getpid()}")
         except WsaiosError as error:
             self._fail(error)
             return
-        parts.reader.start()
-        dispatcher = Dispatcher(parts.service)
-        errands = [each for each in self._errands if (each.about == "runs") == on_runs]
-        self._errands = deque(each for each in self._errands if (each.about == "runs") != on_runs)
-        answers: list[Any] = [NotRunning("the client's ledger writer")] * len(errands)
+        wiring.reader.start()
+        dispatcher = Dispatcher(wiring.service)
+        operations = [each for each in self._pending if (each.changes == "runs") == on_runs]
+        self._pending = deque(each for each in self._pending if (each.changes == "runs") != on_runs)
+        answers: list[Any] = [NotRunning("the client's ledger writer")] * len(operations)
         try:
-            if self._first is not None and any(each.about == "tasks" for each in errands):
-                await self._first(parts)
-            answers = await asyncio.gather(*(each.errand(dispatcher) for each in errands), return_exceptions=True)
+            if self._before_task_changes is not None and any(each.changes == "tasks" for each in operations):
+                await self._before_task_changes(wiring)
+            answers = await asyncio.gather(*(each.operation(dispatcher) for each in operations), return_exceptions=True)
         finally:
             dispatcher.close()
-            await parts.loop.stop()
-            parts.reader.stop()
+            await wiring.loop.stop()
+            wiring.reader.stop()
             # Answer only after releasing the ledger: the caller may start a scheduler next.
-            for each, answer in zip(errands, answers, strict=True):
+            for each, answer in zip(operations, answers, strict=True):
                 _settle(each.answer, answer)
 
     def _fail(self, error: Exception) -> None:
-        errands, self._errands = self._errands, deque()
-        for each in errands:
+        operations, self._pending = self._pending, deque()
+        for each in operations:
             _settle(each.answer, error)
 
 

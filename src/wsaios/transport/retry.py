@@ -27,11 +27,11 @@ class ConnectionLost(Exception):
 
 
 RETRY_S: Final = 10.0
-_OPENING_S: Final = 2.0
-_SERVED_S: Final = 1.0
-_PAUSES_S: Final = (0.02, 0.25)
-_PASSES: Final = (ConnectionLost, NotRunning, LedgerOwned, Unacknowledged)
-_WANTED: Final = {
+_STARTUP_S: Final = 2.0
+_RECOVERED_S: Final = 1.0
+_BACKOFF_S: Final = (0.02, 0.25)
+_TRANSIENT: Final = (ConnectionLost, NotRunning, LedgerOwned, Unacknowledged)
+_TARGET_STATES: Final = {
     "cancel": {"cancelled"},
     "pause": {"paused"},
     "resume": {"pending", "ready", "running", "retrying"},
@@ -49,7 +49,7 @@ class RetryState:
         writes: bool = False,
         waits: bool = False,
         patient: bool = False,
-        left_s: float = -math.inf,
+        owner_seen_s: float = -math.inf,
     ) -> None:
         """Start with no failed attempt.
 
@@ -59,17 +59,17 @@ class RetryState:
             writes: the request is a write, so giving up after a lost answer raises `Unacknowledged`.
             waits: the request waits for work to finish, so it also waits for an owner that hangs.
             patient: wait for an owner without a time limit.
-            left_s: when an owner was last seen, by the monotonic clock.
+            owner_seen_s: when an owner was last seen, by the monotonic clock.
         """
         self._ledger = ledger
         self._writes = writes
         self._waits = waits
         self._retry_s = retry_s
         self._patient = patient
-        self._away = time.monotonic() - left_s < retry_s
+        self._owner_expected = time.monotonic() - owner_seen_s < retry_s
         self._since: float | None = None
-        self._met = math.inf
-        self._pause_s = _PAUSES_S[0]
+        self._last_retry_s = math.inf
+        self._pause_s = _BACKOFF_S[0]
         self._reason = ""
 
     @property
@@ -77,43 +77,47 @@ class RetryState:
         """Whether an answer was lost, so the request may already have taken effect."""
         return bool(self._reason)
 
-    async def meet(self, error: Exception, *, again: bool = True) -> None:
+    async def backoff(self, error: Exception, *, again: bool = True) -> None:
         """Record a failed attempt and sleep until the next one. With `again` False, a lost answer is not retried.
 
         Raises:
             WsaiosError: the error for the caller, if the request must not be retried.
         """
         now = time.monotonic()
-        if self._waits and isinstance(error, ConnectionLost) and now - self._met > min(_SERVED_S, self._retry_s):
+        if (
+            self._waits
+            and isinstance(error, ConnectionLost)
+            and now - self._last_retry_s > min(_RECOVERED_S, self._retry_s)
+        ):
             # An owner came back and held the request for a while, so this is a new outage.
-            self.over()
+            self.reset()
         if self._since is None:
             self._since = now
         if isinstance(error, ConnectionLost | Unacknowledged):
             self._reason = self._reason or str(getattr(error, "reason", error))
         if isinstance(error, LedgerUnavailable) and error.still:
             # The owner hangs but exists. If it dies, its successor gets the full `retry_s` to start.
-            self._since, self._away = now, True
-        self._away = self._away or self.lost or type(error) is NotRunning
-        if self._hopeless(error, now - self._since) or (self.lost and not again):
+            self._since, self._owner_expected = now, True
+        self._owner_expected = self._owner_expected or self.lost or type(error) is NotRunning
+        if self._should_give_up(error, now - self._since) or (self.lost and not again):
             self._give_up(error)
         await asyncio.sleep(self._pause_s)
-        self._met = time.monotonic()
-        self._pause_s = min(self._pause_s * 1.5, _PAUSES_S[1])
+        self._last_retry_s = time.monotonic()
+        self._pause_s = min(self._pause_s * 1.5, _BACKOFF_S[1])
 
-    def over(self) -> None:
+    def reset(self) -> None:
         """Reset the state, because the request has made progress."""
-        self._since, self._pause_s, self._reason, self._away = None, _PAUSES_S[0], "", False
+        self._since, self._pause_s, self._reason, self._owner_expected = None, _BACKOFF_S[0], "", False
 
-    def _hopeless(self, error: Exception, for_s: float) -> bool:
+    def _should_give_up(self, error: Exception, for_s: float) -> bool:
         if isinstance(error, LedgerUnavailable):
             return not (self._waits and error.still)
-        if not isinstance(error, _PASSES) and not (self.lost and isinstance(error, QueueFull)):
+        if not isinstance(error, _TRANSIENT) and not (self.lost and isinstance(error, QueueFull)):
             return True
         if self._patient:
             return False
-        nobody = isinstance(error, NoOwner) and not self._away
-        return nobody or for_s >= (self._retry_s if self._away else min(self._retry_s, _OPENING_S))
+        no_owner = isinstance(error, NoOwner) and not self._owner_expected
+        return no_owner or for_s >= (self._retry_s if self._owner_expected else min(self._retry_s, _STARTUP_S))
 
     def _give_up(self, error: Exception) -> NoReturn:
         # Only an error in the request itself proves that the lost attempt had no effect.
@@ -128,8 +132,12 @@ class RetryState:
         raise error
 
 
-def reached(ask: Request[Any], error: Exception) -> str | None:
+def already_applied(request: Request[Any], error: Exception) -> str | None:
     """Return the task's state if the error of a resent request shows that the first attempt succeeded, else None."""
-    if isinstance(ask, ActOn) and isinstance(error, NotPossible) and error.state in _WANTED.get(ask.verb, ()):
+    if (
+        isinstance(request, ActOn)
+        and isinstance(error, NotPossible)
+        and error.state in _TARGET_STATES.get(request.verb, ())
+    ):
         return error.state
     return None

@@ -1,7 +1,7 @@
 import msgspec
 import pytest
 
-from wsaios.api.errors import EncodedError, error_of, fault_of
+from wsaios.api.errors import EncodedError, decode_error, encode_error
 from wsaios.kernel import errors
 from wsaios.kernel.errors import (
     IdempotencyConflict,
@@ -26,7 +26,7 @@ SAMPLES = [
 
 
 def over_the_wire(error: BaseException) -> WsaiosError:
-    return error_of(msgspec.msgpack.decode(msgspec.msgpack.encode(fault_of(error)), type=EncodedError))
+    return decode_error(msgspec.msgpack.decode(msgspec.msgpack.encode(encode_error(error)), type=EncodedError))
 
 
 @pytest.mark.parametrize("error", SAMPLES, ids=lambda error: type(error).__name__)
@@ -41,11 +41,11 @@ def test_every_error_of_the_package_is_known_by_its_name() -> None:
     kinds = [kind for kind in vars(errors).values() if isinstance(kind, type) and issubclass(kind, WsaiosError)]
     assert len(kinds) > 20
     for kind in kinds:
-        assert type(error_of(EncodedError(kind.__name__, ["a message"], {}))) is kind
+        assert type(decode_error(EncodedError(kind.__name__, ["a message"], {}))) is kind
 
 
 def test_a_class_of_another_version_becomes_the_root_with_the_same_message() -> None:
-    arrived = error_of(EncodedError("NotYetInvented", ["what it says"], {"field": 1}))
+    arrived = decode_error(EncodedError("NotYetInvented", ["what it says"], {"field": 1}))
     assert type(arrived) is WsaiosError
     assert str(arrived) == "what it says"
     assert vars(arrived) == {"field": 1}

@@ -4,9 +4,9 @@ from typing import Any, get_args
 import msgspec
 import pytest
 
-from wsaios.api.compatibility import understood
+from wsaios.api.compatibility import is_compatible
 from wsaios.api.dispatcher import Dispatcher
-from wsaios.api.messages import PROTOCOL, Drop, FromClient, RequestFrame, answer_type, written
+from wsaios.api.messages import PROTOCOL, Drop, FromClient, RequestFrame, answer_type, encode_request
 from wsaios.api.requests import (
     ActOn,
     AnsweredBy,
@@ -49,7 +49,7 @@ def test_every_request_declares_who_answers_it(kind: type[Request[Any]]) -> None
 
 def test_the_dispatcher_has_a_handler_for_every_request() -> None:
     wiring = Wiring("sqlite:///:memory:", Settings(), Handlers(), {})
-    assert set(Dispatcher(wiring.service)._answers) == set(KINDS)  # noqa: SLF001  # the table is what is tested
+    assert set(Dispatcher(wiring.service)._routes) == set(KINDS)  # noqa: SLF001  # the table is what is tested
 
 
 def test_calls_survive_the_way() -> None:
@@ -86,15 +86,15 @@ def test_only_a_replay_must_not_be_asked_twice() -> None:
 
 def test_one_series_of_versions_understands_itself() -> None:
     major, minor, *_ = __version__.split(".")
-    assert understood(PROTOCOL, __version__)
-    assert understood(PROTOCOL, f"{major}.{minor}.99")
-    assert not understood(PROTOCOL, f"{major}.{int(minor) + 1}.0")
-    assert not understood(PROTOCOL + 1, __version__)
-    assert not understood(PROTOCOL, "")
+    assert is_compatible(PROTOCOL, __version__)
+    assert is_compatible(PROTOCOL, f"{major}.{minor}.99")
+    assert not is_compatible(PROTOCOL, f"{major}.{int(minor) + 1}.0")
+    assert not is_compatible(PROTOCOL + 1, __version__)
+    assert not is_compatible(PROTOCOL, "")
 
 
 @pytest.mark.parametrize("wrapped", [False, True])
 def test_what_a_scheduler_could_not_read_is_refused_by_name_before_it_is_sent(wrapped: bool) -> None:
     ask: Any = ActOn("cancel", Scope("all"), 404)  # type: ignore[arg-type]  # what is refused
     with pytest.raises(InvalidInput, match="reason: Expected `str`, got `int`"):
-        written(RequestFrame(1, ask) if wrapped else ask)
+        encode_request(RequestFrame(1, ask) if wrapped else ask)

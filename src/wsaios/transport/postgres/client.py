@@ -15,8 +15,8 @@ from typing import Any, Final, TypeVar, cast
 import msgspec
 
 from wsaios.api.dispatcher import Dispatcher
-from wsaios.api.errors import error_of
-from wsaios.api.messages import Done, Failed, answer_type, written
+from wsaios.api.errors import decode_error
+from wsaios.api.messages import Done, Failed, answer_type, encode_request
 from wsaios.api.requests import (
     A,
     AnsweredBy,
@@ -53,13 +53,13 @@ from wsaios.transport.postgres.intake_reader import IntakeReader
 from wsaios.transport.postgres.intake_writer import IntakeWriter
 from wsaios.transport.postgres.notify import Notifier
 from wsaios.transport.postgres.results import Results
-from wsaios.transport.retry import ConnectionLost, RetryState, reached
+from wsaios.transport.retry import ConnectionLost, RetryState, already_applied
 
 T = TypeVar("T")
 _PAGE: Final = 2000
-_AT_ONCE_S: Final = 0.05
-_LOOK_S: Final = 1.0
-_LOOKS: Final = 3
+_SHORT_WAIT_S: Final = 0.05
+_POLL_S: Final = 1.0
+_FINAL_POLLS: Final = 3
 
 
 class RemoteLoop:
@@ -125,23 +125,23 @@ class PostgresClient:
         self.session = token_hex(8)
         self.expects_owner = False
         limits, self._clock, watch = Limits(), SystemClock(), Waiters()
-        self._ends = CompletionListener(url, watch, retry_s)
-        self._link = link = self._ends.link
+        self._completions = CompletionListener(url, watch, retry_s)
+        self._link = link = self._completions.link
         reads: Any = AsyncReads(link)
-        self._afar = RemoteLoop(watch)
-        self._dispatcher = Dispatcher(Service(cast("Any", self._afar), reads, _awaited, self._clock, limits))
+        self._remote_loop = RemoteLoop(watch)
+        self._dispatcher = Dispatcher(Service(cast("Any", self._remote_loop), reads, _awaited, self._clock, limits))
         self._calls = TaskBuilder(limits.payload_bytes)
         self._results = Results(link, watch)
-        self._bell = Notifier(lambda: link.ring("in"))
-        self._outbox = IntakeWriter(link, retry_s, self._bell.press)
+        self._notifier = Notifier(lambda: link.ring("in"))
+        self._writer = IntakeWriter(link, retry_s, self._notifier.notify)
         self._withdrawing: set[asyncio.Task[None]] = set()
-        self._making = asyncio.Lock()
-        self._visited = False
+        self._creating = asyncio.Lock()
+        self._created = False
         self._url = url
-        self.alone = OfflineAccess(url, self.name, lambda: self.name, self._take_in)
+        self.offline = OfflineAccess(url, self.name, lambda: self.name, self._admit_intake)
         self._replies: msgspec.msgpack.Decoder[Done | Failed] = msgspec.msgpack.Decoder(Done | Failed)
 
-    async def ask(self, ask: Request[A], *, patient: bool = False) -> A:
+    async def ask(self, request: Request[A], *, patient: bool = False) -> A:
         """Route a request and return its answer. With `patient`, wait for an owner without a time limit.
 
         Raises:
@@ -151,20 +151,20 @@ class PostgresClient:
             LedgerUnavailable: the database is unreachable.
             InvalidInput: the client was closed before or during the request.
         """
-        with self._afar:
-            if isinstance(ask, SubmitOne):
-                return cast("A", await self._submit(ask))
-            if ask.answered_by is AnsweredBy.OWNER:
-                return await self._asked(ask)
-            if isinstance(ask, OverviewOf):
+        with self._remote_loop:
+            if isinstance(request, SubmitOne):
+                return cast("A", await self._submit(request))
+            if request.answered_by is AnsweredBy.OWNER:
+                return await self._send_to_owner(request)
+            if isinstance(request, OverviewOf):
                 # An overview counts everything, which is slow on a large ledger, so the owner gets more time.
-                found = await self._known_better(ask, self.retry_s)
-                return cast("A", msgspec.structs.replace(found, owned=await self._ends.owner() is not None))
-            if ask.answered_by is AnsweredBy.OWNER_OR_LEDGER:
-                return await self._known_better(ask, _LOOK_S)
-            if ask.waits:
-                return await self._await(ask, patient=patient)
-            return await self._read(ask)
+                found = await self._prefer_owner(request, self.retry_s)
+                return cast("A", msgspec.structs.replace(found, owned=await self._completions.owner() is not None))
+            if request.answered_by is AnsweredBy.OWNER_OR_LEDGER:
+                return await self._prefer_owner(request, _POLL_S)
+            if request.waits:
+                return await self._await(request, patient=patient)
+            return await self._read(request)
 
     async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
         """Yield pages of (id, state) for the tasks in these ranges as they finish, each task once.
@@ -173,18 +173,18 @@ class PostgresClient:
             NoOwner: some tasks are unfinished and no scheduler is running.
             InvalidInput: the client was closed before or during the iteration.
         """
-        places, dispatcher = IdSet(ranges), self._dispatcher
-        with self._afar:
-            async with self._insisting(self._ends.heard):
+        pending, dispatcher = IdSet(ranges), self._dispatcher
+        with self._remote_loop:
+            async with self._enter_with_retry(self._completions.listening):
                 handle = await dispatcher.ask(FollowOpen(ranges))
                 try:
-                    while places.left:
-                        self._afar.check()
-                        page = await self._attended(
+                    while pending.left:
+                        self._remote_loop.check()
+                        page = await self._while_owned(
                             lambda: dispatcher.ask(FollowNext(handle, _PAGE)),
-                            lambda: f"{places.left} of the tasks have not ended",
+                            lambda: f"{pending.left} of the tasks have not ended",
                         )
-                        fresh = [each for each in page if places.mark(each[0])]
+                        fresh = [each for each in page if pending.mark(each[0])]
                         if fresh:
                             yield fresh
                         if not page:
@@ -192,69 +192,74 @@ class PostgresClient:
                 finally:
                     await dispatcher.ask(FollowEnd(handle))
 
-    async def upload(self, opening: BatchOpen) -> PostgresBatchUpload:
+    async def upload(self, request: BatchOpen) -> PostgresBatchUpload:
         """Start the upload of a batch.
 
         Raises:
             InvalidInput: an option is not allowed for a batch.
         """
-        meta: Any = checked(opening.meta, "meta")
-        like = leave_rows(self._calls, opening.handler, opening.options)
+        meta: Any = checked(request.meta, "meta")
+        template = leave_rows(self._calls, request.handler, request.options)
         return PostgresBatchUpload(
-            self._outbox, self.name, like, self._made, keep=opening.keep, meta=for_the_whole(like.task, meta)
+            self._writer,
+            self.name,
+            template,
+            self._with_ledger,
+            keep=request.keep,
+            meta=for_the_whole(template.task, meta),
         )
 
     async def flush(self) -> None:
         """Wait until everything that the owner has received is committed; return at once if there is no owner."""
-        with self._afar:
-            if await self._ends.owner(now=True) is not None:
+        with self._remote_loop:
+            if await self._completions.owner(now=True) is not None:
                 await self.ask(Flush())
 
     async def close(self) -> None:
         """Fail all waits and close the connections. Submitted work is not affected."""
-        if not self._afar.running():
+        if not self._remote_loop.running():
             return
         # Fail the waits and completion streams first: the rest can be slow if the database is unreachable.
-        self._afar.close()
-        self._ends.give_up()
+        self._remote_loop.close()
+        self._completions.fail_replies()
         await asyncio.gather(*self._withdrawing, return_exceptions=True)
-        await self._outbox.close()
-        await self._bell.close()
-        await self._ends.close()
-        await self.alone.close()
+        await self._writer.close()
+        await self._notifier.close()
+        await self._completions.close()
+        await self.offline.close()
         await self._link.close()
 
-    async def _submit(self, ask: SubmitOne) -> int:
-        left = leave(self._calls, ask.handler, ask.arguments, ask.options)
-        return await self._made(lambda: self._outbox.leave(left))
+    async def _submit(self, request: SubmitOne) -> int:
+        task = leave(self._calls, request.handler, request.arguments, request.options)
+        return await self._with_ledger(lambda: self._writer.submit(task))
 
-    async def _asked(self, ask: Request[A]) -> A:
-        if ask.may_create_ledger():
-            return await self._made(lambda: self._over_restarts(ask))
-        return await self._over_restarts(ask)
+    async def _send_to_owner(self, request: Request[A]) -> A:
+        if request.may_create_ledger():
+            return await self._with_ledger(lambda: self._retry_over_restarts(request))
+        return await self._retry_over_restarts(request)
 
-    async def _await(self, ask: Request[A], *, patient: bool) -> A:
-        if isinstance(ask, ResultOf):
+    async def _await(self, request: Request[A], *, patient: bool) -> A:
+        if isinstance(request, ResultOf):
             # The task may have finished already, and then there is no need to listen.
-            closed = await self._insist(lambda: self._results.ended(ask.task))
+            closed = await self._retry(lambda: self._results.ended(request.task))
             if closed is not None:
                 return cast("A", result_of(closed))
 
         async def work() -> Any:
-            if isinstance(ask, ResultOf):
-                return await self._insist(lambda: self._results.awaited(ask.task))
-            return await self._insist(lambda: self._dispatcher.ask(ask))
+            if isinstance(request, ResultOf):
+                return await self._retry(lambda: self._results.awaited(request.task))
+            return await self._retry(lambda: self._dispatcher.ask(request))
 
-        async with self._insisting(self._ends.heard):
+        async with self._enter_with_retry(self._completions.listening):
             if patient or self.expects_owner:
                 return cast("A", await work())
-            return cast("A", await self._attended(work, lambda: "the requested work has not finished"))
+            return cast("A", await self._while_owned(work, lambda: "the requested work has not finished"))
 
-    async def _read(self, ask: Request[A]) -> A:
+    async def _read(self, request: Request[A]) -> A:
         """Answer a request by querying the ledger."""
-        return await self._insist(lambda: self._dispatcher.ask(ask))
+        return await self._retry(lambda: self._dispatcher.ask(request))
 
-    async def _attended(self, work: Callable[[], Awaitable[T]], what: Callable[[], str]) -> T:
+    async def _while_owned(self, work: Callable[[], Awaitable[T]], what: Callable[[], str]) -> T:
         """Await work that needs an owner, and raise `NoOwner` if none is running for too long.
 
         `what` describes the unfinished work for the error message.
@@ -262,11 +267,11 @@ class PostgresClient:
         task: asyncio.Future[T] = asyncio.ensure_future(work())
         try:
             # Most waits end almost at once, which saves the check for an owner.
-            await asyncio.wait((task,), timeout=None if self.expects_owner else _AT_ONCE_S)
+            await asyncio.wait((task,), timeout=None if self.expects_owner else _SHORT_WAIT_S)
             if task.done():
                 return task.result()
-            async with self._insisting(self._ends.abandoned) as nobody:
-                await asyncio.wait((task, nobody), return_when=asyncio.FIRST_COMPLETED)
+            async with self._enter_with_retry(self._completions.abandoned) as no_owner:
+                await asyncio.wait((task, no_owner), return_when=asyncio.FIRST_COMPLETED)
             if not task.done():
                 raise NoOwner(self.name, what())
             return task.result()
@@ -274,29 +279,29 @@ class PostgresClient:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
 
-    async def _known_better(self, ask: Request[A], within_s: float) -> A:
+    async def _prefer_owner(self, request: Request[A], within_s: float) -> A:
         """Return the owner's answer, which is more detailed, if it arrives in time; otherwise query the ledger."""
         with suppress(ConnectionLost, NotRunning, LedgerOwned, LedgerUnavailable):
-            if await self._ends.owner(now=True) is not None:
-                return await self._talk(ask, within_s)
-        return await self._read(ask)
+            if await self._completions.owner(now=True) is not None:
+                return await self._round_trip(request, within_s)
+        return await self._read(request)
 
-    async def _over_restarts(self, ask: Request[A]) -> A:
+    async def _retry_over_restarts(self, request: Request[A]) -> A:
         """Send a request to the owner, retrying across restarts. Without an owner, answer it offline."""
-        trouble = RetryState(self.name, self.retry_s, writes=ask.writes)
+        retry = RetryState(self.name, self.retry_s, writes=request.writes)
         while True:
             try:
-                if await self._insist(partial(self._ends.owner, now=True)) is None:
-                    return await self._without_owner(ask)
-                return await self._insist(partial(self._talk, ask, self.retry_s, patient=True))
+                if await self._retry(partial(self._completions.owner, now=True)) is None:
+                    return await self._without_owner(request)
+                return await self._retry(partial(self._round_trip, request, self.retry_s, patient=True))
             except (ConnectionLost, WsaiosError) as error:
-                wanted = reached(ask, error) if trouble.lost else None
+                wanted = already_applied(request, error) if retry.lost else None
                 if wanted is not None:
                     return cast("A", wanted)
-                await trouble.meet(error, again=ask.may_resend())
-                ask = ask.resent()
+                await retry.backoff(error, again=request.may_resend())
+                request = request.resent()
 
-    async def _without_owner(self, ask: Request[A]) -> A:
+    async def _without_owner(self, request: Request[A]) -> A:
         """Answer a request in this process, taking temporary ownership if needed.
 
         Raises:
@@ -304,13 +309,13 @@ class PostgresClient:
             NotRunning: it needs one and a standby is about to take over, so the caller should retry.
         """
         try:
-            return await self.alone.ask(ask)
+            return await self.offline.ask(request)
         except NoOwner as error:
-            if await self._insist(self._ends.standby_there):
+            if await self._retry(self._completions.has_standby):
                 raise NotRunning from error
             raise
 
-    async def _talk(self, ask: Request[A], within_s: float, *, patient: bool = False) -> A:
+    async def _round_trip(self, request: Request[A], within_s: float, *, patient: bool = False) -> A:
         """Send a request to the owner and return its answer.
 
         With `patient`, a running owner that has picked up the request may take longer than `within_s`.
@@ -319,47 +324,47 @@ class PostgresClient:
             ConnectionLost: the owner may or may not have received the request, which is no longer queued.
             LedgerUnavailable: the request was not sent.
         """
-        async with self._ends.heard():
-            return await self._answered(ask, within_s, patient=patient)
+        async with self._completions.listening():
+            return await self._exchange(request, within_s, patient=patient)
 
-    async def _answered(self, ask: Request[A], within_s: float, *, patient: bool) -> A:
+    async def _exchange(self, request: Request[A], within_s: float, *, patient: bool) -> A:
         """Insert the request and await the reply. If the caller is cancelled, withdraw it, even during the insert."""
-        number = (await self._outbox.lease(1)).first
-        asked = asyncio.ensure_future(self._link.change("ask", question=number, body=written(ask)))
+        number = (await self._writer.lease(1)).first
+        insert = asyncio.ensure_future(self._link.change("ask", question=number, body=encode_request(request)))
         try:
-            await asyncio.shield(asked)
-            reply = self._replies.decode(await self._told(number, within_s, patient=patient))
+            await asyncio.shield(insert)
+            reply = self._replies.decode(await self._await_reply(number, within_s, patient=patient))
         except LedgerUnavailable as error:
             await self._retract(number)
             raise ConnectionLost(str(error)) from error
         except BaseException:
-            withdrawing = asyncio.get_running_loop().create_task(self._withdraw(number, asked), name="wsaios-withdraw")
+            withdrawing = asyncio.get_running_loop().create_task(self._withdraw(number, insert), name="wsaios-withdraw")
             self._withdrawing.add(withdrawing)
             withdrawing.add_done_callback(self._withdrawing.discard)
             raise
         if isinstance(reply, Failed):
-            raise error_of(reply.fault)
-        found: A = msgspec.msgpack.decode(reply.value, type=answer_type(type(ask)))
+            raise decode_error(reply.fault)
+        found: A = msgspec.msgpack.decode(reply.value, type=answer_type(type(request)))
         return found
 
-    async def _told(self, number: int, within_s: float, *, patient: bool) -> bytes:
-        answers = self._ends.answers
-        told: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-        answers[number] = told
-        if not self._afar.running():
-            self._ends.give_up()
-        self._bell.press()
-        until_s, looks = time.monotonic() + within_s, 0
+    async def _await_reply(self, number: int, within_s: float, *, patient: bool) -> bytes:
+        answers = self._completions.answers
+        reply: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+        answers[number] = reply
+        if not self._remote_loop.running():
+            self._completions.fail_replies()
+        self._notifier.notify()
+        until_s, polls = time.monotonic() + within_s, 0
         try:
-            while not (await asyncio.wait((told,), timeout=min(_LOOK_S, within_s)))[0]:
-                owner = await self._ends.owner()
+            while not (await asyncio.wait((reply,), timeout=min(_POLL_S, within_s)))[0]:
+                owner = await self._completions.owner()
                 if owner is not None and time.monotonic() < until_s:
                     continue
                 if not await self._link.change("withdraw", question=number):
                     if patient and owner is not None and await self._link.rows("in_hand", question=number):
                         continue
-                    looks += 1
-                    if patient and looks < _LOOKS:
+                    polls += 1
+                    if patient and polls < _FINAL_POLLS:
                         # The answer may have been written just now.
                         continue
                     raise ConnectionLost("the scheduler received the request but did not answer")
@@ -368,11 +373,11 @@ class PostgresClient:
                 raise LedgerOwned(self.name, owner.described(), "it is not responding; check whether it is hung")
         finally:
             answers.pop(number, None)
-        return told.result()
+        return reply.result()
 
-    async def _withdraw(self, number: int, asked: "asyncio.Future[int]") -> None:
+    async def _withdraw(self, number: int, insert: "asyncio.Future[int]") -> None:
         with suppress(WsaiosError):
-            await asked
+            await insert
             await self._link.change("withdraw", question=number)
 
     async def _retract(self, number: int) -> None:
@@ -384,49 +389,49 @@ class PostgresClient:
             await self._link.change("withdraw", question=number)
 
         with suppress(WsaiosError):
-            await self._outbox.insist(withdraw, writes=False)
+            await self._writer.retry(withdraw, writes=False)
 
-    async def _insist(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def _retry(self, work: Callable[[], Awaitable[T]]) -> T:
         """Run `work`, retrying for up to `retry_s` after a lost connection, since the database may be restarting."""
         until_s = time.monotonic() + self.retry_s
         while True:
-            self._afar.check()
+            self._remote_loop.check()
             try:
                 return await work()
             except LedgerUnavailable as error:
                 if time.monotonic() > until_s or error.unmade or not self._link.doubtful:
                     raise
-            await asyncio.sleep(_AT_ONCE_S)
+            await asyncio.sleep(_SHORT_WAIT_S)
 
     @asynccontextmanager
-    async def _insisting(self, block: Callable[[], AbstractAsyncContextManager[T]]) -> AsyncIterator[T]:
-        """Enter a context manager, retrying after a lost connection as `_insist` does."""
+    async def _enter_with_retry(self, block: Callable[[], AbstractAsyncContextManager[T]]) -> AsyncIterator[T]:
+        """Enter a context manager, retrying after a lost connection as `_retry` does."""
         async with AsyncExitStack() as stack:
-            yield await self._insist(lambda: stack.enter_async_context(block()))
+            yield await self._retry(lambda: stack.enter_async_context(block()))
 
-    async def _made(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def _with_ledger(self, work: Callable[[], Awaitable[T]]) -> T:
         """Run `work`. If the ledger does not exist, create it and run `work` again."""
         try:
             return await work()
         except LedgerUnavailable as error:
             if not error.unmade:
                 raise
-            async with self._making:
-                if not self._visited:
+            async with self._creating:
+                if not self._created:
                     with suppress(LedgerOwned):
-                        await self.alone.visit(_nothing)
-                    self._visited = True
+                        await self.offline.run_as_owner(_nothing)
+                    self._created = True
             return await work()
 
-    async def _take_in(self, parts: Wiring) -> None:
+    async def _admit_intake(self, wiring: Wiring) -> None:
         """Admit everything in the intake, so that an offline change to tasks covers those submitted earlier.
 
         This process does not know their handlers, so these tasks do not get the handlers' default options.
         """
         link = SharedConnection(self._url)
         try:
-            taking = IntakeReader(link, parts.loop, parts.settings.limits.payload_bytes)
-            while await taking.some():
+            reader = IntakeReader(link, wiring.loop, wiring.settings.limits.payload_bytes)
+            while await reader.admit_round():
                 pass
         finally:
             await link.close()

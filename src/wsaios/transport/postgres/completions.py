@@ -17,27 +17,27 @@ from wsaios.scheduler.runtime.waiters import Waiters
 from wsaios.transport.postgres.notify import Wakeup
 from wsaios.transport.retry import ConnectionLost
 
-_LOOK_S: Final = 1.0
+_POLL_S: Final = 1.0
 _PAGE: Final = 5000
-_FEW: Final = 2000
+_MAX_LOOKUPS: Final = 2000
 _NOTHING: Final = Body(0)
 
 
 class CompletionListener:
     """Delivers completions and the owner's replies to the waiting callers, and tracks whether an owner is running."""
 
-    def __init__(self, url: str, watch: Waiters, retry_s: float) -> None:
+    def __init__(self, url: str, waiters: Waiters, retry_s: float) -> None:
         """Prepare the listener. `retry_s` is how long an owner that went away may take to come back."""
-        self._alarm = Wakeup()
-        self.link = SharedConnection(url, heard=self._alarm.ring)
-        self._watch = watch
+        self._wakeup = Wakeup()
+        self.link = SharedConnection(url, heard=self._wakeup.wake)
+        self._waiters = waiters
         self._retry_s = retry_s
         # The futures from `abandoned`, each with the time at which its wait began.
-        self._impatient: dict[asyncio.Future[None], float] = {}
+        self._owner_waits: dict[asyncio.Future[None], float] = {}
         self._gone_s: float | None = None
         self._waiting = 0
-        self._place = (0, 0)
-        self._begun = asyncio.Lock()
+        self._cursor = (0, 0)
+        self._lock = asyncio.Lock()
         self._task: asyncio.Task[None] | None = None
         self._seen_s = float("-inf")
         self._owner: Holder | None = None
@@ -45,14 +45,14 @@ class CompletionListener:
         self.answers: dict[int, asyncio.Future[bytes]] = {}
 
     @asynccontextmanager
-    async def heard(self) -> AsyncIterator[None]:
+    async def listening(self) -> AsyncIterator[None]:
         """Report all work that finishes during this block to the `Waiters`."""
-        async with self._begun:
+        async with self._lock:
             if not self._waiting:
                 found = await self.link.rows("ends_from")
-                self._place = (found[0][0], found[0][1]) if found else (0, 0)
+                self._cursor = (found[0][0], found[0][1]) if found else (0, 0)
                 # With no waiters, the listener task sleeps without a timeout.
-                self._alarm.ring()
+                self._wakeup.wake()
             self._waiting += 1
             if self._task is None:
                 self._task = asyncio.get_running_loop().create_task(self._listen(), name="wsaios-completions")
@@ -67,7 +67,7 @@ class CompletionListener:
         Raises:
             LedgerUnavailable: the database is unreachable.
         """
-        if now or time.monotonic() - self._seen_s > _LOOK_S:
+        if now or time.monotonic() - self._seen_s > _POLL_S:
             claim = await self.link.ask(claim_of)
             self._owner = None if claim.free or claim.holder.kind != "owner" else claim.holder
             self._seen_s, self._clean = time.monotonic(), claim.clean
@@ -77,7 +77,7 @@ class CompletionListener:
                 self._gone_s = self._seen_s
         return self._owner
 
-    async def standby_there(self) -> bool:
+    async def has_standby(self) -> bool:
         """Return whether a standby scheduler is ready to take over.
 
         Raises:
@@ -91,21 +91,21 @@ class CompletionListener:
 
         It completes at once if there is no standby and the last owner shut down cleanly, or there never was one.
         """
-        nobody: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        if await self.owner(now=self._owner is None) is None and self._clean and not await self.standby_there():
-            nobody.set_result(None)
-        self._impatient[nobody] = time.monotonic()
+        no_owner: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        if await self.owner(now=self._owner is None) is None and self._clean and not await self.has_standby():
+            no_owner.set_result(None)
+        self._owner_waits[no_owner] = time.monotonic()
         try:
-            yield nobody
+            yield no_owner
         finally:
-            del self._impatient[nobody]
+            del self._owner_waits[no_owner]
 
-    def give_up(self) -> None:
+    def fail_replies(self) -> None:
         """Fail every wait for a reply from the owner with `ConnectionLost`."""
-        for told in self.answers.values():
-            if not told.done():
-                told.set_exception(ConnectionLost("the client was closed"))
-                told.exception()
+        for reply in self.answers.values():
+            if not reply.done():
+                reply.set_exception(ConnectionLost("the client was closed"))
+                reply.exception()
 
     async def close(self) -> None:
         """Stop listening."""
@@ -116,70 +116,70 @@ class CompletionListener:
     async def _listen(self) -> None:
         while True:
             # Poll as well: the process that should send the NOTIFY may have died.
-            await self._alarm.wait(_LOOK_S if self._waiting else None)
+            await self._wakeup.wait(_POLL_S if self._waiting else None)
             if not self._waiting:
                 continue
             try:
-                await self._look()
+                await self._poll()
             except LedgerUnavailable:
-                await asyncio.sleep(_LOOK_S / 4)
-                self._alarm.ring()
+                await asyncio.sleep(_POLL_S / 4)
+                self._wakeup.wake()
             except WsaiosError as error:
-                self._watch.fail(error)
+                self._waiters.fail(error)
 
-    async def _look(self) -> None:
+    async def _poll(self) -> None:
         if self.answers:
             for number, body in await self.link.rows("answers_to", questions=list(self.answers)):
                 future = self.answers.pop(number, None)
                 if future is not None and not future.done():
                     future.set_result(body)
-        tasks, batches, everything = self._watch.waited()
-        if everything or len(tasks) > _FEW:
-            await self._read_on()
+        tasks, batches, everything = self._waiters.waited()
+        if everything or len(tasks) > _MAX_LOOKUPS:
+            await self._scan()
         else:
             found = await self.link.rows("ends_from")
             if tasks:
-                await self._tell_of(tasks)
-            self._place = (found[0][0], 0) if found else (0, 0)
+                await self._report_tasks(tasks)
+            self._cursor = (found[0][0], 0) if found else (0, 0)
         if batches:
-            over = await self.link.rows("batches_over", ids=batches)
-            self._watch.look_again([number for (number,) in over])
-        if self._impatient and await self.owner() is None and self._gone_for_s() > self._retry_s:
-            for nobody, since_s in self._impatient.items():
+            finished = await self.link.rows("batches_over", ids=batches)
+            self._waiters.look_again([number for (number,) in finished])
+        if self._owner_waits and await self.owner() is None and self._gone_for_s() > self._retry_s:
+            for no_owner, since_s in self._owner_waits.items():
                 # Give each waiter the full `retry_s`: owners may have come and gone while nothing was polling.
-                if not nobody.done() and time.monotonic() - since_s > self._retry_s:
-                    nobody.set_result(None)
+                if not no_owner.done() and time.monotonic() - since_s > self._retry_s:
+                    no_owner.set_result(None)
 
-    async def _read_on(self) -> None:
+    async def _scan(self) -> None:
         while True:
-            us, number = self._place
+            us, number = self._cursor
             page = await self.link.rows("ends_after", ended_us=us, id=number, limit=_PAGE)
             if page:
-                await self._tell(page)
-                self._place = (page[-1][0], page[-1][1])
+                await self._report_page(page)
+                self._cursor = (page[-1][0], page[-1][1])
             if len(page) < _PAGE:
                 break
         # Another commit in the same microsecond may contain smaller ids.
-        self._place = (self._place[0], 0)
+        self._cursor = (self._cursor[0], 0)
 
     def _gone_for_s(self) -> float:
         return 0.0 if self._gone_s is None else time.monotonic() - self._gone_s
 
-    async def _tell(self, page: list[Any]) -> None:
-        tasks, _, everything = self._watch.waited()
+    async def _report_page(self, page: list[Any]) -> None:
+        tasks, _, everything = self._waiters.waited()
         waited = set(tasks).intersection(number for _, number, _ in page)
         if waited:
-            await self._tell_of(list(waited))
+            await self._report_tasks(list(waited))
         if everything:
             closed = [
                 Closed(Outcome(number, 0, 0, state, 0, us, 0, None, 0, 0, None, _NOTHING), b"", "")
                 for us, number, state in page
             ]
-            self._watch.closed(closed)
+            self._waiters.closed(closed)
 
-    async def _tell_of(self, tasks: list[int]) -> None:
+    async def _report_tasks(self, tasks: list[int]) -> None:
         rows = await self.link.rows("ends_of", ids=tasks)
         outcomes = records.outcomes_of(rows)
         closed = [Closed(out, row[11] or b"", row[12]) for out, row in zip(outcomes, rows, strict=True)]
         if closed:
-            self._watch.closed(closed)
+            self._waiters.closed(closed)

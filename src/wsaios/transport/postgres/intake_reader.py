@@ -33,7 +33,7 @@ class IntakeReader:
 
     Attributes:
         unread: the reason for each row that this version cannot decode, by position. Such rows stay in the intake for a
-        version that can.
+            version that can.
     """
 
     def __init__(self, link: SharedConnection, loop: Loop, max_payload_bytes: int) -> None:
@@ -43,31 +43,31 @@ class IntakeReader:
         self.unread: dict[int, str] = {}
         self._awaited: list[tuple[int, asyncio.Future[None]]] = []
         # The first and last id of each undecodable row.
-        self._barred: list[tuple[int, int]] = []
-        self._over = False
-        self._ahead: list[int] = []
+        self._unreadable_ids: list[tuple[int, int]] = []
+        self._stopped = False
+        self._urgent: list[int] = []
         # The position after which the backlog has not been searched for single tasks; 0 if there is no backlog.
         self._seen = 0
         # The batch that had the last turn.
         self._turn = 0
 
-    async def some(self) -> bool:
+    async def admit_round(self) -> bool:
         """Admit one round of rows, up to a few thousand tasks, and return whether there were any.
 
         Raises:
             NotRunning: the scheduler is stopping.
             LedgerUnavailable: the database is unreachable.
         """
-        if self._ahead:
-            ahead, self._ahead = self._ahead, []
-            await self._take(await self._free(await self._with_parents(ahead)))
-            await self._tell()
+        if self._urgent:
+            ahead, self._urgent = self._urgent, []
+            await self._admit(await self._unblocked(await self._with_parents(ahead)))
+            await self._release_admitted()
         if self._seen:
             single = await self._waiting(self._seen, single=True)
             self._seen = single[-1].place if single else self._seen
-            await self._take(await self._free(single))
+            await self._admit(await self._unblocked(single))
         rows = await self._waiting()
-        await self._take(rows)
+        await self._admit(rows)
         full = len(rows) == _ROWS or sum(each.length for each in rows) >= _TASKS
         full = full or sum(len(each.body) for each in rows) >= _BYTES
         if full and self._seen:
@@ -75,7 +75,7 @@ class IntakeReader:
             await self._supply(self._running_low())
         self._seen = max(self._seen, rows[-1].place) if full else 0
         if self._awaited:
-            await self._tell()
+            await self._release_admitted()
         return bool(rows)
 
     async def _take_turn(self, oldest: int) -> None:
@@ -83,7 +83,7 @@ class IntakeReader:
             unread = list(self.unread)
             if found := await self._link.rows("intake_turn", after=after, but=oldest, rows=_TURN_ROWS, unread=unread):
                 self._turn = found[-1][0]
-                await self._take(await self._with_parents([first for _, first in found]))
+                await self._admit(await self._with_parents([first for _, first in found]))
                 return
 
     def _running_low(self) -> list[int]:
@@ -101,7 +101,7 @@ class IntakeReader:
         if batches:
             asked = {"most": _OUT_OF_TURN, "rows": _TURN_ROWS, "unread": list(self.unread)}
             found = await self._link.rows("intake_supply", batches=batches, **asked)
-            await self._take(await self._with_parents([first for (first,) in found]))
+            await self._admit(await self._with_parents([first for (first,) in found]))
 
     async def _waiting(self, after: int = 0, *, single: bool = False) -> list[IntakeRecord]:
         unread = list(self.unread)
@@ -111,7 +111,7 @@ class IntakeReader:
         return leavings_of(found)
 
     async def _with_parents(self, ids: list[int]) -> list[IntakeRecord]:
-        """Return the rows that hold these ids and their dependencies in the intake: batch headers first, then in order."""
+        """Return the intake rows that hold these ids or their dependencies, in order with batch headers first."""
         found: dict[int, IntakeRecord] = {}
         while ids:
             rows = leavings_of(await self._link.rows("intake_ahead", ids=ids, unread=list(self.unread)))
@@ -119,7 +119,7 @@ class IntakeReader:
             found.update((row.place, row) for row in rows)
         return sorted(found.values(), key=lambda row: (row.kind != IntakeKind.BATCH, row.place))
 
-    async def call_off(self, link: SharedConnection, scope: Scope, reason: str) -> int:
+    async def mark_cancelled(self, link: SharedConnection, scope: Scope, reason: str) -> int:
         """Mark the intake rows of a lane, a batch or everything to be cancelled on admission; return the task count.
 
         Raises:
@@ -168,7 +168,7 @@ class IntakeReader:
                 return
         raise self._loop.not_running()
 
-    async def _free(self, rows: list[IntakeRecord]) -> list[IntakeRecord]:
+    async def _unblocked(self, rows: list[IntakeRecord]) -> list[IntakeRecord]:
         """Return, in order, the rows that depend on nothing that would remain in the intake after their admission."""
         parents = {row.place: _parents(row) for row in rows}
         ids = list({parent for each in parents.values() for parent in each})
@@ -181,25 +181,25 @@ class IntakeReader:
                 left = {number for number in left if not row.first <= number <= last}
         return free
 
-    def taken(self, number: int) -> "asyncio.Future[None]":
+    def admitted(self, number: int) -> "asyncio.Future[None]":
         """Return a future that completes when this task or batch has left the intake, or the reader has stopped.
 
         The task or batch is admitted ahead of the rows that it does not depend on.
         """
-        told: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        if self._over:
-            told.set_result(None)
+        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        if self._stopped:
+            future.set_result(None)
         else:
-            self._awaited.append((number, told))
-            self._ahead.append(number)
-        return told
+            self._awaited.append((number, future))
+            self._urgent.append(number)
+        return future
 
     def end(self) -> None:
         """Stop admitting and release all waiters. The remaining rows stay for the next owner."""
-        self._over = True
+        self._stopped = True
         self._release(set())
 
-    async def _tell(self) -> None:
+    async def _release_admitted(self) -> None:
         ids = [number for number, _ in self._awaited]
         # The query says nothing about waiters that are added while it runs, so they keep waiting.
         asked = set(ids)
@@ -208,58 +208,58 @@ class IntakeReader:
 
     def _release(self, left: set[int]) -> None:
         awaited, self._awaited = self._awaited, []
-        for number, told in awaited:
+        for number, future in awaited:
             if number in left:
-                self._awaited.append((number, told))
-            elif not told.done():
-                told.set_result(None)
+                self._awaited.append((number, future))
+            elif not future.done():
+                future.set_result(None)
 
-    async def _take(self, rows: list[IntakeRecord]) -> None:
+    async def _admit(self, rows: list[IntakeRecord]) -> None:
         # A row that was not committed, for any reason, is still there at the next poll.
-        told = await asyncio.gather(*(self._posted(leaving) for leaving in rows), return_exceptions=True)
-        for each in told:
+        outcomes = await asyncio.gather(*(self._admit_record(record) for record in rows), return_exceptions=True)
+        for each in outcomes:
             if isinstance(each, NotRunning):
                 raise each
-        if any(isinstance(each, BaseException) for each in told):
+        if any(isinstance(each, BaseException) for each in outcomes):
             await asyncio.sleep(0.05)
 
-    async def _posted(self, leaving: IntakeRecord) -> None:
+    async def _admit_record(self, record: IntakeRecord) -> None:
         try:
-            needs = {leaving.batch, *_parents(leaving)} if self._barred else ()
-            if any(first <= number <= last for number in needs for first, last in self._barred):
-                self._pass_over(leaving, "its batch or one of its dependencies cannot be decoded")
+            needs = {record.batch, *_parents(record)} if self._unreadable_ids else ()
+            if any(first <= number <= last for number in needs for first, last in self._unreadable_ids):
+                self._skip(record, "its batch or one of its dependencies cannot be decoded")
                 return
-            token = self._post(leaving)
+            token = self._post(record)
         except (msgspec.DecodeError, msgspec.ValidationError) as error:
-            self._pass_over(leaving, str(error))
+            self._skip(record, str(error))
         else:
             await token
 
-    def _pass_over(self, leaving: IntakeRecord, reason: str) -> None:
-        self.unread[leaving.place] = reason
-        self._barred.append((leaving.first, IdRange(leaving.first, leaving.length).last))
+    def _skip(self, record: IntakeRecord, reason: str) -> None:
+        self.unread[record.place] = reason
+        self._unreadable_ids.append((record.first, IdRange(record.first, record.length).last))
 
-    def _post(self, leaving: IntakeRecord) -> "asyncio.Future[Any]":
+    def _post(self, record: IntakeRecord) -> "asyncio.Future[Any]":
         if not self._loop.running():
             raise NotRunning
         token: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        if leaving.kind == IntakeKind.BATCH:
-            self._loop.post(AdmitBatch(token, leaving.place, batch_of(leaving)))
+        if record.kind == IntakeKind.BATCH:
+            self._loop.post(AdmitBatch(token, record.place, batch_of(record)))
             return token
-        tasks, refused = self._arrived(leaving)
-        event = AdmitTasks(token, leaving.place, tasks, leaving.at_us, leaving.batch, refused, leaving.called_off)
+        tasks, refused = self._build_tasks(record)
+        event = AdmitTasks(token, record.place, tasks, record.at_us, record.batch, refused, record.called_off)
         self._loop.post(event, len(tasks), sum(len(task.payload) for task in tasks))
         return token
 
-    def _arrived(self, leaving: IntakeRecord) -> tuple[list[NewTask], dict[int, str]]:
+    def _build_tasks(self, record: IntakeRecord) -> tuple[list[NewTask], dict[int, str]]:
         core = self._loop.core
         handlers, lanes = ({}, {}) if core is None else (core.executor.handlers, core.executor.kinds)
         tasks, refused = [], {}
-        for number, left in calls_of(leaving):
+        for number, left in calls_of(record):
             new = left.task
             try:
                 spec = handlers.get(new.handler)
-                new = arrive(left, spec, self._max_payload_bytes, leaving.at_us)
+                new = arrive(left, spec, self._max_payload_bytes, record.at_us)
                 check_kind(new.lane, spec, lanes)
             except InvalidInput as error:
                 refused[number] = str(error)
@@ -281,11 +281,11 @@ def _by_handler(rows: list[IntakeRecord], batches: Mapping[int, Batch]) -> dict[
     return places
 
 
-def _parents(leaving: IntakeRecord) -> set[int]:
+def _parents(record: IntakeRecord) -> set[int]:
     """Return the ids on which the tasks of a row depend."""
-    if leaving.kind != IntakeKind.TASKS:
+    if record.kind != IntakeKind.TASKS:
         return set()
     try:
-        return {parent for _, left in calls_of(leaving) for parent in left.task.depends_on}
+        return {parent for _, left in calls_of(record) for parent in left.task.depends_on}
     except msgspec.MsgspecError:
         return set()

@@ -21,13 +21,13 @@ from wsaios.kernel.intake import IntakeKind, IntakeTask
 from wsaios.ledger.postgres.connection import SharedConnection
 
 T = TypeVar("T")
-_CALLS: Final = 1000
+_MAX_SUBMITS: Final = 1000
 _BYTES: Final = 4 << 20
 _LEASE: Final = 1024
 _LEASE_S: Final = 5.0
-_PAUSES_S: Final = (0.05, 0.5)
-_TAKEN: Final = 0
-_TAKEN_S: Final = (0.01, 0.25)
+_BACKOFF_S: Final = (0.05, 0.5)
+_LOCKED: Final = 0
+_LOCKED_BACKOFF_S: Final = (0.01, 0.25)
 
 
 class IntakeEntry(NamedTuple):
@@ -43,13 +43,13 @@ class IntakeEntry(NamedTuple):
 class PendingSubmit(NamedTuple):
     """A task that is queued for writing, and the future that receives its id."""
 
-    left: IntakeTask
-    told: "asyncio.Future[int]"
+    entry: IntakeTask
+    future: "asyncio.Future[int]"
 
     @property
-    def alone(self) -> bool:
+    def needs_own_row(self) -> bool:
         """Whether it needs its own row, so that the database can check its idempotency key or dependencies."""
-        return bool(self.left.task.idempotency_key or self.left.task.depends_on)
+        return bool(self.entry.task.idempotency_key or self.entry.task.depends_on)
 
 
 class IntakeWriter:
@@ -60,13 +60,13 @@ class IntakeWriter:
         self.link = link
         self.retry_s = retry_s
         self.written = written
-        self._calls: deque[PendingSubmit] = deque()
+        self._queue: deque[PendingSubmit] = deque()
         self._sender: asyncio.Task[None] | None = None
         self._ids = IdRange(0, 0)
         self._leased_s = float("-inf")
         self._encode = msgspec.msgpack.Encoder().encode
 
-    async def leave(self, left: IntakeTask) -> int:
+    async def submit(self, entry: IntakeTask) -> int:
         """Write a task and return its id once it is committed. Concurrent submits share a commit.
 
         If an open transaction holds the task's idempotency key, the task waits for it without blocking other submits. A
@@ -77,10 +77,10 @@ class IntakeWriter:
             LedgerUnavailable: the database is unreachable; nothing was written.
             Unacknowledged: it is unknown whether the task was written.
         """
-        pause_s = _TAKEN_S[0]
-        while (number := await self._sent(left)) == _TAKEN:
+        pause_s = _LOCKED_BACKOFF_S[0]
+        while (number := await self._enqueue(entry)) == _LOCKED:
             await asyncio.sleep(pause_s)
-            pause_s = min(pause_s * 2, _TAKEN_S[1])
+            pause_s = min(pause_s * 2, _LOCKED_BACKOFF_S[1])
         return number
 
     async def ids(self, count: int) -> IdRange:
@@ -95,7 +95,7 @@ class IntakeWriter:
             del again
             return int((await self.link.rows("intake_ids", wanted=count))[0][0])
 
-        return IdRange(await self.insist(fetch, writes=False), count)
+        return IdRange(await self.retry(fetch, writes=False), count)
 
     async def lease(self, count: int) -> IdRange:
         """Return new ids from a cached range. Ids encode their creation time, so the cache expires after 5 s.
@@ -131,9 +131,9 @@ class IntakeWriter:
                 return
             await self.link.change("intake_add", **columns)
 
-        await self.insist(write)
+        await self.retry(write)
 
-    async def insist(self, work: Callable[..., Awaitable[T]], *, writes: bool = True) -> T:
+    async def retry(self, work: Callable[..., Awaitable[T]], *, writes: bool = True) -> T:
         """Return the result of `work`. After a lost connection, call it with ``again=True``, for up to `retry_s`.
 
         Pass ``writes=False`` if the caller need not know whether `work` took effect.
@@ -142,7 +142,7 @@ class IntakeWriter:
             LedgerUnavailable: the database is unreachable; nothing was written.
             Unacknowledged: it is unknown whether the write took effect.
         """
-        again, until_s, pause_s = False, time.monotonic() + self.retry_s, _PAUSES_S[0]
+        again, until_s, pause_s = False, time.monotonic() + self.retry_s, _BACKOFF_S[0]
         sent = False
         while True:
             try:
@@ -158,25 +158,28 @@ class IntakeWriter:
                 if over:
                     raise Unacknowledged(str(error)) from error
             await asyncio.sleep(pause_s)
-            pause_s = min(pause_s * 2, _PAUSES_S[1])
+            pause_s = min(pause_s * 2, _BACKOFF_S[1])
 
     async def close(self) -> None:
         """Wait until the queued submits are written."""
         if self._sender is not None:
             await asyncio.wait((self._sender,))
 
-    def _sent(self, left: IntakeTask) -> "asyncio.Future[int]":
-        told: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self._calls.append(PendingSubmit(left, told))
+    def _enqueue(self, entry: IntakeTask) -> "asyncio.Future[int]":
+        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self._queue.append(PendingSubmit(entry, future))
         if self._sender is None:
             self._sender = asyncio.get_running_loop().create_task(self._send(), name="wsaios-intake-writer")
-        return told
+        return future
 
     async def _send(self) -> None:
         try:
-            while self._calls:
-                calls = self._gathered()
-                for group in ([call for call in calls if not call.alone], [call for call in calls if call.alone]):
+            while self._queue:
+                calls = self._next_group()
+                for group in (
+                    [call for call in calls if not call.needs_own_row],
+                    [call for call in calls if call.needs_own_row],
+                ):
                     if group:
                         await self._deliver(group)
         finally:
@@ -185,52 +188,56 @@ class IntakeWriter:
     async def _deliver(self, calls: list[PendingSubmit]) -> None:
         try:
             ids = await self.lease(len(calls))
-            told = await (self._leave_alone(calls, ids) if calls[0].alone else self._leave_all(calls, ids))
+            outcomes = await (
+                self._write_separately(calls, ids) if calls[0].needs_own_row else self._write_together(calls, ids)
+            )
             self.written()
         except Exception as error:  # noqa: BLE001  # any error must reach every waiting caller
-            told = [error] * len(calls)
-        for call, each in zip(calls, told, strict=True):
-            if call.told.done():
+            outcomes = [error] * len(calls)
+        for call, each in zip(calls, outcomes, strict=True):
+            if call.future.done():
                 continue
             if isinstance(each, int):
-                call.told.set_result(each)
+                call.future.set_result(each)
             else:
-                call.told.set_exception(each)
+                call.future.set_exception(each)
 
-    async def _leave_all(self, calls: list[PendingSubmit], ids: IdRange) -> list[int | Exception]:
-        body = self._encode([call.left for call in calls])
+    async def _write_together(self, calls: list[PendingSubmit], ids: IdRange) -> list[int | Exception]:
+        body = self._encode([call.entry for call in calls])
         await self.add([IntakeEntry(IntakeKind.TASKS, ids, 0, ready=True, body=body)])
         return list(ids.span(0, len(calls)))
 
-    async def _leave_alone(self, calls: list[PendingSubmit], ids: IdRange) -> list[int | Exception]:
+    async def _write_separately(self, calls: list[PendingSubmit], ids: IdRange) -> list[int | Exception]:
         numbers = ids.span(0, len(calls))
 
         async def write(*, again: bool) -> list[Any]:
-            there = await self._known(numbers) if again else set()
-            fresh = [(number, call.left) for number, call in zip(numbers, calls, strict=True) if number not in there]
+            existing = await self._known(numbers) if again else set()
+            fresh = [
+                (number, call.entry) for number, call in zip(numbers, calls, strict=True) if number not in existing
+            ]
             rows = iter(await self.link.rows("intake_leave", **_columns(fresh, self._encode)) if fresh else ())
-            return [(number, None, None) if number in there else next(rows) for number in numbers]
+            return [(number, None, None) if number in existing else next(rows) for number in numbers]
 
-        rows = await self.insist(write)
-        return [_told(call.left, *row) for call, row in zip(calls, rows, strict=True)]
+        rows = await self.retry(write)
+        return [_outcome(call.entry, *row) for call, row in zip(calls, rows, strict=True)]
 
     async def _known(self, ids: Sequence[int]) -> set[int]:
         return {number for (number,) in await self.link.rows("intake_known", ids=list(ids))}
 
-    def _gathered(self) -> list[PendingSubmit]:
+    def _next_group(self) -> list[PendingSubmit]:
         calls: list[PendingSubmit] = []
         size = 0
-        while self._calls and len(calls) < _CALLS and size < _BYTES:
-            calls.append(self._calls.popleft())
-            size += len(calls[-1].left.task.payload)
+        while self._queue and len(calls) < _MAX_SUBMITS and size < _BYTES:
+            calls.append(self._queue.popleft())
+            size += len(calls[-1].entry.task.payload)
         return calls
 
 
 def _columns(calls: Sequence[tuple[int, IntakeTask]], encode: Callable[[object], bytes]) -> dict[str, list[Any]]:
-    tasks = [left.task for _, left in calls]
+    tasks = [entry.task for _, entry in calls]
     return {
         "ids": [number for number, _ in calls],
-        "bodies": [encode([left]) for _, left in calls],
+        "bodies": [encode([entry]) for _, entry in calls],
         "tenants": [task.tenant.encode() for task in tasks],
         "keys": [task.idempotency_key.encode() or None for task in tasks],
         "digests": [task.digest for task in tasks],
@@ -239,11 +246,11 @@ def _columns(calls: Sequence[tuple[int, IntakeTask]], encode: Callable[[object],
     }
 
 
-def _told(left: IntakeTask, number: int | None, known: str | None, missing: int | None) -> int | WsaiosError:
+def _outcome(entry: IntakeTask, number: int | None, known: str | None, missing: int | None) -> int | WsaiosError:
     if missing is not None:
         return InvalidInput("depends_on", str(UnknownTask(encode(missing))))
     if number is None:
-        return _TAKEN
-    if known is not None and known != left.task.digest:
-        return IdempotencyConflict(left.task.idempotency_key, encode(number))
+        return _LOCKED
+    if known is not None and known != entry.task.digest:
+        return IdempotencyConflict(entry.task.idempotency_key, encode(number))
     return number

@@ -10,7 +10,7 @@ from wsaios.kernel.errors import WsaiosError
 
 GAP_S: Final = 0.05
 _ALERT_S: Final = 2 * GAP_S
-_AGAIN_S: Final = (0.004, 0.02)
+_POLL_PAUSE_S: Final = (0.004, 0.02)
 
 
 class Wakeup:
@@ -20,44 +20,44 @@ class Wakeup:
     """
 
     def __init__(self) -> None:
-        self._rung = asyncio.Event()
-        self._alert_s = float("-inf")
+        self._event = asyncio.Event()
+        self._poll_until_s = float("-inf")
         self._woken_s = 0.0
 
-    def ring(self) -> None:
+    def wake(self) -> None:
         """Wake the waiter."""
-        self._rung.set()
+        self._event.set()
 
-    async def wait(self, longest_s: float | None) -> None:
-        """Wait until it is time to poll, or for at most `longest_s` (None: no limit)."""
+    async def wait(self, timeout_s: float | None) -> None:
+        """Wait until it is time to poll, or for at most `timeout_s` (None: no limit)."""
         now_s = time.monotonic()
-        again_s = min(max(_AGAIN_S[0], now_s - self._woken_s), _AGAIN_S[1])
+        again_s = min(max(_POLL_PAUSE_S[0], now_s - self._woken_s), _POLL_PAUSE_S[1])
         # A poll that began in the 100 ms window may have missed a write that sent no NOTIFY, however long it took.
-        if self._woken_s < self._alert_s:
-            longest_s = again_s
+        if self._woken_s < self._poll_until_s:
+            timeout_s = again_s
         # Not wait_for(): in Python 3.11 it loses a cancellation that coincides with the awaited event.
         with suppress(TimeoutError):
-            async with asyncio.timeout(longest_s):
-                await self._rung.wait()
+            async with asyncio.timeout(timeout_s):
+                await self._event.wait()
         self._woken_s = time.monotonic()
-        if self._rung.is_set():
-            self._rung.clear()
-            self._alert_s = self._woken_s + _ALERT_S
+        if self._event.is_set():
+            self._event.clear()
+            self._poll_until_s = self._woken_s + _ALERT_S
 
 
 class Notifier:
     """Coalesces wake-ups into at most one NOTIFY per `gap_s`."""
 
-    def __init__(self, ring: Callable[[], Awaitable[None]], gap_s: float = GAP_S) -> None:
-        self._ring = ring
+    def __init__(self, send: Callable[[], Awaitable[None]], gap_s: float = GAP_S) -> None:
+        self._send = send
         self._gap_s = gap_s
-        self._pressed = False
+        self._pending = False
         self._closing = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
 
-    def press(self) -> None:
+    def notify(self) -> None:
         """Request a NOTIFY: at once, or when the gap since the previous one has passed."""
-        self._pressed = True
+        self._pending = True
         if self._task is None and not self._closing.is_set():
             self._task = asyncio.get_running_loop().create_task(self._run(), name="wsaios-notifier")
 
@@ -69,10 +69,10 @@ class Notifier:
 
     async def _run(self) -> None:
         try:
-            while self._pressed:
-                self._pressed = False
+            while self._pending:
+                self._pending = False
                 try:
-                    await self._ring()
+                    await self._send()
                 except WsaiosError:
                     # A lost NOTIFY only causes a delay: listeners also poll periodically.
                     return

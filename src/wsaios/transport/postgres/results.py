@@ -13,10 +13,10 @@ from wsaios.scheduler.service.wait import result_of
 class Results:
     """Looks up the outcomes of tasks in the ledger, and waits for unfinished tasks."""
 
-    def __init__(self, link: SharedConnection, watch: Waiters) -> None:
+    def __init__(self, link: SharedConnection, waiters: Waiters) -> None:
         reads: Any = AsyncReads(link)
-        self._watch = watch
-        self._ends = ResultLoader(reads, lambda read, *given: read(*given))
+        self._waiters = waiters
+        self._loader = ResultLoader(reads, lambda read, *given: read(*given))
 
     async def ended(self, number: int) -> Closed | None:
         """Return the outcome of a task, or None if it has not finished.
@@ -25,7 +25,7 @@ class Results:
             UnknownTask: the task does not exist.
             LedgerUnavailable: the database is unreachable.
         """
-        return await self._ends.of(number)
+        return await self._loader.of(number)
 
     async def awaited(self, number: int) -> bytes:
         """Wait for a task to finish and return its result as JSON. A `CompletionListener` must be listening.
@@ -36,10 +36,10 @@ class Results:
             LedgerUnavailable: the database is unreachable.
         """
         while True:
-            future = self._watch.task(number)
+            future = self._waiters.task(number)
             try:
                 closed = await self.ended(number) or await future
             finally:
-                self._watch.drop(number, future)
+                self._waiters.drop(number, future)
             if closed is not None:
                 return result_of(closed)

@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.api.dispatcher import Dispatcher
-from wsaios.api.errors import fault_of
+from wsaios.api.errors import encode_error
 from wsaios.api.messages import Done, Failed
 from wsaios.api.requests import AnyRequest
 from wsaios.bootstrap.wiring import Wiring
@@ -26,11 +26,11 @@ from wsaios.transport.postgres.intake_writer import IntakeWriter
 from wsaios.transport.postgres.notify import Notifier, Wakeup
 from wsaios.transport.retry import RETRY_S
 
-_LOOK_S: Final = 1.5
-_FIRST_LOOK_S: Final = 5.0
-_AWAITED_S: Final = 2.0
-_PAUSES_S: Final = (0.1, 2.0)
-_PATIENCE_S: Final = RETRY_S / 2
+_POLL_S: Final = 1.5
+_FIRST_POLL_S: Final = 5.0
+_OPEN_WAIT_S: Final = 2.0
+_BACKOFF_S: Final = (0.1, 2.0)
+_ADMIT_TIMEOUT_S: Final = RETRY_S / 2
 _ABANDONED_US: Final = 24 * 3_600_000_000
 _HOUR_S: Final = 3600.0
 
@@ -41,31 +41,31 @@ class IntakeServer:
     It also polls periodically, because a client may die between its write and its NOTIFY.
     """
 
-    def __init__(self, url: str, parts: Wiring) -> None:
-        self._loop = parts.loop
-        self._clock = parts.clock
-        self._log = parts.log
-        self._dispatcher = Dispatcher(parts.service)
-        self._alarm = Wakeup()
-        self._link = SharedConnection(url, heard=self._alarm.ring, channel="in")
-        self._bell = Notifier(lambda: self._link.ring("out"))
-        self._taking = IntakeReader(self._link, parts.loop, parts.settings.limits.payload_bytes)
+    def __init__(self, url: str, wiring: Wiring) -> None:
+        self._loop = wiring.loop
+        self._clock = wiring.clock
+        self._log = wiring.log
+        self._dispatcher = Dispatcher(wiring.service)
+        self._wakeup = Wakeup()
+        self._link = SharedConnection(url, heard=self._wakeup.wake, channel="in")
+        self._notifier = Notifier(lambda: self._link.ring("out"))
+        self._reader = IntakeReader(self._link, wiring.loop, wiring.settings.limits.payload_bytes)
         # A second connection, because admission must never wait for the owner's own writes to the intake.
-        self._own = SharedConnection(url)
-        self._outbox = IntakeWriter(self._own, RETRY_S, self._alarm.ring)
-        parts.service.submissions.keyed, parts.service.control.elsewhere = self._keyed, self._reach
-        self._lifecycle = parts.lifecycle
+        self._write_link = SharedConnection(url)
+        self._writer = IntakeWriter(self._write_link, RETRY_S, self._wakeup.wake)
+        wiring.service.submissions.keyed, wiring.service.control.elsewhere = self._submit_keyed, self._apply_to_intake
+        self._lifecycle = wiring.lifecycle
         self._lifecycle.waits = True
-        self._first_look = asyncio.Event()
-        self._told: set[int] = set()
+        self._first_poll = asyncio.Event()
+        self._logged_rows: set[int] = set()
         self._open = False
         self._task: asyncio.Task[None] | None = None
         self._answering: set[asyncio.Task[None]] = set()
-        self._in_hand: set[int] = set()
-        self._turn = asyncio.Lock()
+        self._in_progress: set[int] = set()
+        self._intake_lock = asyncio.Lock()
         self._decoder: msgspec.msgpack.Decoder[Any] = msgspec.msgpack.Decoder(AnyRequest)
         self._encode = msgspec.msgpack.Encoder().encode
-        self._deaf: Callable[[], object] = lambda: None
+        self._unsubscribe: Callable[[], object] = lambda: None
 
     async def open(self) -> None:
         """Start admitting work from the intake and answering requests.
@@ -74,36 +74,36 @@ class IntakeServer:
         for that poll.
         """
         self._open = True
-        self._deaf = self._loop.watch.listen(self._ended)
-        self._loop.watch.completed = self._bell.press
+        self._unsubscribe = self._loop.watch.listen(self._ended)
+        self._loop.watch.completed = self._notifier.notify
         # Wake the clients: they may have missed the previous owner's results.
-        self._bell.press()
+        self._notifier.notify()
         self._task = asyncio.get_running_loop().create_task(self._serve(), name="wsaios-intake-server")
         with suppress(TimeoutError):
-            async with asyncio.timeout(_AWAITED_S):
-                await self._first_look.wait()
+            async with asyncio.timeout(_OPEN_WAIT_S):
+                await self._first_poll.wait()
 
     def shut(self) -> None:
         """Stop admitting work; the remaining rows stay for the next owner. Calling it twice is safe."""
         self._open = False
-        self._alarm.ring()
+        self._wakeup.wake()
 
     async def close(self) -> None:
         """Answer the pending requests and close the database connections."""
         self.shut()
-        self._deaf()
+        self._unsubscribe()
         if self._task is not None:
-            await asyncio.wait((self._task, *self._answering), timeout=_PAUSES_S[1])
+            await asyncio.wait((self._task, *self._answering), timeout=_BACKOFF_S[1])
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
-        self._bell.press()
-        await self._bell.close()
+        self._notifier.notify()
+        await self._notifier.close()
         self._dispatcher.close()
-        await self._outbox.close()
-        await self._own.close()
+        await self._writer.close()
+        await self._write_link.close()
         await self._link.close()
 
-    async def _keyed(self, new: NewTask) -> list[int]:
+    async def _submit_keyed(self, new: NewTask) -> list[int]:
         """Accept a task with an idempotency key through the intake, as a client does.
 
         Another transaction may hold that key indefinitely, and the owner's commits must never wait for it.
@@ -111,107 +111,107 @@ class IntakeServer:
         if not self._loop.running():
             raise NotRunning
         try:
-            number = await self._outbox.leave(leave_built(new))
+            number = await self._writer.submit(leave_built(new))
         except LedgerUnavailable as error:
             if self._loop.running():
                 raise
             raise NotRunning from error
-        taken = self._taking.taken(number)
-        self._alarm.ring()
-        await taken
+        admitted = self._reader.admitted(number)
+        self._wakeup.wake()
+        await admitted
         return [number]
 
     def _ended(self, closed: list[Closed]) -> None:
         if closed:
-            self._bell.press()
+            self._notifier.notify()
 
-    def _looked(self) -> None:
-        if not self._first_look.is_set():
-            self._first_look.set()
+    def _first_poll_done(self) -> None:
+        if not self._first_poll.is_set():
+            self._first_poll.set()
             self._lifecycle.go()
 
     async def _serve(self) -> None:
-        late = asyncio.get_running_loop().call_later(_FIRST_LOOK_S, self._looked)
+        late = asyncio.get_running_loop().call_later(_FIRST_POLL_S, self._first_poll_done)
         try:
             await self._serve_all()
         finally:
             late.cancel()
-            self._taking.end()
+            self._reader.end()
 
     async def _serve_all(self) -> None:
-        pause_s, tidied_s, begun = _PAUSES_S[0], float("-inf"), False
+        pause_s, tidied_s, begun = _BACKOFF_S[0], float("-inf"), False
         while self._open:
             try:
                 if not begun:
-                    await self._send_back()
+                    await self._reject_stale()
                     begun = True
                 if time.monotonic() - tidied_s > _HOUR_S:
                     tidied_s = time.monotonic()
                     await self._link.change("intake_abandoned", before_us=self._clock.now_us() - _ABANDONED_US)
-                await self._look()
-                pause_s = _PAUSES_S[0]
+                await self._poll()
+                pause_s = _BACKOFF_S[0]
             except NotRunning:
                 return
             except Exception as error:  # noqa: BLE001  # no error may stop the server
-                self._looked()
+                self._first_poll_done()
                 reason = str(error) if isinstance(error, WsaiosError) else f"{type(error).__name__}: {error}"
                 self._log.warning("cannot read the intake, so clients must wait", reason=reason, again_in_s=pause_s)
                 await asyncio.sleep(pause_s)
-                pause_s = min(pause_s * 2, _PAUSES_S[1])
+                pause_s = min(pause_s * 2, _BACKOFF_S[1])
                 continue
             if self._open:
-                await self._alarm.wait(_LOOK_S)
+                await self._wakeup.wait(_POLL_S)
 
-    async def _look(self) -> None:
+    async def _poll(self) -> None:
         """Admit work and answer requests until the intake is empty."""
         first = True
         while self._open:
-            async with self._turn:
-                more = await self._taking.some()
+            async with self._intake_lock:
+                more = await self._reader.admit_round()
             # With a backlog, only the second round reaches the single tasks behind it.
             if not (first and more):
-                self._looked()
+                self._first_poll_done()
             first = False
-            self._complain()
-            await self._hear()
+            self._log_unreadable()
+            await self._start_answers()
             if not more:
                 break
 
-    def _complain(self) -> None:
-        for place in sorted(self._taking.unread.keys() - self._told):
-            self._told.add(place)
-            reason = self._taking.unread[place]
+    def _log_unreadable(self) -> None:
+        for place in sorted(self._reader.unread.keys() - self._logged_rows):
+            self._logged_rows.add(place)
+            reason = self._reader.unread[place]
             self._log.error(
                 "an intake row cannot be read; a newer client may have written it", place=place, reason=reason
             )
 
-    async def _send_back(self) -> None:
+    async def _reject_stale(self) -> None:
         """Reject the requests that were sent to a previous owner; clients that still wait resend them.
 
         Executing them is unsafe: a stale ``cancel("all")`` would hit work submitted after its caller gave up.
         """
-        if await self._link.change("send_back", body=self._encode(Failed(0, fault_of(NotRunning())))):
-            self._bell.press()
+        if await self._link.change("send_back", body=self._encode(Failed(0, encode_error(NotRunning())))):
+            self._notifier.notify()
 
-    async def _hear(self) -> None:
+    async def _start_answers(self) -> None:
         """Start a task to answer each new request."""
-        for number, body in await self._link.rows("asked", in_hand=list(self._in_hand)):
-            self._in_hand.add(number)
+        for number, body in await self._link.rows("asked", in_hand=list(self._in_progress)):
+            self._in_progress.add(number)
             task = asyncio.get_running_loop().create_task(self._answer(number, body), name="wsaios-answer")
             self._answering.add(task)
             task.add_done_callback(self._answering.discard)
 
     async def _answer(self, number: int, body: bytes) -> None:
         try:
-            ask = self._decoder.decode(body)
-            if task := ask.inspects():
-                await self._taken_in(task)
-            answer = self._encode(Done(number, msgspec.Raw(self._encode(await self._dispatcher.ask(ask)))))
+            request = self._decoder.decode(body)
+            if task := request.inspects():
+                await self._admit_first(task)
+            answer = self._encode(Done(number, msgspec.Raw(self._encode(await self._dispatcher.ask(request)))))
         except Exception as error:  # noqa: BLE001  # any error is sent to this client and must not affect the others
-            answer = self._encode(Failed(number, fault_of(self._heard_of(error))))
-        await self._tell(number, answer)
+            answer = self._encode(Failed(number, encode_error(self._client_error(error))))
+        await self._write_reply(number, answer)
 
-    def _heard_of(self, error: Exception) -> Exception:
+    def _client_error(self, error: Exception) -> Exception:
         """Return the error to send to the client, and log it if it is unexpected."""
         if isinstance(error, Fenced):
             # The client retries on this error, and the new owner can answer.
@@ -222,9 +222,9 @@ class IntakeServer:
             self._log.error("a client's request failed", reason=f"{type(error).__name__}: {error}")
         return error
 
-    async def _tell(self, number: int, body: bytes) -> None:
+    async def _write_reply(self, number: int, body: bytes) -> None:
         """Write a reply, retrying until the server stops, because the client waits as long as this scheduler runs."""
-        pause_s = _PAUSES_S[0]
+        pause_s = _BACKOFF_S[0]
         while True:
             try:
                 await self._link.change("answered", question=number, body=body)
@@ -232,13 +232,13 @@ class IntakeServer:
                 if not self._open:
                     return
                 await asyncio.sleep(pause_s)
-                pause_s = min(pause_s * 2, _PAUSES_S[1])
+                pause_s = min(pause_s * 2, _BACKOFF_S[1])
             else:
-                self._in_hand.discard(number)
-                self._bell.press()
+                self._in_progress.discard(number)
+                self._notifier.notify()
                 return
 
-    async def _reach(self, verb: Verb, scope: Scope, reason: str) -> int:
+    async def _apply_to_intake(self, verb: Verb, scope: Scope, reason: str) -> int:
         """Extend a control operation to work in the intake; return how many tasks will be cancelled on admission.
 
         Raises:
@@ -248,33 +248,33 @@ class IntakeServer:
         async def note(*, again: bool) -> int:
             del again
             # Must not overlap with `IntakeReader.admit_round`, which may have read the rows already.
-            async with self._turn:
+            async with self._intake_lock:
                 if verb == "cancel":
-                    return await self._taking.call_off(self._own, scope, reason)
-                return await self._own.change("intake_call_on", batch=scope.number)
+                    return await self._reader.mark_cancelled(self._write_link, scope, reason)
+                return await self._write_link.change("intake_call_on", batch=scope.number)
 
         if not self._open:
             return 0
         if scope.kind in {"lane", "all"}:
-            return await self._outbox.insist(note, writes=False) if verb == "cancel" else 0
+            return await self._writer.retry(note, writes=False) if verb == "cancel" else 0
         if verb == "replay" and scope.kind == "batch":
-            await self._outbox.insist(note, writes=False)
-        if not await self._taken_in(scope.number):
-            hint = "it is still in the intake, waiting for a dependency or for a newer scheduler; try again later"
+            await self._writer.retry(note, writes=False)
+        if not await self._admit_first(scope.number):
+            hint = "it is still in the intake, waiting for a dependency or for a newer version; try again later"
             name = encode(scope.number, "batch" if scope.kind == "batch" else "task")
             raise NotPossible(verb, name, State.PENDING.word, hint)
-        return await self._outbox.insist(note, writes=False) if (verb, scope.kind) == ("cancel", "batch") else 0
+        return await self._writer.retry(note, writes=False) if (verb, scope.kind) == ("cancel", "batch") else 0
 
-    async def _taken_in(self, number: int) -> bool:
+    async def _admit_first(self, number: int) -> bool:
         """Admit a task or batch ahead of others if it is in the intake. Return False if that times out."""
 
-        async def there(*, again: bool) -> bool:
+        async def in_intake(*, again: bool) -> bool:
             del again
-            return bool(await self._own.rows("intake_of", id=number))
+            return bool(await self._write_link.rows("intake_of", id=number))
 
-        if not await self._outbox.insist(there, writes=False):
+        if not await self._writer.retry(in_intake, writes=False):
             return True
-        taken = self._taking.taken(number)
-        self._alarm.ring()
-        await asyncio.wait((taken,), timeout=_PATIENCE_S)
-        return not await self._outbox.insist(there, writes=False)
+        admitted = self._reader.admitted(number)
+        self._wakeup.wake()
+        await asyncio.wait((admitted,), timeout=_ADMIT_TIMEOUT_S)
+        return not await self._writer.retry(in_intake, writes=False)

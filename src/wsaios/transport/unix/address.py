@@ -17,14 +17,14 @@ MAX_PATH_BYTES: Final = 107
 _PRIVATE: Final = 0o600
 
 
-def beside(ledger: Path) -> Path:
+def socket_name(ledger: Path) -> Path:
     """Return the socket's path in the ledger's folder. It is a symlink if the socket itself is elsewhere."""
     return ledger.with_name(f"{ledger.name}.sock")
 
 
 def socket_of(ledger: Path) -> Path | None:
     """Return the path to connect to, or None if no socket can exist for this ledger."""
-    name = beside(ledger)
+    name = socket_name(ledger)
     with suppress(OSError):
         return name.readlink()
     return name if _fits(name) else None
@@ -32,7 +32,7 @@ def socket_of(ledger: Path) -> Path | None:
 
 def identity(ledger: Path) -> str:
     """Return the file's device and inode, to distinguish it from a replacement; empty if the file is missing."""
-    return _name_of(ledger, follow=True)
+    return _file_id(ledger, follow=True)
 
 
 class SocketAddress:
@@ -40,8 +40,8 @@ class SocketAddress:
 
     def __init__(self, ledger: Path) -> None:
         self._ledger = ledger
-        self._name = beside(ledger)
-        self._made: list[tuple[Path, str]] = []
+        self._name = socket_name(ledger)
+        self._created: list[tuple[Path, str]] = []
 
     def bind(self) -> socket.socket:
         """Return a bound socket with mode 0600 that is not listening yet. A dead owner's socket is replaced.
@@ -49,31 +49,31 @@ class SocketAddress:
         Raises:
             LedgerUnavailable: another kind of file has that path, or the file system does not support sockets.
         """
-        place = self._name if _fits(self._name) else self._elsewhere()
+        socket_path = self._name if _fits(self._name) else self._private_path()
         made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         try:
-            for path in {place, self._name}:
+            for path in {socket_path, self._name}:
                 self._clear(path)
-            _bind(made, place)
-            self._made.append((place, _name_of(place)))
-            if place != self._name:
-                self._name.symlink_to(place)
-                self._made.append((self._name, _name_of(self._name)))
+            _bind(made, socket_path)
+            self._created.append((socket_path, _file_id(socket_path)))
+            if socket_path != self._name:
+                self._name.symlink_to(socket_path)
+                self._created.append((self._name, _file_id(self._name)))
         except OSError as error:
             made.close()
-            reason = f"cannot serve clients at {place}: {error.strerror}; use Settings(serves=False) to go without them"
+            reason = f"cannot serve clients at {socket_path}: {error.strerror}; Settings(serves=False) disables this"
             raise LedgerUnavailable(str(self._ledger), reason) from error
         except BaseException:
             made.close()
             raise
         return made
 
-    def leave(self) -> None:
+    def remove(self) -> None:
         """Remove the socket file and its symlink. Call it while still holding the lock; calling it twice is safe."""
-        while self._made:
-            path, made = self._made.pop()
+        while self._created:
+            path, made = self._created.pop()
             # If the ledger was deleted while this owner ran, the path may now belong to another owner.
-            if _name_of(path) == made:
+            if _file_id(path) == made:
                 path.unlink(missing_ok=True)
 
     def _clear(self, path: Path) -> None:
@@ -84,28 +84,28 @@ class SocketAddress:
                 raise LedgerUnavailable(str(self._ledger), reason)
             path.unlink()
 
-    def _elsewhere(self) -> Path:
+    def _private_path(self) -> Path:
         name = f"{blake2b(os.fsencode(self._ledger.resolve()), digest_size=12).hexdigest()}.sock"
         for folder in _folders():
-            if _fits(folder / name) and _made_private(folder):
+            if _fits(folder / name) and _ensure_private(folder):
                 return folder / name
         reason = f"the path {self._name} is too long for a socket, and no private folder has a short enough path"
         raise LedgerUnavailable(str(self._ledger), f"{reason}; set XDG_RUNTIME_DIR")
 
 
-def _bind(made: socket.socket, place: Path) -> None:
+def _bind(made: socket.socket, socket_path: Path) -> None:
     try:
         # Linux gives the file the socket's mode, so it is never accessible to other users, even briefly.
         os.fchmod(made.fileno(), _PRIVATE)
     except OSError:
         before = os.umask(0o777 & ~_PRIVATE)
         try:
-            made.bind(str(place))
+            made.bind(str(socket_path))
         finally:
             os.umask(before)
     else:
-        made.bind(str(place))
-    place.chmod(_PRIVATE)
+        made.bind(str(socket_path))
+    socket_path.chmod(_PRIVATE)
 
 
 def _folders() -> Iterator[Path]:
@@ -115,7 +115,7 @@ def _folders() -> Iterator[Path]:
             yield Path(root).absolute() / name
 
 
-def _made_private(folder: Path) -> bool:
+def _ensure_private(folder: Path) -> bool:
     """Create the folder if needed, and return whether it is a real directory that only this user can access."""
     try:
         folder.mkdir(mode=0o700, exist_ok=True)
@@ -125,7 +125,7 @@ def _made_private(folder: Path) -> bool:
     return stat.S_ISDIR(found.st_mode) and found.st_uid == os.getuid() and not found.st_mode & 0o077
 
 
-def _name_of(path: Path, *, follow: bool = False) -> str:
+def _file_id(path: Path, *, follow: bool = False) -> str:
     try:
         found = path.stat(follow_symlinks=follow)
     except OSError:

@@ -22,21 +22,21 @@ _PREFIX: Final = 4
 class SocketBatchUpload:
     """Uploads rows in chunks, with one chunk in flight while the caller builds the next. `seal` accepts all or none."""
 
-    def __init__(self, line: SocketClient, opening: BatchOpen) -> None:
-        """Prepare the upload. `opening.key` must be unique, because it finds the batch after a lost answer."""
-        self._line = line
-        self._opening = opening
-        self._to: _Sending | _Spool = _Spool()
+    def __init__(self, client: SocketClient, request: BatchOpen) -> None:
+        """Prepare the upload. `request.key` must be unique, because it finds the batch after a lost answer."""
+        self._client = client
+        self._request = request
+        self._target: _Sender | _Spool = _Spool()
         self._rows = 0
 
     async def start(self) -> None:
         """Open the batch with the owner if one is running; otherwise rows will be spooled."""
         try:
-            wire = await self._line.reach()
-            if wire is not None:
-                sending = _Sending(wire)
-                await sending.open(self._opening)
-                self._to = sending
+            connection = await self._client.connect()
+            if connection is not None:
+                sender = _Sender(connection)
+                await sender.open(self._request)
+                self._target = sender
         except (ConnectionLost, NotRunning):
             # Keep spooling. `seal` delivers the rows to the process that owns the ledger by then.
             return
@@ -49,13 +49,13 @@ class SocketBatchUpload:
             Interrupted: the owner went away; no row is kept.
         """
         self._rows += len(rows)
-        if isinstance(self._to, _Spool):
-            self._to.put(rows)
+        if isinstance(self._target, _Spool):
+            self._target.put(rows)
             return
         try:
-            await self._to.add(rows)
+            await self._target.add(rows)
         except (ConnectionLost, NotRunning, Unacknowledged) as error:
-            raise Interrupted(self._line.name, self._rows) from error
+            raise Interrupted(self._client.name, self._rows) from error
 
     async def seal(self) -> Batch:
         """Complete the upload and return the batch, which is accepted exactly once.
@@ -64,104 +64,104 @@ class SocketBatchUpload:
             Interrupted: the owner went away before it sealed the batch; no row is kept.
             Unacknowledged: the answer was lost, and no owner came back to confirm the outcome.
         """
-        if isinstance(self._to, _Spool):
-            with closing(self._to):
-                return await self._deliver(self._to)
+        if isinstance(self._target, _Spool):
+            with closing(self._target):
+                return await self._deliver(self._target)
         try:
-            return await self._to.seal()
+            return await self._target.seal()
         except NotRunning as error:
-            raise Interrupted(self._line.name, self._rows) from error
+            raise Interrupted(self._client.name, self._rows) from error
         except (ConnectionLost, Unacknowledged) as error:
-            found = await self._found(error)
+            found = await self._find_sealed(error)
             if found is None:
-                raise Interrupted(self._line.name, self._rows) from error
+                raise Interrupted(self._client.name, self._rows) from error
             return found
 
     async def abort(self) -> None:
         """Discard the upload. Safe to call in any state."""
-        if isinstance(self._to, _Spool):
-            self._to.close()
+        if isinstance(self._target, _Spool):
+            self._target.close()
             return
         with suppress(ConnectionLost, NotRunning):
-            await self._to.abort()
+            await self._target.abort()
 
     async def _deliver(self, spool: "_Spool") -> Batch:
-        trouble = RetryState(self._line.name, self._line.retry_s, writes=True)
+        retry = RetryState(self._client.name, self._client.retry_s, writes=True)
         error: Exception = NotRunning()
         while True:
             try:
-                found = await self._found(error) if trouble.lost else None
+                found = await self._find_sealed(error) if retry.lost else None
                 if found is not None:
                     return found
-                wire = await self._line.reach()
-                if wire is not None:
-                    return await self._push(wire, spool)
-                return await self._line.alone.visit(lambda dispatcher: self._push(dispatcher, spool))
+                connection = await self._client.connect()
+                if connection is not None:
+                    return await self._push(connection, spool)
+                return await self._client.offline.run_as_owner(lambda dispatcher: self._push(dispatcher, spool))
             except (ConnectionLost, NotRunning, LedgerOwned, Unacknowledged) as again:
                 error = again
-            await trouble.meet(error)
+            await retry.backoff(error)
 
-    async def _push(self, asker: Responder, spool: "_Spool") -> Batch:
-        sending = _Sending(asker)
-        await sending.open(self._opening)
+    async def _push(self, responder: Responder, spool: "_Spool") -> Batch:
+        sender = _Sender(responder)
+        await sender.open(self._request)
         try:
             for rows in spool.chunks():
-                await sending.add(rows)
-            return await sending.seal()
+                await sender.add(rows)
+            return await sender.seal()
         except BaseException:
             with suppress(ConnectionLost, NotRunning):
-                await sending.abort()
+                await sender.abort()
             raise
 
-    async def _found(self, why: Exception) -> Batch | None:
+    async def _find_sealed(self, cause: Exception) -> Batch | None:
         """Look the batch up after a lost answer. Return it if it was sealed, or None if it never will be."""
-        trouble = RetryState(self._line.name, self._line.retry_s, writes=True)
-        find = BatchFind(self._opening.key)
+        retry = RetryState(self._client.name, self._client.retry_s, writes=True)
+        find = BatchFind(self._request.key)
         while True:
-            error = why
+            error = cause
             try:
-                wire = await self._line.reach()
-                if wire is None:
+                connection = await self._client.connect()
+                if connection is None:
                     # Holding the lock guarantees that no owner is about to seal the batch.
-                    found = await self._line.alone.visit(lambda dispatcher: dispatcher.ask(find))
+                    found = await self._client.offline.run_as_owner(lambda dispatcher: dispatcher.ask(find))
                     return found if found is not None and found.state == BatchState.SEALED else None
-                found = await wire.ask(find)
+                found = await connection.ask(find)
                 if found is None or found.state == BatchState.SEALED:
                     return found
             except (ConnectionLost, NotRunning, LedgerOwned, Unacknowledged) as again:
                 error = again
-            await trouble.meet(error)
+            await retry.backoff(error)
 
 
-class _Sending:
+class _Sender:
     """Sends the chunks of one batch to a `Responder`, in order."""
 
-    def __init__(self, asker: Responder) -> None:
-        self._asker = asker
+    def __init__(self, responder: Responder) -> None:
+        self._responder = responder
         self._handle = 0
-        self._last: asyncio.Task[None] | None = None
+        self._in_flight: asyncio.Task[None] | None = None
 
-    async def open(self, opening: BatchOpen) -> None:
-        self._handle = await self._asker.ask(opening)
+    async def open(self, request: BatchOpen) -> None:
+        self._handle = await self._responder.ask(request)
 
     async def add(self, rows: list[bytes]) -> None:
-        await self._settle()
-        self._last = asyncio.get_running_loop().create_task(self._asker.ask(BatchRows(self._handle, rows)))
+        await self._await_in_flight()
+        self._in_flight = asyncio.get_running_loop().create_task(self._responder.ask(BatchRows(self._handle, rows)))
 
     async def seal(self) -> Batch:
-        await self._settle()
-        return await self._asker.ask(BatchSeal(self._handle))
+        await self._await_in_flight()
+        return await self._responder.ask(BatchSeal(self._handle))
 
     async def abort(self) -> None:
-        last, self._last = self._last, None
+        last, self._in_flight = self._in_flight, None
         if last is not None:
             last.cancel()
             await asyncio.gather(last, return_exceptions=True)
         if self._handle:
-            await self._asker.ask(BatchAbort(self._handle))
+            await self._responder.ask(BatchAbort(self._handle))
 
-    async def _settle(self) -> None:
-        last, self._last = self._last, None
+    async def _await_in_flight(self) -> None:
+        last, self._in_flight = self._in_flight, None
         if last is not None:
             await last
 

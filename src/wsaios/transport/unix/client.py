@@ -21,9 +21,9 @@ from wsaios.kernel.version import __version__
 from wsaios.ledger.location import locate
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.transport.offline import OfflineAccess
-from wsaios.transport.retry import RETRY_S, ConnectionLost, RetryState, reached
+from wsaios.transport.retry import RETRY_S, ConnectionLost, RetryState, already_applied
 from wsaios.transport.unix.address import identity, socket_of
-from wsaios.transport.unix.connection import Connection, standing_still
+from wsaios.transport.unix.connection import Connection, not_responding
 
 _PAGE: Final = 2000
 
@@ -37,53 +37,53 @@ class SocketClient:
         Raises:
             InvalidInput: the ledger is in memory, so another process cannot reach it.
         """
-        place = locate(url)
-        path = place.path
+        location = locate(url)
+        path = location.path
         if path is None:
             raise InvalidInput("ledger", "a client cannot reach a ledger that is in memory; name a file")
-        self.name = place.name
+        self.name = location.name
         self.retry_s = retry_s
         self.session = token_hex(8)
-        self.alone = OfflineAccess(url, place.name, lambda: identity(path))
+        self.offline = OfflineAccess(url, location.name, lambda: identity(path))
         self._path = path
-        self._wire: Connection | None = None
-        self._left_s = -math.inf
-        self._gate = asyncio.Lock()
-        self._unanswered = 0
+        self._connection: Connection | None = None
+        self._owner_seen_s = -math.inf
+        self._connecting = asyncio.Lock()
+        self._handshake_timeouts = 0
         self._closed = False
 
     @property
-    def _owned_s(self) -> float:
+    def _last_owner_s(self) -> float:
         """When an owner was last seen, by the monotonic clock."""
-        return self._left_s if self._wire is None or self._wire.alive else self._wire.gone_s
+        return self._owner_seen_s if self._connection is None or self._connection.alive else self._connection.gone_s
 
-    async def reach(self) -> Connection | None:
+    async def connect(self) -> Connection | None:
         """Return a connection to the owner, connecting if needed, or None if no owner is listening.
 
         Raises:
             WrongVersion, LedgerUnavailable: an owner is listening but refuses the connection or does not respond.
             ConnectionLost: the owner went away during the handshake.
         """
-        if self._wire is not None and self._wire.alive:
-            return self._wire
-        before = self._unanswered
-        async with self._gate:
+        if self._connection is not None and self._connection.alive:
+            return self._connection
+        before = self._handshake_timeouts
+        async with self._connecting:
             self._check_open()
-            if self._wire is None or not self._wire.alive:
-                if self._unanswered != before:
+            if self._connection is None or not self._connection.alive:
+                if self._handshake_timeouts != before:
                     # Another request's handshake has just timed out. Fail now instead of waiting that long again.
-                    raise standing_still(self.name)
-                self._left_s = self._owned_s
+                    raise not_responding(self.name)
+                self._owner_seen_s = self._last_owner_s
                 try:
-                    self._wire = await self._connect()
+                    self._connection = await self._connect()
                 except LedgerUnavailable as error:
-                    self._unanswered += error.still
+                    self._handshake_timeouts += error.still
                     raise
                 # The client may have been closed during the handshake, and nothing else would close this connection.
                 self._check_open()
-            return self._wire
+            return self._connection
 
-    async def ask(self, ask: Request[A], *, patient: bool = False) -> A:
+    async def ask(self, request: Request[A], *, patient: bool = False) -> A:
         """Send a request and return its answer, retrying across a restart of the owner.
 
         With `patient`, wait for an owner without a time limit.
@@ -93,22 +93,27 @@ class SocketClient:
             NoOwner: the request needs a scheduler and none is running.
             LedgerOwned: the running scheduler accepts no clients.
         """
-        trouble: RetryState | None = None
+        retry: RetryState | None = None
         while True:
             try:
-                wire = self._wire
-                if wire is None or not wire.alive:
-                    wire = await self.reach()
-                return await (self.alone.ask(ask) if wire is None else wire.ask(ask))
+                connection = self._connection
+                if connection is None or not connection.alive:
+                    connection = await self.connect()
+                return await (self.offline.ask(request) if connection is None else connection.ask(request))
             except (ConnectionLost, WsaiosError) as error:
-                trouble = trouble or RetryState(
-                    self.name, self.retry_s, writes=ask.writes, waits=ask.waits, patient=patient, left_s=self._owned_s
+                retry = retry or RetryState(
+                    self.name,
+                    self.retry_s,
+                    writes=request.writes,
+                    waits=request.waits,
+                    patient=patient,
+                    owner_seen_s=self._last_owner_s,
                 )
-                wanted = reached(ask, error) if trouble.lost else None
+                wanted = already_applied(request, error) if retry.lost else None
                 if wanted is not None:
                     return wanted  # type: ignore[return-value]  # ActOn is a Request[str | int]
-                await trouble.meet(error, again=ask.may_resend())
-                ask = ask.resent()
+                await retry.backoff(error, again=request.may_resend())
+                request = request.resent()
 
     async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
         """Yield pages of (id, state) for the tasks in these ranges as they finish, each task once.
@@ -116,62 +121,64 @@ class SocketClient:
         Raises:
             NoOwner: some tasks are unfinished and no scheduler is running.
         """
-        places = IdSet(ranges)
-        trouble = RetryState(self.name, self.retry_s, waits=True, left_s=self._owned_s)
-        while places.left:
-            wire = None
+        pending = IdSet(ranges)
+        retry = RetryState(self.name, self.retry_s, waits=True, owner_seen_s=self._last_owner_s)
+        while pending.left:
+            connection = None
             try:
-                wire = await self.reach()
-                async with aclosing(self._pages(wire or self.alone.reader(), ranges)) as pages:
+                connection = await self.connect()
+                async with aclosing(self._pages(connection or self.offline.reader(), ranges)) as pages:
                     async for page in pages:
-                        fresh = [each for each in page if places.mark(each[0])]
-                        if fresh and wire is not None:
-                            trouble.over()
+                        fresh = [each for each in page if pending.mark(each[0])]
+                        if fresh and connection is not None:
+                            retry.reset()
                         if fresh:
                             yield fresh
             except (ConnectionLost, NotRunning, LedgerUnavailable) as error:
-                alone = wire is None and isinstance(error, NotRunning)
-                await trouble.meet(NoOwner(self.name, f"{places.left} of the tasks have not ended") if alone else error)
+                offline = connection is None and isinstance(error, NotRunning)
+                await retry.backoff(
+                    NoOwner(self.name, f"{pending.left} of the tasks have not ended") if offline else error
+                )
 
     async def flush(self) -> None:
         """Wait until everything that the owner has received is committed; return at once if there is no owner."""
-        if await self.reach() is not None:
+        if await self.connect() is not None:
             await self.ask(Flush())
 
     async def close(self) -> None:
         """Close the connection. Submitted work is not affected."""
         self._closed = True
-        wire, self._wire = self._wire, None
-        if wire is not None:
-            wire.close()
-            await wire.closed()
-        await self.alone.close()
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            connection.close()
+            await connection.closed()
+        await self.offline.close()
 
     def _check_open(self) -> None:
         if self._closed:
-            wire, self._wire = self._wire, None
-            if wire is not None:
-                wire.close()
+            connection, self._connection = self._connection, None
+            if connection is not None:
+                connection.close()
             raise InvalidInput("client", "it was closed; make a new one")
 
-    async def _pages(self, asker: Connection | Dispatcher, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
-        handle = await asker.ask(FollowOpen(ranges))
+    async def _pages(self, responder: Connection | Dispatcher, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
+        handle = await responder.ask(FollowOpen(ranges))
         try:
-            while page := await asker.ask(FollowNext(handle, _PAGE)):
+            while page := await responder.ask(FollowNext(handle, _PAGE)):
                 yield page
         finally:
             with suppress(ConnectionLost):
-                await asker.ask(FollowEnd(handle))
+                await responder.ask(FollowEnd(handle))
 
     async def _connect(self) -> Connection | None:
-        place = socket_of(self._path)
-        if place is None:
+        socket_path = socket_of(self._path)
+        if socket_path is None:
             return None
         hello = Hello(PROTOCOL, __version__, identity(self._path), self.session)
         try:
-            return await Connection.open(place, hello, self.name)
+            return await Connection.open(socket_path, hello, self.name)
         except PermissionError as error:
-            reason = f"its scheduler runs as another user, and only that user may connect to {place}"
+            reason = f"its scheduler runs as another user, and only that user may connect to {socket_path}"
             raise LedgerUnavailable(self.name, reason) from error
         except OSError:
             return None

@@ -94,7 +94,7 @@ class FrameWriter:
         """Pause writing, because the transport's buffer is full."""
         self.paused = True
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Resume writing and wake all waiters, because the buffer has drained or the connection is lost."""
         self.paused = False
         waiting, self._waiting = self._waiting, deque()

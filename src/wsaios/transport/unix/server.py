@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 from typing import Final
 
-from wsaios.api.compatibility import understood
+from wsaios.api.compatibility import is_compatible
 from wsaios.api.dispatcher import Dispatcher
 from wsaios.api.messages import PROTOCOL, Hello, Welcome
 from wsaios.kernel.errors import LedgerUnavailable, WrongVersion
@@ -15,7 +15,7 @@ from wsaios.transport.unix.address import SocketAddress, identity
 from wsaios.transport.unix.session import ClientSession, SessionHost, SessionLimits
 
 _BACKLOG: Final = 512
-_LAST_S: Final = 1.0
+_CLOSE_TIMEOUT_S: Final = 1.0
 
 
 class NullServer:
@@ -34,11 +34,11 @@ class NullServer:
 class SocketServer:
     """Serves a scheduler's `Service` on a Unix socket with mode 0600, next to the ledger."""
 
-    def __init__(self, ledger: Path, service: Service, log: Log, rules: SessionLimits | None = None) -> None:
+    def __init__(self, ledger: Path, service: Service, log: Log, limits: SessionLimits | None = None) -> None:
         """Prepare the server. `ledger` is the SQLite file that this process owns."""
         self._ledger = ledger
         self._address = SocketAddress(ledger)
-        self._host = SessionHost(lambda: Dispatcher(service), self._admit, rules or SessionLimits(), log)
+        self._host = SessionHost(lambda: Dispatcher(service), self._admit, limits or SessionLimits(), log)
         self._server: asyncio.Server | None = None
         self._identity = ""
 
@@ -57,25 +57,27 @@ class SocketServer:
             )
         except BaseException:
             bound.close()
-            self._address.leave()
+            self._address.remove()
             raise
 
     def shut(self) -> None:
         """Stop accepting clients and requests. Call it while the ledger is still owned; calling it twice is safe."""
-        self._address.leave()
+        self._address.remove()
         if self._server is not None:
             self._server.close()
             for session in list(self._host.sessions):
-                session.hush()
+                session.stop_accepting()
 
     async def close(self) -> None:
         """Answer the pending requests and close every connection. Call it after the service has stopped."""
         self.shut()
         self._server = None
-        await asyncio.gather(*(session.leave("it is stopping", _LAST_S) for session in list(self._host.sessions)))
+        await asyncio.gather(
+            *(session.shut_down("it is stopping", _CLOSE_TIMEOUT_S) for session in list(self._host.sessions))
+        )
 
     def _admit(self, hello: Hello) -> Welcome:
-        if not understood(hello.protocol, hello.version):
+        if not is_compatible(hello.protocol, hello.version):
             raise WrongVersion(__version__, hello.version)
         if hello.ledger != self._identity:
             reason = "its scheduler still uses another file that had this name before; restart that scheduler"

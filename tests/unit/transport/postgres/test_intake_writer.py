@@ -48,16 +48,16 @@ def outbox(wire: Wire, retry_s: float) -> IntakeWriter:
 async def test_a_call_waits_for_a_server_that_restarts_before_its_id_is_given_and_after() -> None:
     for statement in ("intake_ids", "intake_add"):
         wire = Wire(**{statement: 2})
-        assert await outbox(wire, 10.0).leave(LEFT) == 7
+        assert await outbox(wire, 10.0).submit(LEFT) == 7
         assert wire.done[-1] == "intake_add"
 
 
 async def test_who_has_no_id_yet_or_lost_nothing_on_its_way_has_surely_left_nothing() -> None:
     with pytest.raises(LedgerUnavailable, match="is restarting"):
-        await outbox(Wire(intake_ids=1000), 0.0).leave(LEFT)
+        await outbox(Wire(intake_ids=1000), 0.0).submit(LEFT)
     idle = Wire(intake_add=1000)
     idle.unsettled = False
     with pytest.raises(LedgerUnavailable, match="is restarting"):
-        await outbox(idle, 0.0).leave(LEFT)
+        await outbox(idle, 0.0).submit(LEFT)
     with pytest.raises(Unacknowledged, match="is restarting"):
-        await outbox(Wire(intake_add=1000), 0.0).leave(LEFT)
+        await outbox(Wire(intake_add=1000), 0.0).submit(LEFT)

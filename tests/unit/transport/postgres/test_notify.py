@@ -13,7 +13,7 @@ async def test_one_who_is_woken_and_told_to_stop_at_once_stops(turns: int) -> No
     waiting = asyncio.ensure_future(alarm.wait(30.0))
     for _ in range(5):
         await asyncio.sleep(0)
-    alarm.ring()
+    alarm.wake()
     for _ in range(turns):
         await asyncio.sleep(0)
     if waiting.cancel():

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from wsaios.kernel.errors import LedgerUnavailable
-from wsaios.transport.unix.address import MAX_PATH_BYTES, SocketAddress, beside, identity, socket_of
+from wsaios.transport.unix.address import MAX_PATH_BYTES, SocketAddress, identity, socket_name, socket_of
 
 
 @pytest.fixture
@@ -31,7 +31,7 @@ def listening(address: SocketAddress) -> Iterator[None]:
     with address.bind() as bound:
         bound.listen()
         yield
-        address.leave()
+        address.remove()
 
 
 def connect(ledger: Path) -> None:
@@ -53,7 +53,7 @@ def test_the_socket_lies_beside_the_ledger_for_its_user_alone(ledger: Path, umas
         assert os.umask(umask) == umask
     finally:
         os.umask(before)
-    assert not beside(ledger).exists()
+    assert not socket_name(ledger).exists()
 
 
 def test_binding_leaves_the_umask_of_other_threads_alone(ledger: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -75,32 +75,32 @@ def test_what_a_dead_owner_left_is_replaced(ledger: Path) -> None:
 
 
 def test_what_is_no_socket_is_not_touched(ledger: Path) -> None:
-    beside(ledger).write_text("mine")
+    socket_name(ledger).write_text("mine")
     with pytest.raises(LedgerUnavailable, match="is in the way"):
         SocketAddress(ledger).bind()
-    assert beside(ledger).read_text() == "mine"
+    assert socket_name(ledger).read_text() == "mine"
 
 
 def test_leaving_takes_nothing_of_a_later_owner(ledger: Path) -> None:
     early, late = SocketAddress(ledger), SocketAddress(ledger)
     with early.bind(), listening(late):
-        early.leave()
-        assert beside(ledger).is_socket()
+        early.remove()
+        assert socket_name(ledger).is_socket()
         connect(ledger)
 
 
 def test_a_path_too_long_for_a_socket_gets_a_link_to_a_private_place(deep: Path, tmp_path: Path) -> None:
-    assert len(os.fsencode(beside(deep))) > MAX_PATH_BYTES
+    assert len(os.fsencode(socket_name(deep))) > MAX_PATH_BYTES
     assert socket_of(deep) is None
     with listening(SocketAddress(deep)):
-        assert beside(deep).is_symlink()
+        assert socket_name(deep).is_symlink()
         place = socket_of(deep)
         assert place is not None
         assert len(os.fsencode(place)) <= MAX_PATH_BYTES
         assert stat.S_IMODE(place.lstat().st_mode) == 0o600
         assert stat.S_IMODE(place.parent.lstat().st_mode) == 0o700
         connect(deep)
-    assert not beside(deep).is_symlink()
+    assert not socket_name(deep).is_symlink()
     assert not place.exists()
 
 

@@ -34,7 +34,7 @@ def test_a_frame_above_the_limit_is_refused_by_its_announcement() -> None:
     frames.feed(framed(b"x" * 10))
     assert frames.take() == b"x" * 10
     frames.feed((11).to_bytes(4, "big"))
-    with pytest.raises(BadFrame, match="a frame of 11 bytes, at most 10"):
+    with pytest.raises(BadFrame, match="a frame of 11 bytes exceeds the limit of 10"):
         frames.take()
 
 
@@ -72,5 +72,5 @@ async def test_senders_wait_while_the_other_side_does_not_read() -> None:
     waiting = [asyncio.create_task(outbox.room()) for _ in range(3)]
     await asyncio.sleep(0)
     assert not any(task.done() for task in waiting)
-    outbox.go_on()
+    outbox.resume()
     await asyncio.gather(*waiting)
