@@ -172,7 +172,7 @@ async def test_a_lane_that_is_cancelled_while_the_core_is_rebuilt_is_cancelled_f
     url: str, scheduler: Scheduler, client: AsyncClient, rest: Rest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await client.submit_many("echo", [{}] * 7_000, delay_s=3600)
-    call_off = IntakeReader.call_off
+    call_off = IntakeReader.mark_cancelled
 
     async def without_a_core(self: IntakeReader, *arguments: Any) -> int:
         with monkeypatch.context() as broken:
@@ -181,7 +181,7 @@ async def test_a_lane_that_is_cancelled_while_the_core_is_rebuilt_is_cancelled_f
                 await scheduler.submit("echo")
         return await call_off(self, *arguments)
 
-    monkeypatch.setattr(IntakeReader, "call_off", without_a_core)
+    monkeypatch.setattr(IntakeReader, "mark_cancelled", without_a_core)
     async with scheduler:
         told = await scheduler.cancel("lane:default")
     async with Scheduler(url):
@@ -328,6 +328,6 @@ async def test_who_asks_what_the_scheduler_cannot_read_is_told_of_the_versions(
     scheduler: Scheduler, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with scheduler:
-        monkeypatch.setattr(mail, "written", lambda _: b"new")
+        monkeypatch.setattr(mail, "encode_request", lambda _: b"new")
         with pytest.raises(WrongVersion, match="this client is wsaios of another version"):
             await asyncio.wait_for(client.pause("all"), 60)

@@ -105,7 +105,7 @@ async def test_the_parent_of_what_nobody_took_in_stays(
 async def test_a_parent_that_is_being_pruned_is_refused_and_not_taken_for_one_that_is_there(
     url: str, client: AsyncClient, parent: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    deleted, answered, told = threading.Event(), threading.Event(), intake_writer._told  # noqa: SLF001  # the server's word
+    deleted, answered, told = threading.Event(), threading.Event(), intake_writer._outcome  # noqa: SLF001  # the server's word
 
     def hold(name: str) -> None:
         if name == "prune.before_commit":
@@ -116,7 +116,7 @@ async def test_a_parent_that_is_being_pruned_is_refused_and_not_taken_for_one_th
         answered.set()
         return told(*row)
 
-    monkeypatch.setattr(intake_writer, "_told", hear)
+    monkeypatch.setattr(intake_writer, "_outcome", hear)
     pruning = asyncio.create_task(asyncio.to_thread(_step, url, 0, hold))
     assert await asyncio.to_thread(deleted.wait, 30)
     try:

@@ -27,7 +27,7 @@ class Door:
 
 @pytest.fixture
 def door(monkeypatch: pytest.MonkeyPatch) -> Door:
-    made, some = Door(), IntakeReader.some
+    made, some = Door(), IntakeReader.admit_round
 
     async def late(self: IntakeReader) -> bool:
         await made.opens.wait()
@@ -36,9 +36,9 @@ def door(monkeypatch: pytest.MonkeyPatch) -> Door:
             made.emptied.set()
         return more
 
-    monkeypatch.setattr(IntakeReader, "some", late)
-    monkeypatch.setattr(server, "_FIRST_LOOK_S", 3600.0)
-    monkeypatch.setattr(server, "_AWAITED_S", 0.0)
+    monkeypatch.setattr(IntakeReader, "admit_round", late)
+    monkeypatch.setattr(server, "_FIRST_POLL_S", 3600.0)
+    monkeypatch.setattr(server, "_OPEN_WAIT_S", 0.0)
     return made
 
 
@@ -109,7 +109,7 @@ async def test_a_scheduler_that_was_drained_meanwhile_starts_nothing_afterwards(
 async def test_what_is_submitted_right_after_the_start_begins_with_the_commit_that_accepts_it(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(server, "_AWAITED_S", 60.0)
+    monkeypatch.setattr(server, "_OPEN_WAIT_S", 60.0)
     async with noting(url, []) as scheduler:
         accepted, begun, *_ = await (await scheduler.submit("note")).history()
         assert (begun.to_state, begun.at) == ("running", accepted.at)
@@ -145,12 +145,12 @@ async def test_a_standby_that_is_stopped_while_it_takes_over_starts_nothing(
         await closes(self)
 
     taking_over, stopping, order = asyncio.Event(), asyncio.Event(), list[str]()
-    some, closes = IntakeReader.some, Standby.close
-    monkeypatch.setattr(server, "_AWAITED_S", 60.0)
-    monkeypatch.setattr(server, "_FIRST_LOOK_S", 3600.0)
+    some, closes = IntakeReader.admit_round, Standby.close
+    monkeypatch.setattr(server, "_OPEN_WAIT_S", 60.0)
+    monkeypatch.setattr(server, "_FIRST_POLL_S", 3600.0)
     async with Scheduler(url, settings=Settings(serves=False)) as first, noting(url, order):
         await first.submit("note")
-        monkeypatch.setattr(IntakeReader, "some", late)
+        monkeypatch.setattr(IntakeReader, "admit_round", late)
         await first.stop()
         monkeypatch.setattr(Standby, "close", close)
         await asyncio.wait_for(taking_over.wait(), 60)
@@ -228,8 +228,8 @@ async def test_an_intake_that_is_silent_or_away_or_endless_does_not_keep_work_fr
     url: str, monkeypatch: pytest.MonkeyPatch, some: Callable[[IntakeReader], Awaitable[bool]], within_s: float
 ) -> None:
     old, order = await backlog(url), list[str]()
-    monkeypatch.setattr(IntakeReader, "some", some)
-    monkeypatch.setattr(server, "_FIRST_LOOK_S", within_s)
+    monkeypatch.setattr(IntakeReader, "admit_round", some)
+    monkeypatch.setattr(server, "_FIRST_POLL_S", within_s)
     async with noting(url, order) as scheduler:
         await scheduler.result(old.id, timeout_s=60)
     assert order == ["backlog"]

@@ -115,13 +115,13 @@ async def test_a_result_is_waited_for_until_a_standby_has_taken_over(
 async def test_a_lane_is_paused_when_a_standby_has_taken_over(
     standby: Slow, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    meet = RetryState.meet
+    meet = RetryState.backoff
 
     async def telling(self: RetryState, error: Exception, *, again: bool = True) -> None:
         standby.goes_on.set()
         await meet(self, error, again=again)
 
-    monkeypatch.setattr(RetryState, "meet", telling)
+    monkeypatch.setattr(RetryState, "backoff", telling)
     async with AsyncClient(url, retry_s=3600) as client:
         assert await asyncio.wait_for(client.pause("lane:default"), 60) == 1
 
@@ -162,7 +162,7 @@ async def test_an_outage_that_was_seen_long_ago_shortens_no_wait(
         now_s = 1000.0
         async with heard.abandoned() as nobody:
             for now_s, over in ((1009.0, False), (1011.0, True)):
-                await heard._look()  # noqa: SLF001  # what it does every second
+                await heard._poll()  # noqa: SLF001  # what it does every second
                 assert nobody.done() is over, now_s
     finally:
         await heard.link.close()

@@ -22,8 +22,8 @@ async def echo(value: int = 0) -> int:
 
 @pytest.fixture
 async def scheduler(url: str, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Scheduler]:
-    monkeypatch.setattr(server, "_LOOK_S", 3600.0)
-    monkeypatch.setattr(completions, "_LOOK_S", 3600.0)
+    monkeypatch.setattr(server, "_POLL_S", 3600.0)
+    monkeypatch.setattr(completions, "_POLL_S", 3600.0)
     monkeypatch.setattr(notify, "_ALERT_S", 0.0)
     async with Scheduler(url) as made:
         made.add_handler("echo", echo)

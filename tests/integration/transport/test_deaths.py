@@ -85,9 +85,9 @@ async def test_an_owner_that_stands_still_is_named_and_goes_on_later(
     with monkeypatch.context() as impatient:
         impatient.setattr("wsaios.transport.unix.connection._LATE_S", 0.1)
         impatient.setattr("wsaios.transport.unix.connection._HELLO_S", 0.1)
-        with pytest.raises(Unacknowledged, match="see whether its process is stopped"):
+        with pytest.raises(Unacknowledged, match="check whether its process is stopped"):
             await client.submit("echo", {"value": 1})
-        with pytest.raises(LedgerUnavailable, match="see whether its process is stopped"):
+        with pytest.raises(LedgerUnavailable, match="check whether its process is stopped"):
             await client.overview()
     owner.process.send_signal(signal.SIGCONT)
     assert await (await client.submit("echo", {"value": 2})).result(timeout_s=30) == 2
@@ -108,7 +108,7 @@ async def test_waits_go_on_when_another_question_finds_that_the_owner_stands_sti
         impatient.setattr("wsaios.transport.unix.connection._LATE_S", 0.1)
         impatient.setattr("wsaios.transport.unix.connection._HELLO_S", 0.1)
         for _ in range(3):
-            with pytest.raises(LedgerUnavailable, match="see whether its process is stopped"):
+            with pytest.raises(LedgerUnavailable, match="check whether its process is stopped"):
                 await client.status(held.id)
     owner.process.send_signal(signal.SIGCONT)
     await client.submit("frees")

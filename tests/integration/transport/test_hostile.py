@@ -111,7 +111,7 @@ def test_a_frame_that_announces_too_much_is_refused_before_it_comes(place: Path,
         stranger.send((MAX_FRAME_BYTES + 1).to_bytes(4, "big"))
         kind, reason = stranger.hear()
     assert kind == CLOSING
-    assert f"a frame of {MAX_FRAME_BYTES + 1} bytes, at most {MAX_FRAME_BYTES} are taken" in reason
+    assert f"a frame of {MAX_FRAME_BYTES + 1} bytes exceeds the limit of {MAX_FRAME_BYTES}" in reason
 
 
 def test_half_a_frame_and_nothing_more_is_the_end(place: Path, served: Client) -> None:
@@ -130,7 +130,7 @@ def test_a_number_in_use_twice_is_no_client_of_ours(place: Path, served: Client)
         stranger.say([1, 7, ["result", task]])
         kind, reason = stranger.hear()
     assert kind == CLOSING
-    assert "call 7 is not answered yet" in reason
+    assert "request id 7 is still in use" in reason
 
 
 def test_a_name_that_is_sent_for_the_first_time_twice_makes_two_tasks_and_harms_nobody(
@@ -154,7 +154,7 @@ def test_a_client_that_comes_back_ends_its_old_connection(place: Path, served: C
         assert old.hear()[0] == WELCOME
         new.say(hello(place, session="the same"))
         assert new.hear()[0] == WELCOME
-        assert old.finish() == [[CLOSING, "its client has a new connection"]]
+        assert old.finish() == [[CLOSING, "the client has opened a new connection"]]
         new.say([1, 1, ["flush"]])
         assert new.hear()[:2] == [DONE, 1]
 
@@ -192,7 +192,7 @@ async def test_a_client_refuses_an_owner_of_another_version(ledger: Path, client
 async def test_an_owner_that_talks_nonsense_is_an_error_and_no_hang(ledger: Path, url: str) -> None:
     server = await pretend(ledger, "nonsense")
     async with AsyncClient(url, retry_s=0.1) as client:
-        with pytest.raises(LedgerUnavailable, match="cannot be understood"):
+        with pytest.raises(LedgerUnavailable, match="cannot decode the scheduler's message"):
             await client.status("task_0000000000001")
     server.close()
 
@@ -233,7 +233,7 @@ async def test_too_many_clients_are_told_so_and_those_inside_go_on(ledger: Path,
         await one.submit("echo")
         await two.submit("echo")
         async with AsyncClient(url) as three:
-            with pytest.raises(LedgerUnavailable, match="2 clients are connected, the most"):
+            with pytest.raises(LedgerUnavailable, match="the limit of 2 connected clients is reached"):
                 await three.submit("echo")
         assert await (await one.submit("echo", {"value": 1})).result(timeout_s=20) == 1
 
@@ -242,7 +242,7 @@ async def test_a_client_that_says_nothing_is_let_go(ledger: Path) -> None:
     async with Served(ledger, SessionLimits(hello_s=0.05)):
         with Stranger(ledger) as stranger:
             kind, reason = await asyncio.to_thread(stranger.hear)
-    assert (kind, reason) == (CLOSING, "no hello came")
+    assert (kind, reason) == (CLOSING, "the handshake timed out")
 
 
 async def test_a_client_that_does_not_read_is_let_go_and_harms_nobody(ledger: Path, url: str) -> None:
@@ -333,7 +333,7 @@ async def test_a_wait_that_was_dropped_makes_room_at_once(ledger: Path, url: str
             assert (await asyncio.to_thread(stranger.hear))[0] == WELCOME
             kind, number, (name, (message,), _) = await asyncio.to_thread(stranger.hear)
             assert (kind, number, name) == (FAILED, 2, "InvalidInput")
-            assert message == "connection: 1 waits at once are the most"
+            assert message == "connection: the limit of 1 concurrent waits is reached"
             await client.cancel("all")
             kind, number, (name, *_) = await asyncio.to_thread(stranger.hear)
             assert (kind, number, name) == (FAILED, 3, "TaskFailed")
