@@ -1,4 +1,4 @@
-"""A thread of its own for calls that block, each answered on the loop."""
+"""A dedicated thread for blocking calls, whose results are delivered on the event loop."""
 
 import asyncio
 import threading
@@ -13,7 +13,7 @@ Job = tuple[asyncio.Future[Any], Callable[..., Any], tuple[Any, ...]]
 
 
 class CallThread:
-    """Runs calls one after the other, in the order given."""
+    """Runs blocking calls on one thread, one at a time, in the order submitted."""
 
     def __init__(self, name: str) -> None:
         self._jobs: SimpleQueue[Job | None] = SimpleQueue()
@@ -22,12 +22,12 @@ class CallThread:
         self._stopped = False
 
     def start(self) -> None:
-        """Begin; must be called on the loop that will wait for the answers."""
+        """Start the thread. Call this on the event loop that will await the results."""
         self._loop, self._stopped = asyncio.get_running_loop(), False
         threading.Thread(target=self._run, name=self._name, daemon=True).start()
 
     def call(self, function: Callable[..., T], *arguments: object) -> "asyncio.Future[T]":
-        """A future of what the function returns or raises; NotRunning before `start` and after `stop`."""
+        """Queue a call and return a future for its result. Before `start` or after `stop` it fails with NotRunning."""
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         if self._loop is None or self._stopped:
             future.set_exception(NotRunning(stopped=self._stopped))
@@ -36,7 +36,7 @@ class CallThread:
         return future
 
     def stop(self) -> None:
-        """End after the calls given so far; later ones are refused."""
+        """End the thread after the queued calls, and reject later ones."""
         self._stopped = True
         self._jobs.put(None)
 
@@ -48,7 +48,7 @@ class CallThread:
             future, function, arguments = job
             try:
                 value, error = function(*arguments), None
-            except BaseException as caught:  # noqa: BLE001  # whatever it is belongs to the caller
+            except BaseException as caught:  # noqa: BLE001  # passed to the caller through the future
                 value, error = None, caught
             loop = self._loop
             assert loop is not None

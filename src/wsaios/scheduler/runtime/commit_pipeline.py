@@ -1,4 +1,4 @@
-"""Commits on their way to the ledger, in order, each with what leaves when it lands."""
+"""The ordered queue of commits in flight, each with the effects to apply once it is durable."""
 
 import asyncio
 from collections import deque
@@ -13,18 +13,20 @@ from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.state_watchers import Call
 
 RESULT_BYTES: Final = 32 << 20
-"""With so much of results a commit is full: it must land well within a lease."""
-_FULL: Final = 128
-_IN_THE_AIR: Final = 2
+"""A commit is full when it holds this many bytes of results, because it must finish well within one lease."""
+_MIN_PIPELINED_ROWS: Final = 128
+_MAX_IN_FLIGHT: Final = 2
 
 
 class PendingCommit:
-    """What was taken in and decided since the last launch; `told` is the ledger's answer.
+    """The events received and the decisions made since the previous commit was sent.
 
-    None: there is nothing that the ledger should write. `room_bytes` is how much more of results it takes.
+    Attributes:
+        committed: The future of the ledger's response; None if there is nothing to write.
+        room_bytes: How many more bytes of results fit into this commit.
     """
 
-    __slots__ = ("calls", "effects", "events", "room_bytes", "rows", "size_bytes", "told")
+    __slots__ = ("calls", "committed", "effects", "events", "room_bytes", "rows", "size_bytes")
 
     def __init__(self) -> None:
         self.events: list[Event] = []
@@ -33,68 +35,74 @@ class PendingCommit:
         self.size_bytes = 0
         self.calls: list[Call] = []
         self.effects = Effects(Commit(0, 0))
-        self.told: asyncio.Future[Committed] | None = None
+        self.committed: asyncio.Future[Committed] | None = None
 
     @property
-    def over(self) -> bool:
-        """Whether the ledger has answered; what wrote nothing needs no answer."""
-        return self.told is None or self.told.done()
+    def done(self) -> bool:
+        """Whether the ledger has responded, or there was nothing to write."""
+        return self.committed is None or self.committed.done()
 
 
 class CommitPipeline:
-    """At most two flights of one core at a time. After one that failed, those behind it do not take place."""
+    """Keeps at most two commits of one core in flight. After a commit fails, the later ones fail without running."""
 
-    def __init__(self, ledger: str, thread: CallThread, landed: Callable[[], None]) -> None:
-        """`landed` is called on the loop whenever one comes back; `ledger` is what messages call it."""
+    def __init__(self, ledger: str, thread: CallThread, on_done: Callable[[], None]) -> None:
+        """Create an empty pipeline.
+
+        Args:
+            ledger: The ledger's name, for error messages.
+            thread: Runs the writes.
+            on_done: Called on the event loop whenever a write finishes.
+        """
         self._ledger = ledger
         self._thread = thread
-        self._landed = landed
+        self._on_done = on_done
         self._pending_commits: deque[PendingCommit] = deque()
         self._broken = False
 
-    def launch(self, pending: PendingCommit, write: Callable[[], Committed] | None) -> None:
-        """Send it on its way; None: it writes nothing and has landed when those before it have."""
+    def send(self, pending: PendingCommit, write: Callable[[], Committed] | None) -> None:
+        """Queue a commit. If `write` is None it writes nothing, and completes as soon as the earlier ones have."""
         self._pending_commits.append(pending)
         if write is not None:
-            pending.told = self._thread.call(self._fly, write)
-            pending.told.add_done_callback(self._came_back)
+            pending.committed = self._thread.call(self._write_unless_broken, write)
+            pending.committed.add_done_callback(self._write_done)
 
-    def landed(self) -> PendingCommit | None:
-        """The first one, when it came back; it stays until `leave`."""
+    def completed(self) -> PendingCommit | None:
+        """Return the oldest commit if it has completed. It stays in the pipeline until `pop`."""
         first = self._pending_commits[0] if self._pending_commits else None
-        return first if first is not None and first.over else None
+        return first if first is not None and first.done else None
 
-    def leave(self) -> PendingCommit | None:
-        """Take out the first one; None: there is none."""
+    def pop(self) -> PendingCommit | None:
+        """Remove and return the oldest commit, or None if there is none."""
         return self._pending_commits.popleft() if self._pending_commits else None
 
     def empty(self) -> bool:
-        """Whether nothing is on its way."""
+        """Return whether no commit is in flight."""
         return not self._pending_commits
 
-    def ends(self, number: int) -> bool:
-        """Whether one is on its way with the end of this task."""
+    def has_outcome(self, number: int) -> bool:
+        """Return whether a commit in flight holds the outcome of this task."""
         return any(number in pending.effects.ended for pending in self._pending_commits)
 
-    def closed(self) -> bool:
-        """Whether one is on its way before whose answer nothing may be taken in."""
+    def exclusive(self) -> bool:
+        """Return whether a commit in flight must be answered before the core takes any more events."""
         return any(pending.effects.alone for pending in self._pending_commits)
 
-    def open_for(self, size: int) -> bool:
-        """Whether another one of `size` rows may follow at once: a small one waits, so that more gathers for it."""
+    def accepts(self, size: int) -> bool:
+        """Return whether a commit of `size` rows may be sent now. A small one waits, so that it can collect more."""
         pending_commits = self._pending_commits
         if not pending_commits:
             return True
-        return size >= _FULL and len(pending_commits) < _IN_THE_AIR and not self.closed()
+        return size >= _MIN_PIPELINED_ROWS and len(pending_commits) < _MAX_IN_FLIGHT and not self.exclusive()
 
-    def _came_back(self, told: "asyncio.Future[Committed]") -> None:
-        # Of several that fail only the first may be asked for its error: the others are no news.
-        _ = told.cancelled() or told.exception()
-        self._landed()
+    def _write_done(self, committed: "asyncio.Future[Committed]") -> None:
+        # Mark the exception as retrieved: when several commits fail, the loop reads only the first error.
+        _ = committed.cancelled() or committed.exception()
+        self._on_done()
 
-    def _fly(self, write: Callable[[], Committed]) -> Committed:
+    def _write_unless_broken(self, write: Callable[[], Committed]) -> Committed:
         if self._broken:
-            raise LedgerUnavailable(self._ledger, "the commit before this one failed")
+            raise LedgerUnavailable(self._ledger, "the previous commit failed")
         try:
             return write()
         except BaseException:
@@ -103,5 +111,5 @@ class CommitPipeline:
 
 
 def reports_in(events: Sequence[Event]) -> list[Report]:
-    """All reports among these events."""
+    """Return all engine reports in these events."""
     return [report for event in events if type(event) is Reported for report in event.reports]

@@ -1,4 +1,4 @@
-"""Signals that are for this process alone: one that is forked from it is ended by them like any other."""
+"""Signal handlers that forked children do not inherit, so that signals end those children as usual."""
 
 import os
 import signal
@@ -11,35 +11,39 @@ _HELD: Final = threading.local()
 
 
 def keep(number: int, before: Any) -> None:
-    """The handler of this signal, as it is set now, is not for processes that are forked from this one.
+    """Keep the current handler of this signal out of forked children.
 
-    They ignore what was ignored `before`, and do with the rest what Python does by itself. A handler that is set later
-    is left alone. One that comes from outside while a process is being forked waits until it is ready for it.
+    A child ignores the signal if the previous handler, `before`, ignored it; otherwise it gets Python's default
+    behaviour. A handler installed later is inherited as usual. A signal that arrives during a fork is blocked until the
+    child is ready for it.
     """
-    _watch()
+    _register_fork_hooks()
     _OWN[number] = (signal.getsignal(number), before == signal.SIG_IGN)
 
 
 def give_back(number: int) -> None:
-    """This process handles this signal in no way of its own any more."""
+    """Undo `keep`, after this process has removed its handler for the signal."""
     _OWN.pop(number, None)
 
 
 @cache
-def _watch() -> None:
-    # Hooks of forks cannot be taken back, so there is one for all, at the first use.
-    os.register_at_fork(before=_hold_back, after_in_parent=_let_in, after_in_child=_forked)
+def _register_fork_hooks() -> None:
+    # Fork hooks cannot be unregistered, so one set is registered on first use and serves all signals.
+    os.register_at_fork(before=_block_signals, after_in_parent=_unblock_signals, after_in_child=_forked)
 
 
-def _hold_back() -> None:
-    """Or one that comes before `_forked` would be taken for the parent's, and lost."""
+def _block_signals() -> None:
+    """Block the signals during the fork.
+
+    One that arrived before `_forked` would reach the parent's handler and be lost.
+    """
     if _OWN:
-        # Two calls: the second one lets handlers run, which may raise.
+        # Save the mask with a separate call: the second call lets handlers run, and they may raise.
         _HELD.mask = signal.pthread_sigmask(signal.SIG_BLOCK, ())
         signal.pthread_sigmask(signal.SIG_BLOCK, list(_OWN))
 
 
-def _let_in() -> None:
+def _unblock_signals() -> None:
     mask = _HELD.__dict__.pop("mask", None)
     if mask is not None:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
@@ -52,10 +56,10 @@ def _forked() -> None:
             signal.signal(number, signal.SIG_IGN if ignored else signal.SIG_DFL)
             interrupts = interrupts or (number == signal.SIGINT and not ignored)
     if _OWN:
-        # It leads to the loop of the parent, which would believe that the signal was its own.
+        # The descriptor wakes the parent's event loop, which would treat the child's signal as its own.
         signal.set_wakeup_fd(-1)
     _OWN.clear()
-    _let_in()
-    # Not before: an exception that is raised in here would be lost.
+    _unblock_signals()
+    # Install this handler last: an exception raised inside a fork hook is discarded.
     if interrupts:
         signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -1,4 +1,4 @@
-"""Events that came in and were not stepped for yet, in order."""
+"""The ordered queue of events that the core has not processed yet."""
 
 from collections.abc import Callable, Iterable
 from itertools import takewhile
@@ -8,13 +8,13 @@ from wsaios.ports.engine import Ended, Report
 from wsaios.ports.events import AdmitTasks, Event, Reported, Submit
 from wsaios.scheduler.runtime.commit_pipeline import PendingCommit, reports_in
 
-_SPLIT: Final = 64
-_CROWD: Final = 256
+_SPLIT_MIN_REPORTS: Final = 64
+_ALWAYS_SPLIT_REPORTS: Final = 256
 _FEW: Final = 16
 
 
 class Inbox:
-    """What the next step takes, and how much it is."""
+    """Holds the events for the next step, and counts the rows and bytes that they add to the ledger."""
 
     def __init__(self) -> None:
         self._events: list[Event] = []
@@ -25,77 +25,81 @@ class Inbox:
         return bool(self._events)
 
     def post(self, event: Event, rows: int, size_bytes: int) -> None:
-        """Put one behind the others; rows and bytes are those that it brings to the ledger."""
+        """Append an event that adds `rows` and `size_bytes` to the ledger."""
         self._events.append(event)
         self._rows += rows
         self._size_bytes += size_bytes
 
     def put_first(self, events: Iterable[Event]) -> None:
-        """Put some before the others."""
+        """Insert events at the front."""
         self._events[:0] = events
 
     def few(self) -> bool:
-        """Whether so little came in that a step for each of it would cost more than it saves."""
+        """Return whether so little has arrived that a separate step for it would cost more than it saves."""
         events = self._events
         if len(events) >= _FEW or self._rows >= _FEW:
             return False
         return sum(len(event.reports) for event in events if type(event) is Reported) < _FEW
 
     def reports(self) -> list[Report]:
-        """All reports in it."""
+        """Return all queued engine reports."""
         return reports_in(self._events)
 
     def take(self) -> list[Event]:
-        """All of it."""
+        """Remove and return all events."""
         events, self._events = self._events, []
         return events
 
     def take_some(self, pending: PendingCommit, running: int, backlog: Callable[[], bool]) -> list[Event]:
-        """All of it; but when nearly everything that ran is over at once and more waits for its slots, only half.
+        """Remove and return the events for the next step: usually all of them.
 
-        Then that half is committed, and the next tasks run, while the other half is stepped; otherwise handlers and
-        ledger would take turns for ever. So would a crowd of callers who each submit again when they have their result:
-        of very many ends it is half in any case. `running` is how many attempts were running.
+        Only half of the reports are taken when nearly all running attempts finish at once and more tasks wait for their
+        slots. That half is committed and the next tasks start while the other half is processed; otherwise the handlers
+        and the ledger would alternate and never work in parallel. Many callers that each submit again on receiving a
+        result have the same effect, so a very large number of reports is always halved.
 
-        It ends where the `pending` that it is for has no more room for results.
+        Args:
+            pending: The commit being built. No more reports are taken once it has no room for results.
+            running: How many attempts were running.
+            backlog: Returns whether tasks are waiting for slots.
         """
         events = self.take()
         reports = reports_in(events)
         room = len(reports)
-        if room >= _SPLIT and room * 4 >= running * 3 and (room >= _CROWD or backlog()):
+        if room >= _SPLIT_MIN_REPORTS and room * 4 >= running * 3 and (room >= _ALWAYS_SPLIT_REPORTS or backlog()):
             room //= 2
-        room = _board(pending, reports[:room])
+        room = _reserve_room(pending, reports[:room])
         if room == len(reports):
             return events
         now: list[Event] = []
-        for place, event in enumerate(events):
+        for index, event in enumerate(events):
             if type(event) is not Reported:
                 now.append(event)
                 continue
             if len(event.reports) > room:
                 if room:
                     now.append(Reported(None, event.reports[:room]))
-                self._events = [Reported(event.token, event.reports[room:]), *events[place + 1 :]]
+                self._events = [Reported(event.token, event.reports[room:]), *events[index + 1 :]]
                 return now if pending.room_bytes > 0 else now + self._submissions()
             room -= len(event.reports)
             now.append(event)
         return now
 
     def _submissions(self) -> list[Event]:
-        """Take out new work that stands behind nothing but reports: it need not wait for gigabytes of results."""
+        """Remove and return the submissions queued behind reports only, so that large results do not delay them."""
         front = list(takewhile(lambda event: isinstance(event, Reported | Submit | AdmitTasks), self._events))
         self._events[: len(front)] = [event for event in front if isinstance(event, Reported)]
         return [event for event in front if not isinstance(event, Reported)]
 
-    def counted(self) -> tuple[int, int]:
-        """Rows and bytes that were posted since this was asked last."""
-        counted = self._rows, self._size_bytes
+    def take_counts(self) -> tuple[int, int]:
+        """Return the rows and bytes posted since the last call, and reset both counts."""
+        take_counts = self._rows, self._size_bytes
         self._rows = self._size_bytes = 0
-        return counted
+        return take_counts
 
 
-def _board(pending: PendingCommit, reports: list[Report]) -> int:
-    """Take room in a flight for results; for how many of these reports there was some."""
+def _reserve_room(pending: PendingCommit, reports: list[Report]) -> int:
+    """Reserve room in the commit for the results of these reports, and return how many reports fit."""
     for count, report in enumerate(reports):
         if pending.room_bytes <= 0:
             return count

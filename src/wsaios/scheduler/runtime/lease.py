@@ -1,4 +1,4 @@
-"""Prolongs the lease of an owner while there are no commits that do."""
+"""Renews the owner's lease, which would otherwise expire while there are no commits."""
 
 import asyncio
 import threading
@@ -8,64 +8,73 @@ from typing import Final
 from wsaios.kernel.errors import WsaiosError
 from wsaios.ports.ledger import Ledger
 
-_ROUNDS: Final = 0.3
-LONGEST_STALL: Final = 12
-"""Of how many leases an event loop may stand still until another owner may take over."""
+_RENEW_FRACTION: Final = 0.3
+MAX_STALL_LEASES: Final = 12
+"""How many lease periods the event loop may be blocked before renewal stops and another owner can take over."""
 
 
 class Lease:
-    """Has a thread of its own: what blocks the event loop for a moment must not cost the ledger."""
+    """Renews the lease from its own thread, so that a briefly blocked event loop does not lose the ledger."""
 
     def __init__(
         self,
         ledger: Ledger,
-        begin_less: Callable[[], None],
+        on_round: Callable[[], None],
         lost: Callable[[Exception], None],
         warn: Callable[..., object],
     ) -> None:
-        """On the event loop `begin_less` is called in each round, `lost` when nobody knows who owns the ledger."""
+        """Prepare the renewal without starting it.
+
+        Args:
+            ledger: The ledger whose lease is renewed.
+            on_round: Called on the event loop in each renewal round.
+            lost: Called on the event loop when a renewal fails, which leaves ownership uncertain.
+            warn: Logs a warning.
+        """
         self._ledger = ledger
-        self._begin_less = begin_less
+        self._on_round = on_round
         self._lost = lost
         self._warn = warn
-        self._over = threading.Event()
-        self._unheard = 0
+        self._stopped = threading.Event()
+        self._missed_rounds = 0
 
     def start(self) -> None:
-        """Begin, for the event loop that runs here."""
+        """Start renewing. The callbacks run on the current event loop."""
         loop = asyncio.get_running_loop()
         threading.Thread(target=self._run, args=(loop,), name="wsaios-lease", daemon=True).start()
 
     def stop(self) -> None:
-        """Nothing more is told."""
-        self._over.set()
+        """Stop renewing. No callback is called after this."""
+        self._stopped.set()
 
     def _run(self, loop: asyncio.AbstractEventLoop) -> None:
-        while not self._over.wait(self._ledger.lease_s * _ROUNDS) and self._call(loop, self._hear):
-            self._unheard += 1
-            if self._unheard == int(1 / _ROUNDS) + 1:
-                does = "does a coroutine block it? make that a plain function, or await what it waits for"
-                self._warn("the event loop stands still, and nothing starts meanwhile", reason=does)
-            if self._unheard * _ROUNDS > LONGEST_STALL:
+        while not self._stopped.wait(self._ledger.lease_s * _RENEW_FRACTION) and self._call(
+            loop, self._acknowledge_round
+        ):
+            self._missed_rounds += 1
+            if self._missed_rounds == int(1 / _RENEW_FRACTION) + 1:
+                hint = "if a coroutine makes a blocking call, make it a plain function or await an async equivalent"
+                self._warn("the event loop is blocked, so no task can start", reason=hint)
+            if self._missed_rounds * _RENEW_FRACTION > MAX_STALL_LEASES:
                 continue
             try:
                 self._ledger.renew()
             except WsaiosError as error:
-                self._call(loop, self._tell, error)
+                self._call(loop, self._report_lost, error)
 
     def _call(self, loop: asyncio.AbstractEventLoop, function: Callable[..., None], *arguments: object) -> bool:
-        """Call on the event loop; False: it is closed, for whoever ran it did not stop the scheduler."""
+        """Schedule a call on the event loop. Return False if the loop was closed without stopping the scheduler."""
         try:
             loop.call_soon_threadsafe(function, *arguments)
         except RuntimeError:
             return False
         return True
 
-    def _hear(self) -> None:
-        self._unheard = 0
-        if not self._over.is_set():
-            self._begin_less()
+    def _acknowledge_round(self) -> None:
+        self._missed_rounds = 0
+        if not self._stopped.is_set():
+            self._on_round()
 
-    def _tell(self, error: Exception) -> None:
-        if not self._over.is_set():
+    def _report_lost(self, error: Exception) -> None:
+        if not self._stopped.is_set():
             self._lost(error)

@@ -1,4 +1,4 @@
-"""Calls on the ledger that wait for a moment between two steps."""
+"""Ledger calls that must run between two steps of the core."""
 
 import asyncio
 from collections.abc import Callable
@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 
 class LedgerJobs:
-    """They run on the ledger's own thread, in the order given, each answered by itself."""
+    """Queues calls and runs them in order on the ledger's thread. Each call has its own result or error."""
 
     def __init__(self, thread: CallThread) -> None:
         self._thread = thread
@@ -20,18 +20,18 @@ class LedgerJobs:
         return bool(self._waiting)
 
     def add(self, function: Callable[..., T], arguments: tuple[object, ...]) -> "asyncio.Future[T]":
-        """What the call will bring."""
+        """Queue a call and return a future for its result."""
         done: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self._waiting.append((done, function, arguments))
         return done
 
     async def do(self) -> None:
-        """Run all that wait."""
+        """Run all queued calls."""
         waiting, self._waiting = self._waiting, []
         for done, function, arguments in waiting:
             try:
                 value = await self._thread.call(function, *arguments)
-            except Exception as error:  # noqa: BLE001  # it belongs to whoever asked for the chore
+            except Exception as error:  # noqa: BLE001  # passed to the caller through the future
                 if not done.done():
                     done.set_exception(error)
             else:
@@ -39,7 +39,7 @@ class LedgerJobs:
                     done.set_result(value)
 
     def refuse(self, error: Exception) -> None:
-        """None of them will run."""
+        """Fail all queued calls with `error`, without running them."""
         waiting, self._waiting = self._waiting, []
         for done, _, _ in waiting:
             if not done.done():

@@ -1,4 +1,4 @@
-"""Start and stop of one owner: recover, serve, drain, release."""
+"""Starting and stopping a scheduler: recover, serve, drain, release the ledger."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -11,14 +11,15 @@ from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.prune import Pruning
 
-_LOOK_S: Final = 0.5
+_DRAIN_POLL_S: Final = 0.5
 
 
 class Lifecycle:
-    """One way to start and to stop; both may be called again.
+    """Starts and stops the loop, the reader thread and pruning together. Both operations can be repeated.
 
-    `waits`: after each `start` no work starts until `go`, for there may be better work than the core knows of. Once it
-    is `drained`, `go` does nothing.
+    Attributes:
+        waits: After each `start`, start no task until `go`: more urgent work may not have reached the core yet.
+        drained: `hold` or `drain` was called, so `go` has no effect.
     """
 
     def __init__(self, loop: Loop, engine: Engine, reader: CallThread, pruning: Pruning, grace_s: float) -> None:
@@ -31,14 +32,14 @@ class Lifecycle:
         self.waits = False
 
     async def start(self, who: str, first: Sequence[Event] = ()) -> RecoveryState:
-        """Own the ledger and begin.
+        """Take ownership of the ledger and start.
 
         Raises:
-            LedgerOwned, LedgerTooNew, LedgerBroken, LedgerUnavailable: nothing runs.
+            LedgerOwned, LedgerTooNew, LedgerBroken, LedgerUnavailable: nothing was started.
         """
         opening = await self._loop.start(who, first=first)
         if self.waits or self.drained:
-            # Part of the very first step: nothing was awaited since the driver was made.
+            # This event reaches the first step, because nothing has been awaited since the driver task was created.
             self._loop.post(Hold(held=True))
         self._stopped = False
         self._reader.start()
@@ -46,34 +47,36 @@ class Lifecycle:
         return opening
 
     def go(self) -> None:
-        """Let work start, unless it was drained or stopped meanwhile."""
+        """Allow tasks to start, unless the scheduler has been drained or stopped."""
         if not (self.drained or self._stopped):
             self._loop.post(Hold(held=False))
 
     def hold(self) -> None:
-        """Start nothing more, also not after a `start` that is under way."""
+        """Start no more tasks, even if a `start` is still in progress."""
         self.drained = True
         if self._loop.running():
             self._loop.post(Hold(held=True))
 
     async def drain(self) -> None:
-        """Start nothing more, and return when what runs has ended, but for calls that await what does not start."""
+        """Start no more tasks, and wait for the running calls, except those that await tasks which cannot start."""
         self.hold()
         while self._loop.running():
-            over: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-            self._loop.post(Barrier(over))
-            await asyncio.gather(over, return_exceptions=True)
+            barrier: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+            self._loop.post(Barrier(barrier))
+            await asyncio.gather(barrier, return_exceptions=True)
             core = self._loop.core
             if core is None or not core.executor.slots.taken():
                 return
-            await self._engine.drain(_LOOK_S)
+            await self._engine.drain(_DRAIN_POLL_S)
 
     async def stop(self, closing: Callable[[], None] = lambda: None) -> None:
-        """Start nothing more, wait up to the grace time for what runs, put the rest back into the queue.
+        """Stop the scheduler and release the ledger.
 
-        Release the ledger.
+        No more tasks start. Running ones get the grace period to finish, and the rest are put back in the queue.
 
-        `closing` is called when that wait is over and the ledger is still held: gateways let nobody in from then on.
+        Args:
+            closing: Called after the grace period, while the ledger is still owned. Gateways stop accepting clients
+            then.
         """
         if self._stopped:
             return
@@ -81,18 +84,18 @@ class Lifecycle:
         await self._pruning.stop()
         if self._loop.running():
             self._loop.post(Hold(held=True))
-            # The step before this one may just be starting tasks: the engine must have them before it is drained.
-            over: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-            self._loop.post(Barrier(over))
-            # While the ledger is away nothing takes a step, and a stop must not wait for it for longer than for work.
-            done, _ = await asyncio.wait((asyncio.gather(over, return_exceptions=True),), timeout=self._grace_s)
+            # The previous step may still be starting tasks; the engine must receive them before it is drained.
+            barrier: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+            self._loop.post(Barrier(barrier))
+            # No step runs while the ledger is unavailable, so limit this wait to the grace period too.
+            done, _ = await asyncio.wait((asyncio.gather(barrier, return_exceptions=True),), timeout=self._grace_s)
             await self._engine.drain(self._grace_s if done else 0.0)
             if self._loop.running():
-                # What no worker has begun is not lost, even where a second run is not allowed.
+                # Recall attempts that no worker has started, so that even at-most-once tasks can be requeued.
                 self._engine.recall(whole=True)
                 self._loop.post(RequeueRunning())
                 if done:
-                    await self._pruning.make_up()
+                    await self._pruning.catch_up()
         closing()
         await self._loop.stop()
         self._reader.stop()

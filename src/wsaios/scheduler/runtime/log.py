@@ -4,10 +4,10 @@ from typing import Any, Protocol
 
 
 class Log(Protocol):
-    """Where the driver tells what an operator should know."""
+    """A structured logger for events that an operator should know about."""
 
     def warning(self, event: str, **fields: Any) -> Any:
-        """Something is odd and handled."""
+        """Log an unusual condition that the scheduler has handled."""
 
     def error(self, event: str, **fields: Any) -> Any:
-        """Something is wrong and needs a hand."""
+        """Log a failure that needs an operator's attention."""

@@ -1,4 +1,4 @@
-"""Drives the core against the real clock, ledger and engine: gather, step, commit, and only then let go."""
+"""Drives the core with the real clock, ledger and engine: collect events, step, commit, then apply the effects."""
 
 import asyncio
 import threading
@@ -39,9 +39,10 @@ T = TypeVar("T")
 
 
 class Loop:
-    """One owner at work: what comes in during a commit is stepped meanwhile, and the next commit has all of it.
+    """The main loop of the scheduler that owns the ledger.
 
-    After a commit that asked the ledger what only it knows, the answer is heard before anything else is stepped.
+    Events that arrive while a commit is in flight are processed at once, and all their changes go into the next commit.
+    After a commit with queries that the core depends on, no event is processed until the core has the answers.
     """
 
     def __init__(
@@ -55,7 +56,7 @@ class Loop:
         failpoint: Failpoint = nothing,
         state_watchers: StateWatchers | None = None,
     ) -> None:
-        """`build(opening, died)` makes a core from what the ledger says."""
+        """Create a stopped loop. `build` creates a core from the state recovered from the ledger."""
         self.name = ledger.name
         self._ledger = ledger
         self._engine = engine
@@ -76,29 +77,31 @@ class Loop:
         self.watch = Waiters()
         self.pending_rows = 0
         self.pending_bytes = 0
-        self._deaf = False
+        self._ignore_posts = False
         self._answers: list[Committed] = []
         self._again = True
-        self._kept_back = False
+        self._skipped_inbox = False
         self._unsent: list[Work] = []
         self._wake_us: int | None = None
-        self._home: asyncio.AbstractEventLoop | None = None
-        self._home_thread = 0
+        self._event_loop: asyncio.AbstractEventLoop | None = None
+        self._event_loop_thread = 0
         self._recovery = Recovery(ledger, self._thread, clock, build, log)
         self._pipeline = CommitPipeline(ledger.name, self._thread, self._wake)
-        self._next = self._landed = PendingCommit()
+        self._next = self._completed = PendingCommit()
         self._linger = Linger(self.watch, self._wake)
         self._ledger_jobs = LedgerJobs(self._thread)
         self.ended: BaseException | None = None
         self._over = asyncio.Event()
 
     async def start(self, who: str, *, first: Sequence[Event] = ()) -> RecoveryState:
-        """Own the ledger, recover, and begin; `first` are events of the very first step. Also again after `stop`.
+        """Take ownership of the ledger, recover, and start the loop. A stopped loop can be started again.
+
+        The events in `first` are passed to the first step.
 
         Raises:
             LedgerOwned, LedgerTooNew, LedgerBroken, LedgerUnavailable: nothing was started.
         """
-        self._home, self._home_thread = asyncio.get_running_loop(), threading.get_ident()
+        self._event_loop, self._event_loop_thread = asyncio.get_running_loop(), threading.get_ident()
         self._thread.start()
         try:
             opening = await self._thread.call(self._ledger.open, self._clock.now_us(), who)
@@ -114,49 +117,49 @@ class Loop:
         await self._engine.start(self._sink)
         self._driver = asyncio.get_running_loop().create_task(self._drive(), name="wsaios-driver")
         if self._ledger.lease_s:
-            self._lease = Lease(self._ledger, self._begin_less, self._lose, self._log.warning)
+            self._lease = Lease(self._ledger, self._recall_if_lease_uncertain, self._lease_lost, self._log.warning)
             self._lease.start()
         return opening
 
     def post(self, event: Event, rows: int = 0, size_bytes: int = 0) -> None:
-        """Hand an event to the next step; rows and bytes count until their commit."""
+        """Queue an event for the next step. `rows` and `size_bytes` count as pending until it is committed."""
         if rows:
             self.pending_rows += rows
             self.pending_bytes += size_bytes
         self._inbox.post(event, rows, size_bytes)
-        if not self._deaf and not self._gathers():
+        if not self._ignore_posts and not self._defers_events():
             self._wake()
 
     def will_end(self, number: int) -> bool:
-        """Whether the end of this task is known, or is still to come, and will be told to `watch`."""
+        """Return whether this task's outcome has yet to be delivered to `watch`: it is unfinished or uncommitted."""
         core = self.core
         if core is None:
             return False
-        return number in core.table.tasks or number in core.table.ended_now or self._pipeline.ends(number)
+        return number in core.table.tasks or number in core.table.ended_now or self._pipeline.has_outcome(number)
 
     def wake(self) -> None:
-        """Have a step taken soon; safe from any thread."""
-        loop = self._home
+        """Request a step soon. Safe to call from any thread."""
+        loop = self._event_loop
         if loop is None or self._driver is None:
             return
-        if threading.get_ident() == self._home_thread:
+        if threading.get_ident() == self._event_loop_thread:
             self.post(Barrier(None))
         else:
             loop.call_soon_threadsafe(self.post, Barrier(None))
 
     async def room(self) -> None:
-        """Wait until the next commit has made room."""
+        """Wait until the next commit reduces the pending rows and bytes."""
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._room.append(future)
         await future
 
     async def upkeep(self, function: Callable[..., T], *arguments: object) -> T:
-        """Run a call on the ledger's own thread, between two steps of which the second hears no answer.
+        """Run a call on the ledger's thread, between two steps and while no answer from the ledger is unprocessed.
 
-        So what the call removes is nothing that a step was just told of.
+        The call therefore cannot delete data that a query has just returned to the core.
 
         Raises:
-            NotRunning: the loop ended before.
+            NotRunning: the loop stopped before the call ran.
         """
         if not self.running():
             raise self.not_running()
@@ -165,25 +168,25 @@ class Loop:
         return await done
 
     def rebuilding(self) -> bool:
-        """Whether the core was thrown away and another one is to come."""
+        """Return whether the core has been discarded and a new one is being built."""
         return self.core is None and self.running()
 
     def running(self) -> bool:
-        """Whether events are taken."""
+        """Return whether the loop accepts events."""
         return self._driver is not None and not self._driver.done() and not self._stopping
 
     def not_running(self) -> NotRunning:
-        """What to raise when it takes no events."""
+        """Return the error to raise when the loop does not accept events."""
         return NotRunning(reason="" if self.ended is None else str(self.ended), stopped=self._stopping)
 
     async def over(self) -> BaseException:
-        """Return when it has ended by itself, with the reason."""
+        """Wait until the loop stops because of a failure, and return that error."""
         await self._over.wait()
         assert self.ended is not None
         return self.ended
 
     async def stop(self) -> None:
-        """Commit what came in, end the engine, release the ledger. Safe to call twice."""
+        """Commit the queued events, stop the engine and release the ledger. Safe to call twice."""
         if self._driver is None:
             return
         self._stopping = True
@@ -205,7 +208,7 @@ class Loop:
             waker.set_result(None)
 
     def _sink(self, reports: Sequence[Report]) -> "asyncio.Future[Any]":
-        # Not a coroutine: the reports must be in the inbox before whatever is posted next, such as Recall.
+        # Not a coroutine: the reports must reach the inbox before any later event, such as RequeueRunning.
         self._failpoint("driver.on_report")
         done: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         done.add_done_callback(lambda future: future.cancelled() or future.exception())
@@ -213,21 +216,21 @@ class Loop:
         return done
 
     async def _still_owns(self) -> bool:
-        """Whether this owner still is one; when not, or when nobody knows, the next turn deals with it."""
-        self._begin_less()
+        """Renew the lease and return whether that succeeded. The next turn of the loop handles a failure."""
+        self._recall_if_lease_uncertain()
         try:
             await self._thread.call(self._ledger.renew)
         except (Fenced, LedgerUnavailable) as error:
-            self._lose(error)
+            self._lease_lost(error)
             return False
         return True
 
-    def _lose(self, error: Exception) -> None:
+    def _lease_lost(self, error: Exception) -> None:
         self._lost = self._lost or error
         self._wake()
 
-    def _begin_less(self) -> None:
-        """Begin nothing that was handed out ahead when another owner may have begun it."""
+    def _recall_if_lease_uncertain(self) -> None:
+        """Recall prefetched attempts if the lease may have expired, because another owner may have started them."""
         if not self._ledger.holds():
             self._engine.recall()
 
@@ -236,97 +239,104 @@ class Loop:
             while await self._turn():
                 pass
         except Fenced as error:
-            self._log.error("another owner took the ledger; this one stands down", reason=str(error))
+            self._log.error("another scheduler took over the ledger; this one stops", reason=str(error))
             self._end(error)
-        except Exception as error:  # noqa: BLE001  # the driver must tell those who wait, whatever it was
+        except Exception as error:  # noqa: BLE001  # waiting callers must be notified of any failure
             self._log.error("the scheduler stopped", reason=f"{type(error).__name__}: {error}")
             self._end(error)
         except asyncio.CancelledError:
-            self._end(RuntimeError("its task was cancelled, as by a program that cancels all that it finds"))
+            self._end(RuntimeError("its asyncio task was cancelled, for example by code that cancels all tasks"))
             raise
         except KeyboardInterrupt:
-            # What it was doing is half done, and only the ledger knows what of it counts.
+            # The step is incomplete, and only the ledger shows which of its changes were committed.
             self._end(RuntimeError("it was interrupted in the middle of a step; stop it, and make a new Scheduler"))
             raise
 
     async def _turn(self) -> bool:
-        """Whatever can be done now: land, take, launch, let go, wait; False when all is done and it should stop."""
-        landed = None
+        """Finish a completed commit, step the core, send the next commit, apply effects, and wait for more work.
+
+        Returns False when the loop is stopping and has nothing left to do.
+        """
+        completed = None
         try:
-            landed = self._land()
-            if self._ledger_jobs and self._quiet():
+            completed = self._finish_commit()
+            if self._ledger_jobs and self._between_steps():
                 await self._ledger_jobs.do()
             if self._may_take():
                 self._take()
-            if self._may_launch():
-                self._launch()
+            if self._may_send_commit():
+                self._send_commit()
         except Fenced:
             raise
         except Exception as error:  # noqa: BLE001  # after any failure the core is rebuilt from the ledger
-            if landed is not None:
-                await self._let_go(landed)
+            if completed is not None:
+                await self._apply_effects(completed)
             await self._recover(error)
             return True
-        if landed is not None:
-            await self._let_go(landed)
+        if completed is not None:
+            await self._apply_effects(completed)
         return await self._wait()
 
-    def _land(self) -> PendingCommit | None:
-        """The commit that came back, if one did.
+    def _finish_commit(self) -> PendingCommit | None:
+        """Remove and return the oldest commit if it has completed, after reporting it to the core.
 
         Raises:
-            Fenced, Exception: it failed, or nobody knows, or the lease is lost.
+            Fenced, Exception: the commit failed, its result is unknown, or the lease was lost.
         """
         lost, self._lost = self._lost, None
         if lost is not None:
             raise lost
-        pending = self._pipeline.landed()
+        pending = self._pipeline.completed()
         if pending is None:
             return None
-        self._landed, told = pending, None if pending.told is None else pending.told.result()
-        self._pipeline.leave()
-        self._settle(pending, told)
+        self._completed, committed = pending, None if pending.committed is None else pending.committed.result()
+        self._pipeline.pop()
+        self._settle(pending, committed)
         return pending
 
-    def _settle(self, pending: PendingCommit, told: Committed | None) -> None:
+    def _settle(self, pending: PendingCommit, committed: Committed | None) -> None:
         assert self.core is not None
         if not pending.effects.again:
             self._recovery.succeeded()
         self._failpoint("driver.after_commit")
         self.core.committed(pending.effects)
         if pending.effects.again:
-            assert told is not None
-            self._answers.append(told)
+            assert committed is not None
+            self._answers.append(committed)
             self._again = True
-        self._unload(pending)
+        self._release_pending(pending)
 
-    def _unload(self, pending: PendingCommit) -> None:
-        """Its rows count no longer: they are committed, or refused."""
+    def _release_pending(self, pending: PendingCommit) -> None:
+        """Stop counting a committed or rejected commit's rows and bytes as pending."""
         self.pending_rows -= pending.rows
         self.pending_bytes -= pending.size_bytes
-        self._make_room()
+        self._wake_room_waiters()
 
-    def _quiet(self) -> bool:
-        """Whether nothing is on its way, being made, or told and not heard yet."""
+    def _between_steps(self) -> bool:
+        """Return whether no commit is in flight or being built, and no answer from the ledger is unprocessed."""
         return self._pipeline.empty() and not self._answers and not self._drafting()
 
-    def _must_turn(self) -> bool:
-        """Whether there is something to do beside taking events and launching commits."""
-        return self._lost is not None or bool(self._ledger_jobs and self._quiet())
+    def _needs_attention(self) -> bool:
+        """Return whether a lost lease or a ledger job needs handling."""
+        return self._lost is not None or bool(self._ledger_jobs and self._between_steps())
 
     def _may_take(self) -> bool:
-        """Whether there is something to step for, and nothing on its way that a step must hear first."""
-        if not self._pipeline.empty() and (self._ledger_jobs or self._pipeline.closed()):
+        """Return whether the core has something to process, and need not wait for a commit in flight first."""
+        if not self._pipeline.empty() and (self._ledger_jobs or self._pipeline.exclusive()):
             return False
-        return self._again or self._due() or (bool(self._inbox) and self._next.room_bytes > 0 and not self._gathers())
+        return (
+            self._again
+            or self._due()
+            or (bool(self._inbox) and self._next.room_bytes > 0 and not self._defers_events())
+        )
 
-    def _gathers(self) -> bool:
-        """Whether little came in while a commit is on its way: all of it is stepped for at once, when that lands."""
-        return not self._pipeline.empty() and self._pipeline.landed() is None and self._inbox.few()
+    def _defers_events(self) -> bool:
+        """Return whether a few queued events should wait for the commit in flight, to be processed together."""
+        return not self._pipeline.empty() and self._pipeline.completed() is None and self._inbox.few()
 
-    def _may_launch(self) -> bool:
+    def _may_send_commit(self) -> bool:
         core = self.core
-        if core is None or not core.drafting or not self._pipeline.open_for(core.size):
+        if core is None or not core.drafting or not self._pipeline.accepts(core.size):
             return False
         return self._stopping or bool(self._ledger_jobs) or not self._linger.holds(self._next.events, core.table)
 
@@ -340,10 +350,12 @@ class Loop:
     def _take(self) -> None:
         core, pending = self.core, self._next
         assert core is not None
-        events = [] if self._keeps_back() else self._inbox.take_some(pending, core.executor.slots.taken(), core.backlog)
+        events = (
+            [] if self._skips_inbox() else self._inbox.take_some(pending, core.executor.slots.taken(), core.backlog)
+        )
         self._recovery.remember(events)
         pending.events += events
-        rows, size = self._inbox.counted()
+        rows, size = self._inbox.take_counts()
         pending.rows += rows
         pending.size_bytes += size
         answers, self._answers, self._again = self._answers, [], False
@@ -352,21 +364,21 @@ class Loop:
             core.take((), now_us, answer)
         core.take(events, now_us, answers[-1] if answers else None)
         if answers:
-            # Only now: what cannot be heard fails every time.
+            # Reset the count only now: an answer that the core cannot process would fail after every rebuild.
             self._recovery.succeeded()
         if self._state_watchers is not None:
             pending.calls += self._state_watchers.take()
         wake_us = core.wake_us()
-        # A time that is over even now waits for what the commit asks.
+        # A wake-up time that has already passed is waiting for the answers to this commit's queries.
         self._wake_us = None if wake_us is None or wake_us <= now_us else wake_us
 
-    def _keeps_back(self) -> bool:
-        """Whether what came in waits, so that a chore finds a moment: every other time, so that neither waits long."""
-        self._kept_back = bool(self._ledger_jobs and self._answers) and not self._kept_back
-        return self._kept_back
+    def _skips_inbox(self) -> bool:
+        """Return whether this step skips the inbox to let a ledger job run. It alternates, so neither waits long."""
+        self._skipped_inbox = bool(self._ledger_jobs and self._answers) and not self._skipped_inbox
+        return self._skipped_inbox
 
-    def _launch(self) -> None:
-        """Send the commit of what was taken on its way; a step with nothing to write only lets go."""
+    def _send_commit(self) -> None:
+        """Send the commit that the core has built. If it has nothing to write or query, only its effects are queued."""
         core, pending = self.core, self._next
         assert core is not None
         pending.effects = effects = core.finish()
@@ -376,30 +388,31 @@ class Loop:
             write = self._ledger.prepare(commit)
         core.handed(effects)
         self._next = PendingCommit()
-        self._pipeline.launch(pending, write)
+        self._pipeline.send(pending, write)
 
-    async def _let_go(self, pending: PendingCommit) -> None:
+    async def _apply_effects(self, pending: PendingCommit) -> None:
+        """Apply the effects of a durable commit: reply to callers, instruct the engine and notify waiters."""
         effects = pending.effects
         for reply in effects.replies:
             _answer(reply.token, reply.value, reply.error)
         self._failpoint("driver.after_acknowledge")
-        # Before anything begins: a call may end the process at once.
+        # Log before dispatching, because a handler may kill the process at once.
         for message, fields in effects.warnings:
             self._log.warning(message, **fields)
-        self._steer(effects)
+        self._cancel_and_resume(effects)
         if effects.works:
             self._failpoint("driver.before_dispatch")
-            # After a long pause another owner may have started the same work: then the core will be thrown away.
+            # After a long pause another owner may have started the same work; the core is then discarded.
             if self._ledger.holds() or await self._still_owns():
-                await self._dispatch(effects.works, None if pending.told is None else pending.told.result())
+                await self._dispatch(effects.works, None if pending.committed is None else pending.committed.result())
             else:
                 self._unsent += effects.works
             self._failpoint("driver.after_dispatch")
         if effects.preempts:
-            # Calls that have only just left may be among them.
+            # After the dispatch, because the calls to preempt may include ones that were just dispatched.
             self._engine.preempt(effects.preempts)
         if effects.recalls:
-            # Also what was decided before the pause, and left with it.
+            # After the dispatch, to include attempts that were chosen before the pause and sent in the same commit.
             self._engine.recall()
         if effects.closed:
             self.watch.closed(effects.closed)
@@ -408,16 +421,16 @@ class Loop:
         if self._state_watchers is not None:
             self._state_watchers.deliver(pending.calls)
 
-    def _steer(self, effects: Effects) -> None:
-        """Tell the engine what becomes of calls that it has."""
+    def _cancel_and_resume(self, effects: Effects) -> None:
+        """Pass cancellations and resumptions to the engine."""
         if effects.cancels:
             self._engine.cancel(effects.cancels)
         if effects.resumes:
             self._engine.resume(effects.resumes)
 
-    async def _dispatch(self, works: list[Work], told: Committed | None) -> None:
-        if told is not None and told.payloads:
-            _fill(works, told)
+    async def _dispatch(self, works: list[Work], committed: Committed | None) -> None:
+        if committed is not None and committed.payloads:
+            _fill(works, committed)
         receipts = await self._engine.submit(works)
         for work, receipt in zip(works, receipts, strict=True):
             if receipt == Receipt.REJECTED:
@@ -428,31 +441,33 @@ class Loop:
                 self.post(Reported(None, reports))
 
     async def _recover(self, error: Exception) -> None:
-        """A step or a commit failed: what is on its way may still land; what was taken since is lost with the core.
+        """Recover from a failed step or commit.
+
+        Commits in flight may still succeed. Changes made since then are discarded with the core.
 
         Raises:
-            Fenced, Exception: there is no going on.
+            Fenced, Exception: recovery is not possible.
         """
-        self._begin_less()
+        self._recall_if_lease_uncertain()
         lost: list[PendingCommit] = []
-        while (pending := self._pipeline.leave()) is not None:
+        while (pending := self._pipeline.pop()) is not None:
             try:
-                told = None if pending.told is None else await pending.told
+                committed = None if pending.committed is None else await pending.committed
             except Fenced:
                 raise
-            except Exception:  # noqa: BLE001  # of several that failed the first one is told
+            except Exception:  # noqa: BLE001  # only the first failure is reported
                 lost.append(pending)
             else:
-                self._settle(pending, told)
-                await self._let_go(pending)
+                self._settle(pending, committed)
+                await self._apply_effects(pending)
         await self._rebuild([*lost, self._next], error)
 
     async def _rebuild(self, lost: list[PendingCommit], error: Exception) -> None:
-        """Throw the core away and make another from what the ledger says; what the engine runs goes on.
+        """Discard the core and build a new one from the ledger. Calls in the engine keep running.
 
-        Those who waited are told that nobody knows.
+        Callers that were waiting for a reply receive Unacknowledged.
         """
-        self._log.error("the core is rebuilt from the ledger", reason=f"{type(error).__name__}: {error}")
+        self._log.error("the core is being rebuilt from the ledger", reason=f"{type(error).__name__}: {error}")
         core, self.core = self.core, None
         reason = Unacknowledged(str(error))
         events = [event for pending in lost for event in pending.events]
@@ -461,22 +476,22 @@ class Loop:
             for token in core.unanswered():
                 _answer(token, None, reason)
         self.core = await self._recovery.rebuild(error, lambda: self._stopping)
-        heard = reports_in(events)
+        reports = reports_in(events)
         if core is not None:
-            coming = [*heard, *self._inbox.reports()]
+            coming = [*reports, *self._inbox.reports()]
             self.core.inherit(core, [pending.effects for pending in lost], reports=coming, unsent=self._unsent)
         self._forget()
-        # The change that a watcher is told of is written again.
+        # Keep the watcher calls, because the changes that they report will be written again.
         self._next.calls = [call for pending in lost for call in pending.calls]
-        # Who yielded was given its place in line, and keeps it.
-        again = Reported(None, [report for report in heard if type(report) is not Yielded])
+        # A call that yielded already has its position in the queue, so that report is not processed again.
+        again = Reported(None, [report for report in reports if type(report) is not Yielded])
         self._inbox.put_first([*self._recovery.settings(), again])
         for pending in lost:
-            self._unload(pending)
+            self._release_pending(pending)
         self.watch.missed()
 
     def _forget(self) -> None:
-        """What belonged to the core before belongs to nobody now."""
+        """Discard the state that belonged to the previous core."""
         self._unsent, self._answers, self._again, self._wake_us, self._lost = [], [], True, None, None
         self._pipeline, self._next = CommitPipeline(self._ledger.name, self._thread, self._wake), PendingCommit()
 
@@ -491,44 +506,44 @@ class Loop:
         self._ledger_jobs.refuse(error)
         self.watch.fail(error)
         self.pending_rows = self.pending_bytes = 0
-        self._inbox.counted()
-        self._make_room()
+        self._inbox.take_counts()
+        self._wake_room_waiters()
 
     def _end(self, error: BaseException) -> None:
         self.ended = error
         if self._lease is not None:
             self._lease.stop()
-        # Another owner may begin it meanwhile.
+        # Another owner may start the prefetched attempts.
         self._engine.recall()
         self._over.set()
         self._stopping = True
         reason = Unacknowledged(str(error))
-        self._refuse([*self._landed.events, *self._next.events], reason)
+        self._refuse([*self._completed.events, *self._next.events], reason)
         for token in self.core.unanswered() if self.core is not None else ():
             _answer(token, None, reason)
         self._refuse_all(error if isinstance(error, WsaiosError) else self.not_running())
 
-    def _make_room(self) -> None:
+    def _wake_room_waiters(self) -> None:
         waiting, self._room = self._room, []
         for future in waiting:
             if not future.done():
                 future.set_result(None)
 
     async def _wait(self) -> bool:
-        """Wait until there is something to do; False: there never will be, for it is to stop."""
+        """Wait until there is something to do. Return False if the loop is stopping and nothing is left."""
         pipeline = self._pipeline
-        if pipeline.landed() is not None or self._may_take() or self._may_launch() or self._must_turn():
-            # Those who were just told may have more to say.
+        if pipeline.completed() is not None or self._may_take() or self._may_send_commit() or self._needs_attention():
+            # Let callers that have just received a reply post their next events.
             await asyncio.sleep(0)
             return True
         if pipeline.empty() and self._stopping:
             return False
         loop = asyncio.get_running_loop()
         self._waker = waker = loop.create_future()
-        # What comes in meanwhile need not wake anyone when nothing may be taken.
-        self._deaf = not pipeline.empty() and (bool(self._ledger_jobs) or pipeline.closed())
+        # New events need not wake the loop while the core cannot take them.
+        self._ignore_posts = not pipeline.empty() and (bool(self._ledger_jobs) or pipeline.exclusive())
         timer = None
-        if self._wake_us is not None and not self._deaf:
+        if self._wake_us is not None and not self._ignore_posts:
             timer = loop.call_later(max(0, self._wake_us - self._clock.now_us()) / 1e6, self._wake)
         await waker
         if timer is not None:
@@ -536,9 +551,9 @@ class Loop:
         return True
 
 
-def _fill(works: list[Work], told: Committed) -> None:
-    """Give attempts the arguments that the ledger was asked for."""
-    payloads, saved = told.payloads, told.saved
+def _fill(works: list[Work], committed: Committed) -> None:
+    """Fill in the arguments and checkpoints that the commit fetched from the ledger for these attempts."""
+    payloads, saved = committed.payloads, committed.saved
     for work in works:
         for attempt in work.attempts:
             if attempt.codec == _FETCH:

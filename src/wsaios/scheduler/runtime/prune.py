@@ -1,4 +1,4 @@
-"""Takes finished work out of the ledger after its retention time, in small steps."""
+"""Deletes finished work from the ledger, in small chunks, once its retention time has passed."""
 
 import asyncio
 from collections.abc import Iterable
@@ -23,12 +23,12 @@ _PAUSE_S: Final = 0.05
 
 
 def retention_of(facts: Iterable[Fact]) -> float:
-    """For how many seconds a ledger with these facts keeps finished work."""
+    """Return how many seconds a ledger with these facts keeps finished work."""
     return float(next((value for component, key, value in facts if (component, key) == _FACT), RETENTION_S))
 
 
 class Pruning:
-    """Every ten minutes, a thousand rows at a time with a pause between, so that commits are not held up."""
+    """Prunes every ten minutes, 1,000 rows at a time with pauses in between, so that commits are not delayed."""
 
     def __init__(self, loop: Loop, ledger: Ledger, clock: Clock, log: Log) -> None:
         self._loop = loop
@@ -40,45 +40,45 @@ class Pruning:
         self._done_once = False
 
     def keep_for(self, wanted_s: float | None, facts: Iterable[Fact]) -> list[Fact]:
-        """Keep work for so long, or else as the facts of the ledger say; returns what is to be written there.
+        """Set the retention to `wanted_s`, or to the stored value if it is None, and return the facts to store.
 
-        Nothing is pruned before this is said.
+        Nothing is pruned before this is called.
         """
         stored_s = retention_of(facts)
         self._retention_us = int((stored_s if wanted_s is None else wanted_s) * 1e6)
         return [] if wanted_s in {None, stored_s} else [(*_FACT, wanted_s)]
 
     def start(self) -> None:
-        """Begin; the first round is after a minute, for a program may have come to read or retry what is old."""
+        """Start pruning. The first round waits a minute, since the program may want to read or retry old work."""
         self._done_once = False
         self._task = asyncio.get_running_loop().create_task(self._run(), name="wsaios-prune")
 
     async def stop(self) -> None:
-        """End; what is left is for the next time."""
+        """Stop pruning, and leave the remaining rows for a later round."""
         task, self._task = self._task, None
         if task is not None:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
 
-    async def make_up(self) -> None:
-        """Where nothing runs any more and no round was finished, prune for two seconds: many programs are short."""
+    async def catch_up(self) -> None:
+        """At shutdown, prune for up to two seconds if no round has finished, so that short programs prune too."""
         if not (self._done_once or self._loop.rebuilding()):
             with suppress(TimeoutError, WsaiosError):
                 await asyncio.wait_for(self.round(0.0), _LAST_S)
 
     async def round(self, pause_s: float = _PAUSE_S) -> int:
-        """Prune everything that is over now; returns how many rows went."""
-        total, gone = 0, _ROWS
-        while gone >= _ROWS and self._loop.running() and self._retention_us is not None:
+        """Prune everything past its retention time, and return the number of rows deleted."""
+        total, deleted = 0, _ROWS
+        while deleted >= _ROWS and self._loop.running() and self._retention_us is not None:
             before_us = self._clock.now_us() - self._retention_us
-            gone = await self._loop.upkeep(self._prune, before_us)
-            total += gone
-            if gone >= _ROWS:
+            deleted = await self._loop.upkeep(self._prune, before_us)
+            total += deleted
+            if deleted >= _ROWS:
                 await asyncio.sleep(pause_s)
         return total
 
     def _prune(self, before_us: int) -> int:
-        # Between two steps, so that the core stands still and what it holds is what it will go on with.
+        # This runs between two steps, so the core's set of shards cannot change during the call.
         core = self._loop.core
         return self._ledger.prune(before_us, _ROWS, core.table.shards if core is not None else None)
 
@@ -89,5 +89,5 @@ class Pruning:
                 await self.round()
                 self._done_once = True
             except WsaiosError as error:
-                self._log.warning("pruning failed; it is tried again later", reason=str(error))
+                self._log.warning("pruning failed and will be retried later", reason=str(error))
             await asyncio.sleep(_EVERY_S)

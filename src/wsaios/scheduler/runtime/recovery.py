@@ -21,17 +21,17 @@ from wsaios.scheduler.runtime.log import Log
 
 _REBUILD_WAITS_S: Final = (0.0, 0.1, 0.5, 1.0, 2.0, 5.0)
 _LONGEST_WAIT_S: Final = 0.5
-"""Between two tries to open the ledger again: well within a lease, or another one would take it."""
-_TOLD_EVERY: Final = 120
-_MOST_FAILURES: Final = 5
-_STANDING: Final = (HandlerRegistered, LaneRegistered, Hold, RestrictToBatch)
+"""The longest wait between attempts to reopen the ledger: well within a lease, so that no standby takes over."""
+_LOG_EVERY: Final = 120
+_MAX_FAILURES: Final = 5
+_REMEMBERED_EVENTS: Final = (HandlerRegistered, LaneRegistered, Hold, RestrictToBatch)
 
 
 class CoreFactory(Protocol):
-    """Makes a core from what the ledger says; `died` as in `Core`."""
+    """Builds a core from the state recovered from the ledger."""
 
     def __call__(self, opening: RecoveryState, *, died: bool) -> Core:
-        """Make it."""
+        """Return a new core. `died=False` marks a rebuild by a running owner, which does not count as a crash."""
 
 
 class Recovery:
@@ -49,7 +49,7 @@ class Recovery:
     def remember(self, events: Sequence[Event]) -> None:
         """Keep the latest of each event whose effect lasts but is not stored, such as a handler's registration."""
         for event in events:
-            if isinstance(event, _STANDING):
+            if isinstance(event, _REMEMBERED_EVENTS):
                 name = event.spec.name if isinstance(event, HandlerRegistered | LaneRegistered) else ""
                 self._settings[type(event), name] = event
 
@@ -73,7 +73,7 @@ class Recovery:
                 unless the scheduler is `stopping`.
         """
         self._failures += 1
-        if self._failures > _MOST_FAILURES and (stopping() or not isinstance(error, LedgerUnavailable)):
+        if self._failures > _MAX_FAILURES and (stopping() or not isinstance(error, LedgerUnavailable)):
             raise error
         return self._build(await self._reopen(stopping), died=False)
 
@@ -89,8 +89,8 @@ class Recovery:
             try:
                 return await self._thread.call(self._ledger.reopen, self._clock.now_us())
             except LedgerUnavailable as error:
-                if count % _TOLD_EVERY == 0 or str(error) != str(last):
-                    self._log.warning("the ledger cannot be opened again yet, and is tried on", reason=str(error))
+                if count % _LOG_EVERY == 0 or str(error) != str(last):
+                    self._log.warning("cannot reopen the ledger yet; retrying", reason=str(error))
                 last = error
         assert last is not None
         raise last

@@ -1,4 +1,4 @@
-"""Calls of watchers: they leave after the commit that holds what they tell of, and run where they harm nobody."""
+"""Runs the callbacks of state watchers, off the event loop and after the change has been committed."""
 
 from collections.abc import Callable
 from typing import Any
@@ -9,25 +9,25 @@ Call = tuple[Callable[..., Any], tuple[Any, ...]]
 
 
 class StateWatchers:
-    """Collects calls of watchers; each watcher has a thread of its own, so one that hangs delays nobody else."""
+    """Collects calls to watchers and runs each watcher on its own thread, so that one that hangs delays no other."""
 
     def __init__(self, failed: Callable[[BaseException], None]) -> None:
-        """`failed` is told what a watcher raised, in that watcher's thread."""
+        """Pass any exception that a watcher raises to `failed`, on that watcher's thread."""
         self._failed = failed
         self._waiting: list[Call] = []
         self._threads: dict[int, CallThread] = {}
 
     def __call__(self, callback: Callable[..., Any], *arguments: object) -> None:
-        """Have the callback called after the next commit."""
+        """Schedule the callback to run after the next commit."""
         self._waiting.append((callback, arguments))
 
     def take(self) -> list[Call]:
-        """What belongs to the step that just ended."""
+        """Remove and return the calls that the latest step scheduled."""
         waiting, self._waiting = self._waiting, []
         return waiting
 
     def deliver(self, calls: list[Call]) -> None:
-        """Run the calls, those of one watcher in their order; returns at once."""
+        """Start the calls without waiting for them. Each watcher receives its calls in order."""
         for callback, arguments in calls:
             thread = self._threads.get(id(callback))
             if thread is None:
@@ -36,7 +36,7 @@ class StateWatchers:
             thread.call(self._run, callback, arguments)
 
     def stop(self) -> None:
-        """End after the calls given so far, without waiting for them."""
+        """End the threads after their queued calls, without waiting for them."""
         for thread in self._threads.values():
             thread.stop()
         self._threads.clear()
@@ -44,5 +44,5 @@ class StateWatchers:
     def _run(self, callback: Callable[..., Any], arguments: tuple[Any, ...]) -> None:
         try:
             callback(*arguments)
-        except BaseException as error:  # noqa: BLE001  # a watcher is code of the user
+        except BaseException as error:  # noqa: BLE001  # a watcher is user code
             self._failed(error)

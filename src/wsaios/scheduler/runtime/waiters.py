@@ -1,4 +1,4 @@
-"""Who waits for which task, batch or run to end."""
+"""The registry of callers that wait for a task, batch or run to finish."""
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
@@ -7,54 +7,58 @@ from wsaios.kernel.run import Run
 from wsaios.kernel.task import Batch
 from wsaios.ports.events import Closed
 
-Whole = Batch | Run
-"""What is over when all of it is; no two of them share a number."""
+BatchOrRun = Batch | Run
+"""A group of tasks that finishes as a unit. Batches and runs never share an id."""
 Listener = Callable[[list[Closed]], None]
 
 
 class Waiters:
-    """Futures by task, batch and run, and listeners to everything that ends; told after the commit.
+    """Notifies futures and listeners of finished tasks, batches and runs, after the commit.
 
-    A future that is done with None, and a listener that is told nothing, missed something: ask the ledger again.
-    `noticed` is called whenever somebody begins to wait for tasks, `begun` with the versions of runs that triggers
-    began, `completed` when batches or runs have ended, which they may without any task.
+    A future that resolves to None, or a listener that receives an empty list, may have missed an outcome and must query
+    the ledger.
+
+    Attributes:
+        noticed: Called whenever a caller starts to wait for tasks.
+        completed: Called when batches or runs have finished, which can happen without any task finishing.
+        begun: Called with the definition versions of the runs that triggers have started.
     """
 
     def __init__(self) -> None:
         self._tasks: dict[int, list[asyncio.Future[Closed | None]]] = {}
-        self._batches: dict[int, list[asyncio.Future[Whole | None]]] = {}
+        self._batches: dict[int, list[asyncio.Future[BatchOrRun | None]]] = {}
         self._listeners: dict[Listener, bool] = {}
         self.noticed: Callable[[], None] = _nothing
         self.completed: Callable[[], None] = _nothing
         self.begun: Callable[[Sequence[str]], None] = lambda _: None
 
     def waits_for(self, numbers: Iterable[int]) -> bool:
-        """Whether somebody waits for the end of one of these tasks."""
+        """Return whether a caller is waiting for one of these tasks."""
         return any(self._listeners.values()) or any(number in self._tasks for number in numbers)
 
     def task(self, number: int) -> "asyncio.Future[Closed | None]":
-        """Done when the task ends from now on; `drop` it when it is no longer wanted."""
+        """Return a future that resolves if the task finishes after this call. `drop` it when it is not needed."""
         future: asyncio.Future[Closed | None] = asyncio.get_running_loop().create_future()
         self._tasks.setdefault(number, []).append(future)
         self.noticed()
         return future
 
     def drop(self, number: int, future: "asyncio.Future[Closed | None]") -> None:
-        """No longer wait."""
+        """Unregister a future that `task` returned."""
         waiting = self._tasks.get(number)
         if waiting is not None and future in waiting:
             waiting.remove(future)
             if not waiting:
                 del self._tasks[number]
 
-    def batch(self, number: int) -> "asyncio.Future[Whole | None]":
-        """Done when the last row of the batch ends, or the run."""
-        future: asyncio.Future[Whole | None] = asyncio.get_running_loop().create_future()
+    def batch(self, number: int) -> "asyncio.Future[BatchOrRun | None]":
+        """Return a future that resolves when the batch or run finishes."""
+        future: asyncio.Future[BatchOrRun | None] = asyncio.get_running_loop().create_future()
         self._batches.setdefault(number, []).append(future)
         return future
 
-    def drop_batch(self, number: int, future: "asyncio.Future[Whole | None]") -> None:
-        """No longer wait."""
+    def drop_batch(self, number: int, future: "asyncio.Future[BatchOrRun | None]") -> None:
+        """Unregister a future that `batch` returned."""
         waiting = self._batches.get(number)
         if waiting is not None and future in waiting:
             waiting.remove(future)
@@ -62,9 +66,9 @@ class Waiters:
                 del self._batches[number]
 
     def listen(self, listener: Listener, *, waits: bool = True) -> Callable[[], None]:
-        """Have everything that ends told to `listener`; returns what ends that.
+        """Pass every finished task to `listener`, and return a function that unregisters it.
 
-        `waits` False: it may be told a moment later.
+        With `waits=False` the listener tolerates a short delay, so commits may still linger.
         """
         self._listeners[listener] = waits
         self.noticed()
@@ -75,7 +79,7 @@ class Waiters:
         return stop
 
     def closed(self, closed: list[Closed]) -> None:
-        """Tell everyone."""
+        """Deliver finished tasks to their futures and to all listeners."""
         tasks = self._tasks
         if tasks:
             for each in closed:
@@ -85,8 +89,8 @@ class Waiters:
         for listener in list(self._listeners):
             listener(closed)
 
-    def finished(self, batches: Sequence[Whole], begun: Sequence[str] = ()) -> None:
-        """Tell those who wait for batches or runs; and that triggers began runs of these versions."""
+    def finished(self, batches: Sequence[BatchOrRun], begun: Sequence[str] = ()) -> None:
+        """Deliver finished batches and runs to their futures, and report the versions of runs started by triggers."""
         if begun:
             self.begun(begun)
         if batches:
@@ -97,33 +101,33 @@ class Waiters:
                     future.set_result(batch)
 
     def waited(self) -> tuple[list[int], list[int], bool]:
-        """The tasks, and the batches and runs, that somebody waits for, and whether anybody listens to everything."""
+        """Return the awaited task ids, the awaited batch and run ids, and whether any listener is registered."""
         return list(self._tasks), list(self._batches), bool(self._listeners)
 
     def look_again(self, batches: list[int]) -> None:
-        """Have those who wait for these batches or runs ask the ledger."""
+        """Make the callers that wait for these batches or runs query the ledger."""
         for number in batches:
             for future in self._batches.pop(number, ()):
                 if not future.done():
                     future.set_result(None)
 
     def missed(self) -> None:
-        """Nobody knows what ended meanwhile: everyone must ask the ledger."""
-        for future in self._everyone():
+        """Make all waiters query the ledger, because outcomes may have been missed."""
+        for future in self._take_futures():
             future.set_result(None)
         for listener in list(self._listeners):
             listener([])
 
     def fail(self, error: Exception) -> None:
-        """Nothing more will come: tell everyone why."""
-        for future in self._everyone():
+        """Fail all futures with `error` and wake all listeners, because no more outcomes will arrive."""
+        for future in self._take_futures():
             future.set_exception(error)
             future.exception()
         for listener in list(self._listeners):
             listener([])
 
-    def _everyone(self) -> list["asyncio.Future[Closed | None] | asyncio.Future[Whole | None]"]:
-        waiting: list[asyncio.Future[Closed | None] | asyncio.Future[Whole | None]] = []
+    def _take_futures(self) -> list["asyncio.Future[Closed | None] | asyncio.Future[BatchOrRun | None]"]:
+        waiting: list[asyncio.Future[Closed | None] | asyncio.Future[BatchOrRun | None]] = []
         for tasks in self._tasks.values():
             waiting.extend(tasks)
         for batches in self._batches.values():
@@ -134,4 +138,4 @@ class Waiters:
 
 
 def _nothing() -> None:
-    """Nobody wants to know."""
+    """Do nothing; the default for a hook that is not set."""

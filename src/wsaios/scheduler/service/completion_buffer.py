@@ -1,4 +1,4 @@
-"""What ended while somebody follows many tasks."""
+"""A buffer of finished tasks for a caller that follows many tasks."""
 
 import asyncio
 from collections import deque
@@ -12,31 +12,31 @@ _BACKLOG: Final = 100_000
 
 
 class CompletionBuffer:
-    """What ended since someone last looked; beyond a bound it is read from the ledger instead."""
+    """Buffers tasks that finished since the last read. After an overflow the caller reads them from the ledger."""
 
     def __init__(self) -> None:
         self.signal = asyncio.Event()
         self._ended: deque[tuple[int, int]] = deque()
         self._missed = True
 
-    def hear(self, closed: list[Closed], places: IdSet) -> None:
-        """Take in what belongs to the places, and mark it there."""
+    def add(self, closed: list[Closed], ids: IdSet) -> None:
+        """Buffer the finished tasks that are in `ids`, and mark them there. An empty list means some were missed."""
         self._missed = self._missed or not closed or len(self._ended) >= _BACKLOG
         for each in closed if len(self._ended) < _BACKLOG else ():
-            if places.mark(each.outcome.id):
+            if ids.mark(each.outcome.id):
                 self._ended.append((each.outcome.id, each.outcome.state))
         self.signal.set()
 
-    def read_again(self) -> bool:
-        """Whether something must be read from the ledger; asked once, it counts as done."""
+    def must_read_ledger(self) -> bool:
+        """Return whether the caller must read from the ledger, and clear that flag."""
         missed, self._missed = self._missed, False
         return missed
 
     def take(self) -> Iterator[tuple[int, int]]:
-        """Remove and yield what is there."""
+        """Remove and yield the buffered (id, state) pairs."""
         while self._ended:
             yield self._ended.popleft()
 
     def more(self) -> bool:
-        """Whether there is something to look at without waiting."""
+        """Return whether the caller has something to process without waiting."""
         return self._missed or bool(self._ended)

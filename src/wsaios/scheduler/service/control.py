@@ -36,21 +36,23 @@ class ControlService:
         self.elsewhere: Elsewhere | None = None
 
     async def act(self, verb: Verb, scope: Scope, reason: str = "") -> str | int:
-        """Cancel, pause, resume or replay; returns the new state of a task or a run in a word, else how many it met.
+        """Cancel, pause, resume or replay the work in `scope`.
 
-        Pausing or resuming a batch, a lane or everything is one switch and counts as 1; a batch that is over as 0.
+        Returns:
+            For one task or run, the name of its new state; otherwise the number of tasks affected. Pausing or resuming
+            a batch, a lane or everything counts as 1, or as 0 for a finished batch.
 
         Raises:
             UnknownTask, UnknownBatch, UnknownRun, UnknownLane, NotPossible: nothing changed.
         """
-        told = reason_of(reason)
+        checked_reason = reason_of(reason)
         if scope.kind == "run" and verb == "replay":
             await self._workflows.ready_again(scope.number)
-        more = 0 if self.elsewhere is None else await self.elsewhere(verb, scope, told)
-        answer = int(await self._post(lambda token: Act(token, verb, scope, told)))
+        in_intake = 0 if self.elsewhere is None else await self.elsewhere(verb, scope, checked_reason)
+        answer = int(await self._post(lambda token: Act(token, verb, scope, checked_reason)))
         if scope.kind == "run":
             return RunState(answer).word
-        return State(answer).word if scope.kind == "task" else answer + more
+        return State(answer).word if scope.kind == "task" else answer + in_intake
 
     async def flush(self) -> None:
         """Wait until every earlier event is committed."""

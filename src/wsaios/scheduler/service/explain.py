@@ -1,4 +1,4 @@
-"""What the core has in mind of a task in its lane: what keeps it, what goes before it, and when its turn may come."""
+"""Explains from the core's state what blocks a task, what is ahead of it, and when it is likely to start."""
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
@@ -19,9 +19,9 @@ from wsaios.ports.ledger import TaskView
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
 
-Place = tuple[int, int]
+SortKey = tuple[int, int]
 _NAMED: Final = 3
-_IN_LINE: Final = frozenset({"", "fill", "limit", "key"})
+_QUEUED_STATES: Final = frozenset({"", "fill", "limit", "key"})
 _SCOPES: Final = {
     "lane": attrgetter("lane"),
     "handler": attrgetter("shard.handler"),
@@ -31,13 +31,13 @@ _SCOPES: Final = {
 _PARKED: Final = {
     "pause": ("pause", "its batch is paused"),
     "seal": ("seal", "its batch is not sealed yet"),
-    "only": ("pause", "this process runs another batch only"),
-    "fill": ("order", "its micro-batch still fills up"),
+    "only": ("pause", "this process is restricted to another batch"),
+    "fill": ("order", "its micro-batch is still filling"),
 }
 
 
-def rests(core: Core, task: Task) -> tuple[Place, int] | None:
-    """The place from which a call goes on that stopped at a checkpoint, and since when; None: it runs."""
+def suspension(core: Core, task: Task) -> tuple[SortKey, int] | None:
+    """Return the sort key of a suspended call and the time it was suspended, or None if it is not suspended."""
     ref = task.id, task.fence
     reservation = core.executor.slots.reservation(ref)
     if ref not in core.executor.suspended or reservation is None or reservation.turn is None:
@@ -46,14 +46,19 @@ def rests(core: Core, task: Task) -> tuple[Place, int] | None:
 
 
 class Bottleneck(NamedTuple):
-    """A limit or a concurrency key: the windows under it, and the wait in µs behind so many (tasks, calls)."""
+    """A limit or a concurrency key that a task must pass.
+
+    Attributes:
+        windows: The windows of the shards that it applies to.
+        wait_us: Estimates the wait in µs from the (tasks, calls) ahead and the current time.
+    """
 
     windows: list[ShardWindow]
     wait_us: Callable[[tuple[int, int], int], float | None]
 
 
 def bottlenecks(core: Core, view: TaskView, task: Task) -> list[Bottleneck]:
-    """All that a ready task must pass beside its lane, whether or not it has come to wait there yet."""
+    """Return the limits and the concurrency key that apply to a ready task, whether or not they block it yet."""
     executor = core.executor
     own = executor.windows.get(view.shard.id)
     if own is None:
@@ -63,7 +68,9 @@ def bottlenecks(core: Core, view: TaskView, task: Task) -> list[Bottleneck]:
     names = [limiter.name for limiter in limiters.of(own.shard, own.lane)]
     if not (names or key):
         return []
-    waiting = [each for each in executor.windows.values() if each.parked in _IN_LINE and executor.arbiter.heeds(each)]
+    waiting = [
+        each for each in executor.windows.values() if each.parked in _QUEUED_STATES and executor.arbiter.heeds(each)
+    ]
     for name in names:
         scope, _, value = name.partition(":")
         under = [each for each in waiting if _SCOPES[scope](each) == value]
@@ -74,20 +81,20 @@ def bottlenecks(core: Core, view: TaskView, task: Task) -> list[Bottleneck]:
     return found
 
 
-def rivals(core: Core, lane: str) -> tuple[list[ShardWindow], list[tuple[Place, str]]]:
-    """What may go before a task in a lane: the windows, and the calls that wait to go on, with places and tenants."""
+def competitors(core: Core, lane: str) -> tuple[list[ShardWindow], list[tuple[SortKey, str]]]:
+    """Return what competes for a lane: its shard windows, and the (sort key, tenant) of its suspended calls."""
     windows = core.executor.windows
     reservations = ((ref, core.executor.slots.reservation(ref)) for ref in core.executor.suspended.refs())
-    rests = [
+    suspended = [
         ((reservation.turn.key, ref[0]), reservation.turn.tenant)
         for ref, reservation in reservations
         if reservation is not None and reservation.turn is not None and reservation.lane == lane
     ]
-    return [each for each in windows.values() if each.lane == lane and each.parked in {"", "fill"}], rests
+    return [each for each in windows.values() if each.lane == lane and each.parked in {"", "fill"}], suspended
 
 
 def by_batch_size(core: Core | None, *shards: Shard) -> dict[int, list[int]]:
-    """The numbers of shards by how many of their tasks a call takes."""
+    """Group shard ids by the number of tasks that their handler takes per call."""
     found: dict[int, set[int]] = {}
     for shard in shards:
         spec = None if core is None else core.executor.handlers.get(shard.handler)
@@ -95,37 +102,40 @@ def by_batch_size(core: Core | None, *shards: Shard) -> dict[int, list[int]]:
     return {size: sorted(numbers) for size, numbers in found.items()}
 
 
-def taken(core: Core, lane: str, grade: int) -> str:
-    """How many slots are taken, and which of the free ones are not for this class of work."""
+def describe_slots(core: Core, lane: str, grade: int) -> str:
+    """Describe how many of a lane's slots are in use, and how many free ones are reserved for higher classes."""
     slots = core.executor.slots
-    said = f"{slots.slots(lane) - slots.free(lane)} of {slots.slots(lane)} slots of lane {lane!r} are taken"
-    if late := _late(core, lane):
-        said += f", {len(late)} of them by calls that outlived their attempts: {_names(late.values())}"
-    kept = _kept(core, lane, grade)
-    return said if kept is None else f"{said}, {kept[0]} {'is' if kept[0] == 1 else 'are'} kept for {kept[1]} work"
+    detail = f"{slots.slots(lane) - slots.free(lane)} of {slots.slots(lane)} slots of lane {lane!r} are in use"
+    if overdue := _overdue_calls(core, lane):
+        detail += f", {len(overdue)} of them by calls that outlived their attempts: {_names(overdue.values())}"
+    reserved = _reserved_slots(core, lane, grade)
+    if reserved is None:
+        return detail
+    return f"{detail}, {reserved[0]} {'is' if reserved[0] == 1 else 'are'} reserved for {reserved[1]} work"
 
 
-def where_kept(core: Core, lane: str, grade: int) -> str:
-    """The lane, and which of its free slots are not for this class of work."""
-    kept, late = _kept(core, lane, grade), _late(core, lane)
-    said = f"lane {lane!r}"
-    if kept is None and len(late) >= core.executor.slots.slots(lane):
-        return f"{said}, where calls that outlived their attempts have all slots: {_names(late.values())}"
-    if kept is None:
-        return said
-    return f"{said}, where {amount(kept[0], 'free slot')} {'is' if kept[0] == 1 else 'are'} kept for {kept[1]} work"
+def describe_lane(core: Core, lane: str, grade: int) -> str:
+    """Name a lane, and mention its slots that are reserved for higher priority classes or held by overdue calls."""
+    reserved, overdue = _reserved_slots(core, lane, grade), _overdue_calls(core, lane)
+    detail = f"lane {lane!r}"
+    if reserved is None and len(overdue) >= core.executor.slots.slots(lane):
+        return f"{detail}, where calls that outlived their attempts hold all slots: {_names(overdue.values())}"
+    if reserved is None:
+        return detail
+    count, classes = reserved
+    return f"{detail}, where {amount(count, 'free slot')} {'is' if count == 1 else 'are'} reserved for {classes} work"
 
 
-def starts_in_s(core: Core, lane: str, grade: int, ahead: int, place: Place, now_us: int) -> float | None:
-    """When a task in this place starts that so many calls stand before; None: nobody knows.
+def starts_in_s(core: Core, lane: str, grade: int, ahead: int, sort_key: SortKey, now_us: int) -> float | None:
+    """Estimate the seconds until a task with this sort key and `ahead` calls before it starts; None if unknown.
 
-    A call is taken to hold its slot as long as calls of its handler did lately, or has held it already; slots that are
-    kept for higher classes are not counted, nor those of calls that outlived their attempts.
+    Each call is assumed to hold its slot as long as its handler's recent calls did, or as long as it already has. Slots
+    that are reserved for higher priority classes, or held by calls that outlived their attempts, are not counted.
     """
     slots = core.executor.slots
-    kept = sum(slots.reserved.get(lane, ())[grade + 1 :])
-    late = _late(core, lane)
-    mean_us, usable = core.executor.lane_us(lane), slots.slots(lane) - kept - len(late)
+    reserved = sum(slots.reserved.get(lane, ())[grade + 1 :])
+    overdue = _overdue_calls(core, lane)
+    mean_us, usable = core.executor.lane_us(lane), slots.slots(lane) - reserved - len(overdue)
     if mean_us is None or usable <= 0:
         return None
     reservations = {
@@ -134,57 +144,60 @@ def starts_in_s(core: Core, lane: str, grade: int, ahead: int, place: Place, now
     busy = [
         reservation
         for reservation in reservations
-        if reservation.lane == lane and not reservation.away and id(reservation) not in late
+        if reservation.lane == lane and not reservation.away and id(reservation) not in overdue
     ]
-    at_hand = max(0, len(busy) + len(late) - slots.slots(lane))
-    # Of calls that were handed out ahead it is not known when they began; together they have had the slots.
-    crowd = max(1.0, len(busy) / slots.slots(lane))
+    prefetched = max(0, len(busy) + len(overdue) - slots.slots(lane))
+    # The start times of prefetched calls are unknown, so assume that they have shared the slots equally.
+    calls_per_slot = max(1.0, len(busy) / slots.slots(lane))
     held_us = cache(lambda handler: max(1.0, core.executor.lane_us(lane, handler) or 0.0))
     calls = [
-        (held_us(reservation.shard.handler), (now_us - reservation.since_us) / (crowd if reservation.ahead else 1.0))
+        (
+            held_us(reservation.shard.handler),
+            (now_us - reservation.since_us) / (calls_per_slot if reservation.ahead else 1.0),
+        )
         for reservation in busy
     ]
     calls = calls or [(held_us(""), 0.0)]
-    # One that hangs says little of the others: slots become free at the sum of their rates.
+    # Average the rates, not the durations, so that one hung call does not dominate the estimate.
     rate = fmean(1 / max(each) for each in calls)
-    before = _calls_before(core, lane, place)
+    before = _calls_before(core, lane, sort_key)
     before_us = fmean(list(map(held_us, before)), list(before.values())) if before else held_us("")
     later = fmean(1 / max(before_us, age if age > usual_us else 0.0) for usual_us, age in calls)
-    return ((at_hand + 1) / rate + ahead / later) / (usable * 1e6)
+    return ((prefetched + 1) / rate + ahead / later) / (usable * 1e6)
 
 
-def _calls_before(core: Core, lane: str, place: Place) -> dict[str, float]:
-    """How many calls of each handler stand before a place, as far as they are in memory."""
+def _calls_before(core: Core, lane: str, sort_key: SortKey) -> dict[str, float]:
+    """Return the number of calls ahead of a sort key, by handler, counting only the tasks in memory."""
     found: defaultdict[str, float] = defaultdict(float)
-    for window in rivals(core, lane)[0]:
-        if rows := sum(1 for _ in takewhile(place.__gt__, window)):
+    for window in competitors(core, lane)[0]:
+        if rows := sum(1 for _ in takewhile(sort_key.__gt__, window)):
             found[window.shard.handler] += rows / core.executor.handlers[window.shard.handler].batch_size
     return found
 
 
 def fills_for_s(core: Core, view: TaskView, now_us: int) -> float:
-    """For how long the micro-batch of a task may wait for more rows."""
+    """Return how many more seconds a task's micro-batch may wait for more rows."""
     window = core.executor.windows.get(view.shard.id)
     until_us = core.cycle.fills_until_us(view.shard.id) if window is not None and window.parked == "fill" else None
     return 0.0 if until_us is None else max(0.0, (until_us - now_us) / 1e6)
 
 
-def in_time(core: Core, view: TaskView, task: Task, starts_in_s: float | None, now_us: int) -> bool | None:
-    """Whether a task ends by its deadline, if its calls take as long as others of their handlers; None: nobody knows.
+def meets_deadline(core: Core, view: TaskView, task: Task, starts_in_s: float | None, now_us: int) -> bool | None:
+    """Predict whether a task will finish by its deadline; None if it has none or the answer is unknown.
 
-    How long its result may wait between two handlers is not counted.
+    Each call is assumed to take its handler's usual time. Waiting time between two handlers is not counted.
     """
     deadline_us = task.body.deadline_us
     calls_us = [core.executor.run_us(handler) for handler in (view.shard.handler, *task.body.then)]
     run_us = sum(calls_us)
     if deadline_us is None:
         return None
-    if task.state == State.RUNNING and rests(core, task) is None:
+    if task.state == State.RUNNING and suspension(core, task) is None:
         left_us = max(0, run_us - (now_us - task.body.history[-1][1]))
     elif starts_in_s is not None:
         left_us = int(starts_in_s * 1e6) + run_us
     else:
-        # It may not begin before its time; what else it waits for, nobody knows.
+        # The task cannot start before it is due; any further wait is unknown.
         left_us = run_us + max(0, (task.due_us or now_us) - now_us)
         return False if now_us + left_us > deadline_us else None
     if now_us + left_us > deadline_us:
@@ -192,8 +205,8 @@ def in_time(core: Core, view: TaskView, task: Task, starts_in_s: float | None, n
     return True if all(calls_us) else None
 
 
-def missing(core: Core, view: TaskView, lane: str) -> tuple[str, str] | None:
-    """What people switched off, or have not brought yet."""
+def paused_or_missing(core: Core, view: TaskView, lane: str) -> tuple[str, str] | None:
+    """Return (kind, detail) if a pause, or a missing handler or lane, blocks the task."""
     paused = core.table.paused
     if "all:*" in paused:
         return "pause", "everything is paused"
@@ -205,13 +218,13 @@ def missing(core: Core, view: TaskView, lane: str) -> tuple[str, str] | None:
 
 
 def _suspected(core: Core, task: Task) -> str:
-    first, long = core.cycle.first, f"{TRIAL_US // 1_000_000} s"
+    first, trial = core.cycle.first, f"{TRIAL_US // 1_000_000} s"
     alone_us = core.cycle.quarantine.alone_us(task) if first in {0, task.id} else None
     if alone_us is not None:
-        lives = f"this process must live for {long} without it first, until {moment(alone_us):%H:%M:%S} UTC"
-        return f"its owner died while it ran alone: {lives}"
-    what = "it" if first in {0, task.id} else f"nothing starts until {encode(first)} has run, or for {long}: it"
-    return f"{what} was in flight at several deaths of its owner, and runs when nothing else does"
+        until = f"{moment(alone_us):%H:%M:%S} UTC"
+        return f"the scheduler died while it ran alone: it is held back for {trial} first, until {until}"
+    what = "it" if first in {0, task.id} else f"nothing starts until {encode(first)} has run or {trial} have passed: it"
+    return f"{what} was running during several scheduler crashes, so it must run alone"
 
 
 def _absent(core: Core, handler: str, lane: str) -> tuple[str, str] | None:
@@ -223,8 +236,8 @@ def _absent(core: Core, handler: str, lane: str) -> tuple[str, str] | None:
     return None
 
 
-def lacking(core: Core) -> list[str]:
-    """What ready tasks wait for that nobody has brought, as `missing` says it."""
+def missing_handlers_and_lanes(core: Core) -> list[str]:
+    """Describe the missing handlers and lanes that ready tasks are waiting for."""
     executor, found = core.executor, set()
     for window in executor.windows.values():
         if window.parked in {"handler", "lane"} and window.place() is not None:
@@ -234,17 +247,17 @@ def lacking(core: Core) -> list[str]:
     return sorted(each[1] for each in found if each is not None)
 
 
-def switched_off(keys: Sequence[str]) -> list[str]:
-    """What people paused as a whole, in words: everything, lanes, batches."""
+def paused_names(keys: Sequence[str]) -> list[str]:
+    """Turn pause keys into display names: "everything", a lane or a batch id."""
     found = []
     for kind, _, name in (key.partition(":") for key in keys):
-        whole = {"all": "everything", "lane": f"lane {name!r}"}
-        found.append(whole[kind] if kind in whole else encode(int(name), "batch"))
+        names = {"all": "everything", "lane": f"lane {name!r}"}
+        found.append(names[kind] if kind in names else encode(int(name), "batch"))
     return found
 
 
 def parked(core: Core, view: TaskView, task: Task, now_us: int) -> tuple[str, str] | None:
-    """What keeps the whole shard, or this one task, from its turn."""
+    """Return (kind, detail) if quarantine, a limit, a full buffer or its batch blocks the task or its shard."""
     if core.cycle.first or task.id in core.executor.suspects:
         return "alone", _suspected(core, task)
     window = core.executor.windows.get(view.shard.id)
@@ -259,36 +272,36 @@ def parked(core: Core, view: TaskView, task: Task, now_us: int) -> tuple[str, st
     queue = core.table.standing.after(view.shard) if window.parked == "queue" else None
     if queue is not None:
         there = amount(queue.taken + queue.coming, "row")
-        missing = "" if queue.handler in core.executor.handlers else ", which is not registered"
-        return "queue", f"{there} of its batch stand before {queue.handler!r}{missing} or are on the way there"
+        missing = "" if queue.handler in core.executor.handlers else " (not registered)"
+        return "queue", f"its batch has {there} queued for or on the way to {queue.handler!r}{missing}"
     held = limit(core, view, now_us)
     if held is not None:
         head = window.head()
         other = head is not None and head.id != task.id and head.body.options != task.body.options
-        first = f"{encode(head.id)} goes before it, and waits: " if head is not None and other else ""
+        first = f"{encode(head.id)} is ahead of it and is waiting: " if head is not None and other else ""
         return "limit", f"{first}{held.detail}{_held_by(held.holders)}"
     return _PARKED.get(window.parked)
 
 
-def put_aside(core: Core | None, view: TaskView, task: Task, lane: str) -> str:
-    """Why a task is paused; of one that asked for more than there was, whether that is still so."""
+def pause_reason(core: Core | None, view: TaskView, task: Task, lane: str) -> str:
+    """Return why a task is paused. If it asked for more than a limit allows, check whether that is still true."""
     reason = task.body.reason or "paused"
     if core is None or not reason.endswith(TOO_MUCH):
         return reason
     spec = core.executor.handlers.get(view.shard.handler)
     shard = view.shard if spec is None else keyed(view.shard, spec)
-    enough = "it asked for more than its limits had, and they have enough now: resume it"
+    enough = "it asked for more than its limits allowed, but they are high enough now: resume it"
     return core.executor.arbiter.never(task, shard, lane) or enough
 
 
 def limit(core: Core, view: TaskView, now_us: int) -> LimitBlock | None:
-    """The limit that a task's shard waits for."""
+    """Return the limit that blocks a task's shard, if any."""
     window = core.executor.windows.get(view.shard.id)
     return None if window is None else core.executor.arbiter.why(window, max(now_us, core.table.now_us))
 
 
 def _held_by(numbers: Sequence[int]) -> str:
-    """Who holds what is waited for, the first few by name."""
+    """Return a suffix that names the first few tasks holding a limit or key."""
     return f"; held by {_names(numbers)}" if numbers else ""
 
 
@@ -297,8 +310,8 @@ def _names(numbers: Collection[int]) -> str:
     return ", ".join(encode(number) for number in [*numbers][:_NAMED]) + more
 
 
-def _late(core: Core, lane: str) -> dict[int, int]:
-    """Tasks whose attempts are over while their calls hold slots, nobody knows for how long; by `id` of the seat."""
+def _overdue_calls(core: Core, lane: str) -> dict[int, int]:
+    """Return the tasks whose attempts have ended but whose calls still hold slots, by `id()` of the reservation."""
     slots, tasks, found = core.executor.slots, core.table.tasks, {}
     for number, fence in slots:
         reservation, task = slots.reservation((number, fence)), tasks.get(number)
@@ -308,8 +321,11 @@ def _late(core: Core, lane: str) -> dict[int, int]:
     return found
 
 
-def _kept(core: Core, lane: str, grade: int) -> tuple[int, str] | None:
-    """How many slots stand empty for higher classes, and for which; None: it is not they that a task waits for."""
+def _reserved_slots(core: Core, lane: str, grade: int) -> tuple[int, str] | None:
+    """Return how many free slots are reserved for higher priority classes, and the names of those classes.
+
+    Returns None if the lane has no free slot, or has one that this class may use.
+    """
     slots = core.executor.slots
     free = slots.free(lane)
     if not free or slots.room(lane, grade) > 0:

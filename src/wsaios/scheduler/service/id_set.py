@@ -1,4 +1,4 @@
-"""Which of many tasks have been seen: one bit each, found by id without looking at every range."""
+"""Tracks which of many task ids have been seen, with one bit per id and a binary search over the ranges."""
 
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
@@ -10,10 +10,10 @@ _SLOT: Final = SLOTS - 1
 
 
 class IdSet:
-    """The rows of several id ranges that do not overlap; `left` counts those that are not marked yet."""
+    """A set of non-overlapping id ranges in which each id can be marked once. `left` counts the unmarked ids."""
 
     def __init__(self, ranges: Iterable[tuple[int, int]]) -> None:
-        """`ranges` are (first id, length)."""
+        """Start with every id unmarked. Each range is (first id, length)."""
         parts: dict[int, list[tuple[IdRange, int]]] = {}
         total = 0
         for first, length in ranges:
@@ -26,22 +26,22 @@ class IdSet:
         self.left = total
 
     def place_of(self, number: int) -> int | None:
-        """The row (0-based) of an id, or None when it is in none of the ranges."""
+        """Return the 0-based row of an id, or None if it is in none of the ranges."""
         slot = _slot(number)
-        # Ids of one slot sort like their places.
+        # Within one id slot, ids sort in the same order as their rows.
         index = bisect_right(self._firsts.get(slot, ()), number) - 1
         if index < 0:
             return None
         part, before = self._parts[slot][index]
-        place = part.place_of(number)
-        return None if place is None else before + place
+        row = part.place_of(number)
+        return None if row is None else before + row
 
     def mark(self, number: int) -> bool:
-        """Whether the id belongs here and was not marked before; from now on it is."""
-        place = self.place_of(number)
-        if place is None:
+        """Mark an id. Return True if it is in the set and was not marked before."""
+        row = self.place_of(number)
+        if row is None:
             return False
-        byte, bit = place >> 3, 1 << (place & 7)
+        byte, bit = row >> 3, 1 << (row & 7)
         if self._seen[byte] & bit:
             return False
         self._seen[byte] |= bit
@@ -49,23 +49,23 @@ class IdSet:
         return True
 
     def first_left(self) -> Iterator[int]:
-        """Of each range the first id that is not marked."""
+        """Yield the first unmarked id of each range."""
         for found in self._parts.values():
             for part, before in found:
-                place = self._unmarked(before, before + part.length)
-                if place is not None:
-                    yield part.at(place - before)
+                row = self._unmarked(before, before + part.length)
+                if row is not None:
+                    yield part.at(row - before)
 
-    def _unmarked(self, place: int, end: int) -> int | None:
-        while place < end:
-            if not place & 7:
-                rest = self._seen[place >> 3 : end >> 3]
-                place += 8 * (len(rest) - len(rest.lstrip(b"\xff")))
-                if place >= end:
+    def _unmarked(self, row: int, end: int) -> int | None:
+        while row < end:
+            if not row & 7:
+                rest = self._seen[row >> 3 : end >> 3]
+                row += 8 * (len(rest) - len(rest.lstrip(b"\xff")))
+                if row >= end:
                     return None
-            if not self._seen[place >> 3] & 1 << (place & 7):
-                return place
-            place += 1
+            if not self._seen[row >> 3] & 1 << (row & 7):
+                return row
+            row += 1
         return None
 
 

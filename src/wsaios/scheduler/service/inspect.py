@@ -1,4 +1,4 @@
-"""What the scheduler says about tasks and batches, from the ledger and from what the core has in mind."""
+"""Read-only views of tasks and batches, built from the ledger and the core's in-memory state."""
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -27,7 +27,7 @@ Read = Callable[..., Awaitable[Any]]
 
 
 class Inspector:
-    """Answers status, history and why. Reads go through `read`, which runs them off the loop."""
+    """Answers status, history and `why` requests. Ledger queries go through `read`, which runs them off the loop."""
 
     def __init__(self, reads: Reads, read: Read, core: Callable[[], Core | None], clock: Clock) -> None:
         self._reads = reads
@@ -37,10 +37,10 @@ class Inspector:
         self._sealed: Batch | None = None
 
     async def view(self, number: int) -> TaskView:
-        """The ledger's word on a task.
+        """Return the ledger's record of a task.
 
         Raises:
-            UnknownTask: there is none.
+            UnknownTask: no task has this id.
         """
         view = await self._read(self._reads.task_view, number)
         if view is None:
@@ -49,18 +49,18 @@ class Inspector:
         return view
 
     async def status(self, number: int) -> Status:
-        """Where a task stands."""
+        """Return the status of a task."""
         return await self.status_of(await self.view(number))
 
     async def status_of(self, view: TaskView) -> Status:
-        """The status in a view."""
+        """Build a task's status from its ledger record."""
         shard, record = view.shard, view.row
         body = record.body
         state, staged = State(record.state), await self._staged(view)
         core = self._core()
         note = core.table.notes.get(record.id) if core is not None else None
         outcome = view.outcome
-        # What a row waited for is over once its batch is sealed, which one row of the ledger says for all of them.
+        # Sealing a batch does not rewrite its tasks, so their stored reason for waiting is out of date.
         sealed = state == State.READY and not staged and body.history[-1][0] == State.PENDING
         return Status(
             id=encode(record.id),
@@ -86,7 +86,7 @@ class Inspector:
         )
 
     async def history(self, number: int) -> list[Transition]:
-        """Every change of a task, oldest first."""
+        """Return all state transitions of a task, oldest first."""
         view = await self.view(number)
         record = view.row
         entries: list[Entry] = []
@@ -100,67 +100,82 @@ class Inspector:
         return lines
 
     async def why(self, number: int) -> Why:
-        """What a task waits for, or how it ended."""
+        """Explain what a task is waiting for, or how it finished."""
         view = await self.view(number)
         if view.outcome is not None:
             return _ended(view.outcome)
         task = view.live
         assert task is not None
         core = self._core()
-        rest = explain.rests(core, task) if core is not None and task.state == State.RUNNING else None
-        why = await (self._waits(view, task) if core is None or rest is None else self._rests(core, view, task, rest))
+        suspension = explain.suspension(core, task) if core is not None and task.state == State.RUNNING else None
+        why = await (
+            self._waits(view, task)
+            if core is None or suspension is None
+            else self._why_suspended(core, view, task, suspension)
+        )
         deadline_us = task.body.deadline_us
         if deadline_us is not None:
-            in_time = None if core is None else explain.in_time(core, view, task, why.starts_in_s, self._clock.now_us())
+            in_time = (
+                None
+                if core is None
+                else explain.meets_deadline(core, view, task, why.starts_in_s, self._clock.now_us())
+            )
             why = msgspec.structs.replace(why, deadline=moment(deadline_us), in_time=in_time)
         if core is not None and core.reordering.busy:
-            late = "; the order is being changed, and not all of what waits has its new place yet"
+            late = "; the order is being changed, and some waiting tasks have not been re-sorted yet"
             why = msgspec.structs.replace(why, detail=why.detail + late)
         return why
 
-    async def _rests(self, core: Core, view: TaskView, task: Task, rest: tuple[explain.Place, int]) -> Why:
-        """Of a call that waits to go on. How long others run until they let it, nobody knows."""
-        place, since_us = rest
-        where = explain.where_kept(core, self._lane(view), view.shard.grade)
-        detail = f"attempt {task.body.attempts} stopped at a checkpoint, and waits to go on in {where}"
-        ahead, _ = await self._ahead(view, place, *explain.rivals(core, self._lane(view)))
+    async def _why_suspended(
+        self, core: Core, view: TaskView, task: Task, suspension: tuple[explain.SortKey, int]
+    ) -> Why:
+        """Explain a suspended call. There is no start estimate: it is unknown when other calls will free a slot."""
+        sort_key, since_us = suspension
+        where = explain.describe_lane(core, self._lane(view), view.shard.grade)
+        detail = f"attempt {task.body.attempts} is suspended at a checkpoint, waiting to resume in {where}"
+        ahead, _ = await self._ahead(view, sort_key, *explain.competitors(core, self._lane(view)))
         kind = "order" if ahead else "slot"
         return Why(encode(task.id), State.RUNNING.word, kind, detail, moment(since_us), ahead)
 
     async def _waits(self, view: TaskView, task: Task) -> Why:
-        kind, detail = self._left(task) or await self._waits_for(view, task)
+        kind, detail = self._in_intake(task) or await self._waits_for(view, task)
         core, lane, ahead, wait_s = self._core(), self._lane(view), None, None
         if kind in {"slot", "order", "limit"}:
             if core is None or lane not in core.executor.lanes:
                 ahead, _ = await self._ahead(view, (task.key, task.id))
             else:
-                ahead, wait_s = await self._turn(core, view, task, limited=kind == "limit")
+                ahead, wait_s = await self._estimate_start(core, view, task, limited=kind == "limit")
                 if kind == "slot" and ahead:
-                    kind, detail = "order", f"waits for its turn in {explain.where_kept(core, lane, view.shard.grade)}"
+                    kind, detail = (
+                        "order",
+                        f"waits for its turn in {explain.describe_lane(core, lane, view.shard.grade)}",
+                    )
         word = State.PENDING.word if kind == "seal" else State(task.state).word
         return Why(encode(task.id), word, kind, detail, moment(task.body.history[-1][1]), ahead, wait_s)
 
-    async def _turn(self, core: Core, view: TaskView, task: Task, *, limited: bool) -> tuple[int, float | None]:
-        """How many stand before a task, and in how many seconds it may start: the most of its lane, limits and key."""
-        lane, place, now_us = self._lane(view), (task.key, task.id), self._clock.now_us()
-        ahead, calls = await self._ahead(view, place, *explain.rivals(core, lane))
+    async def _estimate_start(
+        self, core: Core, view: TaskView, task: Task, *, limited: bool
+    ) -> tuple[int, float | None]:
+        """Return the number of tasks ahead and the estimated wait in seconds: the maximum over lane, limits and key."""
+        lane, sort_key, now_us = self._lane(view), (task.key, task.id), self._clock.now_us()
+        ahead, calls = await self._ahead(view, sort_key, *explain.competitors(core, lane))
         waits_s: list[float | None] = [explain.fills_for_s(core, view, now_us)]
         if not limited or core.executor.slots.room(lane, view.shard.grade) <= 0:
-            waits_s.append(explain.starts_in_s(core, lane, view.shard.grade, calls, place, now_us))
+            waits_s.append(explain.starts_in_s(core, lane, view.shard.grade, calls, sort_key, now_us))
         for each in explain.bottlenecks(core, view, task):
-            there = await self._ahead(view, place, each.windows)
-            # The core went on while the ledger was read, and for a rate time must not go back.
+            there = await self._ahead(view, sort_key, each.windows)
+            # The core kept running during the query, and a rate limiter's time must not go backwards.
             ahead, wait_us = max(ahead, there[0]), each.wait_us(there, max(now_us, core.table.now_us))
             waits_s.append(None if wait_us is None else wait_us / 1e6)
         known = [wait_s for wait_s in waits_s if wait_s is not None]
-        # Who waits although there is enough for it lets a better one go first, nobody knows for how long.
+        # A task that waits although there is capacity is yielding to a more urgent one, for an unknown time.
         return ahead, max(known) if len(known) == len(waits_s) and any(known) else None
 
     async def batch(self, number: int) -> BatchView:
-        """Where a batch stands, by the last commit: what the core counts may not be durable yet.
+        """Return a batch as of the last commit, because the core's own counts may not be durable yet.
 
         Raises:
-            UnknownBatch: there is none.
+            UnknownBatch: no batch has this id.
         """
         batch = await self._read(self._reads.batch, number)
         if batch is None:
@@ -168,17 +183,17 @@ class Inspector:
         return batch_view(batch, await self._paused())
 
     async def batches(self, limit: int) -> list[BatchView]:
-        """Batches, latest first."""
+        """Return up to `limit` batches, newest first."""
         found = await self._read(self._reads.batch_list, limit)
         paused = await self._paused()
         return [batch_view(batch, paused) for batch in found]
 
     async def tasks(self, states: Sequence[int], after: int, limit: int) -> list[Status]:
-        """Tasks with an id above `after` in one of the states (none: any), by id."""
+        """Return tasks with an id above `after`, in id order. Empty `states` matches every state."""
         return [await self.status_of(view) for view in await self._read(self._reads.task_list, states, after, limit)]
 
     async def overview(self) -> Overview:
-        """Counts over everything, and tasks that outlived their owners too often; may take a while on large ledgers."""
+        """Return overall counts and the tasks suspected of crashing the scheduler. Can be slow on a large ledger."""
         totals = await self._read(self._reads.totals)
         core = self._core()
         views = await self._read(self._reads.task_list, (State.RUNNING,), 0, AHEAD_COUNTED)
@@ -192,20 +207,20 @@ class Inspector:
             owned=core is not None,
             suspects=[await self.status_of(view) for view in views if view.live and self._suspect(view.live)],
             runs={RunState(number).word: count for number, count in sorted(totals.runs.items())},
-            lacking=explain.lacking(core) if core is not None else [],
-            paused=explain.switched_off(totals.paused),
+            lacking=explain.missing_handlers_and_lanes(core) if core is not None else [],
+            paused=explain.paused_names(totals.paused),
         )
 
     async def _paused(self) -> frozenset[str]:
-        """The keys of what was paused as a whole."""
+        """Return the pause keys in effect: for everything, for lanes and for batches."""
         return frozenset((await self._read(self._reads.asked, PausedKeys())).facts)
 
     def _suspect(self, task: Task) -> bool:
-        """Whether it was in flight at too many deaths; what still counts as running without an owner died once more."""
+        """Return whether a task was running during too many crashes. A ledger with no owner counts as one more."""
         deaths = task.body.deaths + (self._core() is None)
         return deaths >= SUSPECT_DEATHS
 
-    def _left(self, task: Task) -> tuple[str, str] | None:
+    def _in_intake(self, task: Task) -> tuple[str, str] | None:
         if task.body.reason != LEFT:
             return None
         return "intake", LEFT if self._core() is not None else f"{LEFT}; {UNOWNED}"
@@ -215,50 +230,50 @@ class Inspector:
         if state == State.RUNNING:
             return self._runs(body.attempts)
         if state == State.PAUSED:
-            return "pause", explain.put_aside(self._core(), view, task, self._lane(view))
+            return "pause", explain.pause_reason(self._core(), view, task, self._lane(view))
         if body.dependencies_left:
             return "dependency", f"waits for {amount(body.dependencies_left, 'task')} that it depends on"
         if task.due_us is not None:
-            what = "tried again" if state == State.RETRYING else "due"
+            what = "will be retried" if state == State.RETRYING else "due"
             return "time", f"{what} at {moment(task.due_us):%Y-%m-%d %H:%M:%S} UTC" + (
                 f" after {body.reason}" if state == State.RETRYING else ""
             )
         if await self._staged(view):
             return "seal", "its batch is not sealed yet"
-        return self._line(view, task)
+        return self._why_queued(view, task)
 
     def _runs(self, attempt: int) -> tuple[str, str]:
         if self._core() is None:
             return "slot", f"attempt {attempt} was running; {UNOWNED}"
-        return "nothing", f"attempt {attempt} runs"
+        return "nothing", f"attempt {attempt} is in progress"
 
-    def _line(self, view: TaskView, task: Task) -> tuple[str, str]:
+    def _why_queued(self, view: TaskView, task: Task) -> tuple[str, str]:
         core = self._core()
         if core is None:
             return "slot", UNOWNED
         lane = self._lane(view)
-        held = explain.missing(core, view, lane) or explain.parked(core, view, task, self._clock.now_us())
-        return held or ("slot", explain.taken(core, lane, view.shard.grade))
+        held = explain.paused_or_missing(core, view, lane) or explain.parked(core, view, task, self._clock.now_us())
+        return held or ("slot", explain.describe_slots(core, lane, view.shard.grade))
 
     async def _ahead(
         self,
         view: TaskView,
-        place: explain.Place,
+        sort_key: explain.SortKey,
         windows: Sequence[ShardWindow] = (),
-        rests: Sequence[tuple[explain.Place, str]] = (),
+        suspended: Sequence[tuple[explain.SortKey, str]] = (),
     ) -> tuple[int, int]:
-        """How many tasks of its shard and of these stand before a place, and how many calls these are."""
+        """Count the tasks ahead of a sort key in its own shard, `windows` and `suspended`; return (tasks, calls)."""
         core, lane, own = self._core(), self._lane(view), view.shard
         fair = core is not None and core.executor.ordering.fair is not None
         alike = [window.shard for window in windows if not fair or window.shard.tenant == own.tenant]
-        found = sum(at < place for at, tenant in rests if not fair or tenant == own.tenant)
+        found = sum(at < sort_key for at, tenant in suspended if not fair or tenant == own.tenant)
         together = 0
         for size, shards in explain.by_batch_size(core, own, *alike).items():
-            rows_ahead = await self._count(Rows(shards, place, max(0, AHEAD_COUNTED - found)))
+            rows_ahead = await self._count(Rows(shards, sort_key, max(0, AHEAD_COUNTED - found)))
             found, together = found + rows_ahead, together + rows_ahead - rows_ahead // size
         if core is not None and fair:
-            others = Counter(tenant for _, tenant in rests if tenant != own.tenant)
-            known, asked = core.executor.forecast.others_before(lane, own, place, found, windows, others)
+            others = Counter(tenant for _, tenant in suspended if tenant != own.tenant)
+            known, asked = core.executor.forecast.others_before(lane, own, sort_key, found, windows, others)
             found += known
             for rows in asked:
                 found += await self._count(rows._replace(most=min(rows.most, max(0, AHEAD_COUNTED - found))))
@@ -277,20 +292,20 @@ class Inspector:
         return batch is not None and batch.state == BatchState.STAGING
 
     async def _row_of(self, number: int, batch_number: int) -> int | None:
-        """The place of a task in its batch, from 1."""
+        """Return the 1-based row number of a task in its batch."""
         batch, core = self._sealed, self._core()
         if batch is None or batch.id != batch_number:
             known = core.table.batches.get(batch_number) if core is not None else None
             batch = known or await self._read(self._reads.batch, batch_number)
             if batch is None:
                 return None
-            # The ranges of a sealed one never change, and lists ask for the same batch again and again.
+            # Cache a sealed batch: its ranges never change, and listings ask for the same batch repeatedly.
             self._sealed = batch if batch.state == BatchState.SEALED else None
         before = 0
         for part in (IdRange(*each) for each in batch.ranges):
-            place = part.place_of(number)
-            if place is not None:
-                return before + place + 1
+            row = part.place_of(number)
+            if row is not None:
+                return before + row + 1
             before += part.length
         return None
 
@@ -304,7 +319,7 @@ class Inspector:
 
 
 def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
-    """A batch as people see it; `paused` are the keys of what was paused as a whole, which one that is over ignores."""
+    """Build the public view of a batch. `paused` holds the pause keys in effect; a finished batch ignores them."""
     return BatchView(
         id=encode(batch.id, "batch"),
         state=BatchState(batch.state).name.lower(),

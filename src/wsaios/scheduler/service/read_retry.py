@@ -1,4 +1,4 @@
-"""Reads that are part of a wait: an outage of the ledger does not end them."""
+"""Retries the ledger queries of a waiting caller, so that an outage does not end the wait."""
 
 import asyncio
 import math
@@ -10,15 +10,16 @@ from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.scheduler.runtime.loop import Loop
 
 T = TypeVar("T")
-_AGAIN_S: Final = 0.5
+_RETRY_S: Final = 0.5
 _LONGEST_S: Final = 10.0
 
 
 async def patiently(loop: Loop, read: Callable[..., Awaitable[T]], *arguments: object, until_s: float = math.inf) -> T:
-    """What a read brings; it is made again for as long as the loop waits for the ledger too, and for 10 s more.
+    """Return the result of `read`, retrying while the loop is reconnecting to the ledger and for 10 s more.
 
     Raises:
-        LedgerUnavailable: only reads fail, the loop does not run, or the monotonic clock is past `until_s`.
+        LedgerUnavailable: the query still fails after that, the loop has stopped, or the monotonic clock has passed
+        `until_s`.
     """
     since_s = None
     while True:
@@ -29,4 +30,4 @@ async def patiently(loop: Loop, read: Callable[..., Awaitable[T]], *arguments: o
             since_s = now_s if since_s is None or loop.rebuilding() else since_s
             if not loop.running() or now_s > min(until_s, since_s + _LONGEST_S):
                 raise
-        await asyncio.sleep(_AGAIN_S)
+        await asyncio.sleep(_RETRY_S)

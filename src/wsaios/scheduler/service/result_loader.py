@@ -1,4 +1,4 @@
-"""How tasks ended, out of the ledger: those asked for while one look is on its way share the next."""
+"""Loads task outcomes from the ledger. Requests that arrive during one query share the next query."""
 
 import asyncio
 from collections import defaultdict
@@ -10,50 +10,50 @@ from wsaios.kernel.ids import encode
 from wsaios.ports.events import Closed
 from wsaios.ports.ledger import Reads
 
-_AT_ONCE: Final = 2000
+_MAX_IDS_PER_QUERY: Final = 2000
 
 
 class ResultLoader:
-    """Looks for many ends in one call of `Reads.ends`."""
+    """Combines many requests for outcomes into one call of `Reads.ends`."""
 
     def __init__(self, reads: Reads, read: Callable[..., Awaitable[Any]]) -> None:
-        """`read` runs a call of `reads` off the loop."""
+        """Use `read` to run the methods of `reads` off the event loop."""
         self._reads = reads
         self._read = read
         self._wanted: defaultdict[int, list[asyncio.Future[Closed | None]]] = defaultdict(list)
-        self._looking: asyncio.Task[None] | None = None
+        self._loading: asyncio.Task[None] | None = None
 
     def of(self, number: int) -> "asyncio.Future[Closed | None]":
-        """How a task ended; None when it has not.
+        """Return a future for a task's outcome and result. It resolves to None if the task has not finished.
 
         Raises:
-            UnknownTask: there is none.
+            UnknownTask: no task has this id.
             LedgerUnavailable: the ledger cannot be read.
         """
         loop = asyncio.get_running_loop()
-        told: asyncio.Future[Closed | None] = loop.create_future()
-        self._wanted[number].append(told)
-        if self._looking is None:
-            self._looking = loop.create_task(self._look(), name="wsaios-ends")
-        return told
+        future: asyncio.Future[Closed | None] = loop.create_future()
+        self._wanted[number].append(future)
+        if self._loading is None:
+            self._loading = loop.create_task(self._load(), name="wsaios-ends")
+        return future
 
-    async def _look(self) -> None:
+    async def _load(self) -> None:
         try:
             while self._wanted:
-                numbers = list(self._wanted)[:_AT_ONCE]
+                numbers = list(self._wanted)[:_MAX_IDS_PER_QUERY]
                 waiting = {number: self._wanted.pop(number) for number in numbers}
                 try:
                     found = await self._found(numbers)
                 except BaseException as error:
-                    self._tell(waiting, dict.fromkeys(numbers, error))
+                    self._resolve(waiting, dict.fromkeys(numbers, error))
                     if not isinstance(error, Exception):
                         raise
                 else:
-                    self._tell(waiting, found)
+                    self._resolve(waiting, found)
         finally:
-            self._looking = None
+            self._loading = None
 
-    def _tell(
+    def _resolve(
         self,
         waiting: "dict[int, list[asyncio.Future[Closed | None]]]",
         found: "dict[int, Closed] | dict[int, Closed | BaseException] | dict[int, BaseException]",

@@ -18,7 +18,7 @@ _ENDED: Final = int(StepState.SUCCEEDED)
 
 
 def run_view(run: Run) -> RunView:
-    """A run as people see it."""
+    """Build the public view of a run."""
     return RunView(
         id=encode(run.id, "run"),
         workflow=run.name,
@@ -85,7 +85,10 @@ def step_view(step: Step, rows: list[StepRow], tasks: Mapping[int, Task | Outcom
 
 
 def with_wait_start(step: Step, view: StepView, before: Mapping[str, StepView], run: Run) -> StepView:
-    """The view with when the step began to wait, if it has done nothing else; no row says that once it has ended."""
+    """Add the start time to the view of a step that only waits for an event.
+
+    No row keeps that time once the step has finished, so it is derived from the end of its dependencies.
+    """
     if step.wait_for is None or view.task or view.items is not None or view.state in {"pending", "skipped"}:
         return view
     ends = [ended for each in step.depends_on if (ended := before[each].ended_at) is not None]
@@ -93,7 +96,10 @@ def with_wait_start(step: Step, view: StepView, before: Mapping[str, StepView], 
 
 
 def with_event(step: Step, view: StepView, kept: Counter[tuple[str, str]]) -> StepView:
-    """The view with what the step waits for, or will; `kept` are events by their step, or else their name."""
+    """Add the awaited event, and the number of buffered ones, to the view of a pending or waiting step.
+
+    `kept` counts the buffered events by (step, "") if they address a step, and otherwise by ("", event name).
+    """
     if step.wait_for is None or view.state not in {"pending", "waiting"}:
         return view
     event = step.wait_for.event
@@ -106,7 +112,7 @@ def _failure(row: StepRow, tasks: Mapping[int, Task | Outcome]) -> Failure | Non
 
 
 def _span(task: Task | Outcome) -> tuple[int | None, int | None, int]:
-    """When the work of a task began and ended."""
+    """Return a task's start time, end time and number of attempts."""
     began = next((at_us for state, at_us, _, _ in task.body.history if state == State.RUNNING), None)
     return began, task.ended_us if isinstance(task, Outcome) else None, task.body.attempts
 

@@ -68,10 +68,10 @@ class Service:
         self.triggers = TriggerService(posted, limits.payload_bytes, parsers, check, specs.get)
 
     async def batch(self, number: int) -> Batch:
-        """A batch as the ledger has it.
+        """Return the stored record of a batch.
 
         Raises:
-            UnknownBatch: there is none.
+            UnknownBatch: no batch has this id.
         """
         found = await self._read(self._reads.batch, number)
         if not isinstance(found, Batch):
@@ -79,12 +79,12 @@ class Service:
         return found
 
     async def batch_by_key(self, key: str) -> Batch | None:
-        """The latest batch with this key that was not taken back, or None."""
+        """Return the newest batch with this key that was not aborted, or None."""
         found = await self._read(self._reads.batch_by_key, key)
         return found if isinstance(found, Batch) else None
 
     async def totals(self) -> Totals:
-        """Counts over everything."""
+        """Return the counts for the whole ledger."""
         found = await self._read(self._reads.totals)
         assert isinstance(found, Totals)
         return found

@@ -1,4 +1,4 @@
-"""What people set for all work while it runs: its order, and its limits."""
+"""Settings that can be changed while the scheduler runs: the ordering policy and the limits."""
 
 import asyncio
 from collections.abc import Iterable
@@ -15,17 +15,19 @@ from wsaios.scheduler.service.posting import post
 
 
 class SettingsService:
-    """Asks the core, and answers once what it decided is durable."""
+    """Sends new settings to the core, and returns once they are durable."""
 
     def __init__(self, loop: Loop) -> None:
         self._loop = loop
 
     async def order_by(self, policy: str | AnyPolicy | None, *, fair_share: bool | FairShare | None) -> Ordering:
-        """Order by another policy, and let tenants share or not; None leaves each as it is. Returns what holds now.
+        """Set the ordering policy and fair sharing between tenants, and return the ordering now in effect.
+
+        An argument that is None leaves its setting unchanged.
 
         Raises:
-            InvalidInput: there is no such policy, or it has a value that no policy could work with.
-            NotRunning: nothing decides here.
+            InvalidInput: the policy is unknown or has an invalid parameter.
+            NotRunning: the scheduler is not running.
         """
         core = await self._core()
         now = core.executor.ordering
@@ -33,11 +35,11 @@ class SettingsService:
         return now if wanted == now else await post(self._loop, lambda token: Reorder(token, wanted))
 
     async def limit(self, limits: Iterable[Limit]) -> list[LimitView]:
-        """Have these limits from now on; returns all that hold, with what is taken of each.
+        """Set these limits, and return all limits in effect with their current usage.
 
         Raises:
-            InvalidInput: one of them is no limit that could hold, or for a lane that there is not.
-            NotRunning: nothing decides here.
+            InvalidInput: a limit is invalid or names an unknown lane.
+            NotRunning: the scheduler is not running.
         """
         wanted = limits_of(limits)
         core = await self._core()
@@ -51,7 +53,7 @@ class SettingsService:
 
     async def _core(self) -> Core:
         while self._loop.rebuilding():
-            # An answer to anything says that there is a core again.
+            # The barrier is answered once the new core is running.
             await asyncio.gather(post(self._loop, Barrier), return_exceptions=True)
         core = self._loop.core
         if core is None:

@@ -48,12 +48,12 @@ CHUNK_BYTES: Final = 1 << 20
 _CHUNKS_SENT: Final = 2
 _GIVEN_UP: Final = (UnknownBatch, NotPossible)
 _LOST: Final = (*_GIVEN_UP, Unacknowledged)
-_TURN_S: Final = 0.005
-_FINAL: Final = "a batch takes no {}; give it to single tasks"
+_YIELD_EVERY_S: Final = 0.005
+_NOT_FOR_BATCHES: Final = "a batch does not support {}; use it on single tasks"
 
 
 class Limits(msgspec.Struct, frozen=True):
-    """How much may be accepted and not yet committed before callers must wait, and how large arguments may be."""
+    """Bounds on the work that is accepted but not yet committed, and on the size of a task's arguments."""
 
     pending_rows: int = 50_000
     pending_bytes: int = 64 << 20
@@ -76,7 +76,7 @@ class SubmitService:
         self._clock = clock
         self._limits = limits
         self._calls = TaskBuilder(limits.payload_bytes)
-        # Not the core's specs: it learns of a new handler only at its next step, and knows none while it is rebuilt.
+        # Not the core's specs: it learns of a new handler only at its next step, and has none during a rebuild.
         self._spec = specs.get
         self._signs = signs_callbacks
         self.keyed: Keyed | None = None
@@ -89,12 +89,12 @@ class SubmitService:
         options: Mapping[str, Any],
         sent: ClientToken = FROM_HERE,
     ) -> int:
-        """Accept one task; it is durable when this returns its id.
+        """Accept one task and return its id once it is durable.
 
         Raises:
             InvalidInput, UnknownLane, IdempotencyConflict: nothing was accepted.
-            QueueFull: too much waits for its commit; says when to try again.
-            Unacknowledged: nobody knows whether it was accepted.
+            QueueFull: too much work is waiting to be committed; the error says when to retry.
+            Unacknowledged: it is unknown whether the task was accepted.
         """
         ids: list[int] = await self.submitted(handler, arguments, options, sent)
         return ids[0]
@@ -106,7 +106,7 @@ class SubmitService:
         options: Mapping[str, Any],
         sent: ClientToken = FROM_HERE,
     ) -> "asyncio.Future[list[int]]":
-        """The same without a coroutine: what is refused at once is raised here, the rest by the future."""
+        """Accept one task without a coroutine. Validation errors are raised here, later ones by the future."""
         new = self._calls.build(handler, arguments, options, self._spec(handler), self._clock.now_us())
         if new.lane:
             self._check_lane(new)
@@ -116,53 +116,54 @@ class SubmitService:
         if rows >= self._limits.pending_rows or held + size > self._limits.pending_bytes:
             raise QueueFull(rows, held, 0.1)
         if new.idempotency_key and self.keyed is not None:
-            return self._leave(self.keyed(new), size)
+            return self._track_intake(self.keyed(new), size)
         if new.depends_on and self.keyed is not None:
-            return asyncio.ensure_future(self._after(new, sent, size, self.keyed))
+            return asyncio.ensure_future(self._submit_dependent(new, sent, size, self.keyed))
         return self._post(lambda token: Submit(token, [new], sent.token, again=sent.again), 1, size)
 
-    async def _after(self, new: NewTask, sent: ClientToken, size: int, keyed: Keyed) -> list[int]:
-        """Accept a task that depends on others, which may have been left elsewhere and not be known here yet."""
+    async def _submit_dependent(self, new: NewTask, sent: ClientToken, size: int, keyed: Keyed) -> list[int]:
+        """Accept a task with dependencies. If the core does not know one, it may be in the intake: submit there."""
         try:
             ids: list[int] = await self._post(lambda token: Submit(token, [new], sent.token, again=sent.again), 1, size)
         except InvalidInput as error:
             if error.field != "depends_on":
                 raise
-            return await self._leave(keyed(new), size)
+            return await self._track_intake(keyed(new), size)
         return ids
 
-    def _leave(self, keyed: Awaitable[list[int]], size: int) -> "asyncio.Future[list[int]]":
-        def over(_: object) -> None:
+    def _track_intake(self, keyed: Awaitable[list[int]], size: int) -> "asyncio.Future[list[int]]":
+        def release(_: object) -> None:
             self._keyed_rows -= 1
             self._keyed_bytes -= size
 
         self._keyed_rows += 1
         self._keyed_bytes += size
-        left = asyncio.ensure_future(keyed)
-        left.add_done_callback(over)
-        return left
+        future = asyncio.ensure_future(keyed)
+        future.add_done_callback(release)
+        return future
 
     async def submit_each(self, calls: Sequence[tuple[str, Mapping[str, object]]]) -> list[int]:
-        """Accept one task for each (handler, arguments): all or none.
+        """Accept one task for each (handler, arguments) pair, either all of them or none.
 
         Raises:
-            InvalidInput, QueueFull, Unacknowledged: as `submit`; names the call (from 1).
+            InvalidInput: a call is invalid; the error gives its 1-based position.
+            QueueFull, Unacknowledged: see `submit`.
         """
         tasks = []
-        for place, (handler, arguments) in enumerate(calls, start=1):
+        for position, (handler, arguments) in enumerate(calls, start=1):
             try:
                 tasks.append(self._calls.build(handler, arguments, {}, self._spec(handler), self._clock.now_us()))
             except InvalidInput as error:
-                raise InvalidInput(f"action {place}, {error.field}", error.reason) from error
+                raise InvalidInput(f"action {position}, {error.field}", error.reason) from error
         size = sum(len(task.payload) for task in tasks)
         ids = await self._post(lambda token: Submit(token, tasks), len(tasks), size)
         return [int(number) for number in ids]
 
     def check(self, options: Mapping[str, Any]) -> None:
-        """Refuse options that no task could have.
+        """Validate task options without submitting anything.
 
         Raises:
-            InvalidInput: names the option.
+            InvalidInput: an option is invalid; the error names it.
         """
         self._calls.build("check", {}, options, None, self._clock.now_us())
 
@@ -176,16 +177,17 @@ class SubmitService:
         key: str | None = None,
         meta: Mapping[str, Any] | None = None,
     ) -> Batch:
-        """Accept a batch: all rows, or none of them when reading or checking any of them fails.
+        """Accept a batch atomically: if any row cannot be read or is invalid, no row is accepted.
 
         Raises:
-            InvalidInput: names the row (from 1).
-            Interrupted: the ledger went away meanwhile; nothing was accepted.
-            Unacknowledged: it went away at the very end; nobody knows whether all of it was accepted.
+            InvalidInput: a row is invalid; the error gives its 1-based number.
+            Interrupted: the ledger became unavailable during the upload; nothing was accepted.
+            Unacknowledged: the ledger became unavailable while the batch was being sealed; it is unknown whether the
+            batch was accepted.
         """
         for option in ("idempotency_key", "depends_on"):
             if options.get(option):
-                raise InvalidInput(option, _FINAL.format(option))
+                raise InvalidInput(option, _NOT_FOR_BATCHES.format(option))
         if not isinstance(rows, Iterable | AsyncIterable):
             raise InvalidInput("rows", f"must be an iterable of mappings, not {type(rows).__name__}")
         kept = self._calls.plain("name", dict(meta or {}))
@@ -211,11 +213,11 @@ class SubmitService:
     async def _stage(
         self, number: int, template: NewTask, rows: Iterable[Mapping[str, object]] | AsyncIterable[Mapping[str, object]]
     ) -> int:
-        """Write rows as they are read; how many there were."""
+        """Write the rows in chunks as they are read, and return their number."""
         sent: deque[asyncio.Future[Any]] = deque()
         gathered = RowBuffer(self._calls, self._spec(template.handler))
         clock = asyncio.get_running_loop().time
-        until_s = clock() + _TURN_S
+        until_s = clock() + _YIELD_EVERY_S
         if isinstance(rows, AsyncIterable):
             async for row in rows:
                 if gathered.add(row):
@@ -224,10 +226,10 @@ class SubmitService:
             for row in rows:
                 if gathered.add(row):
                     await self._send(number, template, gathered.count, *gathered.take(), sent)
-                # A slow source must not keep everything else waiting.
+                # Yield regularly, so that a slow source does not block the event loop.
                 if clock() > until_s:
                     await asyncio.sleep(0)
-                    until_s = clock() + _TURN_S
+                    until_s = clock() + _YIELD_EVERY_S
         if gathered.rows:
             await self._send(number, template, gathered.count, *gathered.take(), sent)
         for each in sent:
@@ -235,7 +237,7 @@ class SubmitService:
         return gathered.count
 
     async def _staged(self, step: Awaitable[T], rows: int, lost: tuple[type[WsaiosError], ...] = _LOST) -> T:
-        """What a step of a batch brings; errors that are `lost` mean that what was written of it is given up."""
+        """Await one step of a batch upload. An error in `lost` means it was abandoned, and becomes Interrupted."""
         try:
             return await step
         except lost as error:
@@ -251,7 +253,7 @@ class SubmitService:
         size: int,
         sent: "deque[asyncio.Future[Any]]",
     ) -> None:
-        """Rows are read and encoded while the chunk before is committed."""
+        """Post a chunk without awaiting its commit, so that the next rows are read and encoded in the meantime."""
         loop, limits = self._loop, self._limits
         while len(sent) >= _CHUNKS_SENT:
             await self._staged(sent.popleft(), rows)
@@ -260,12 +262,12 @@ class SubmitService:
         ):
             await loop.room()
         future = self._post(lambda token: StageRows(token, number, template, chunk), len(chunk), size)
-        # When a later row is refused nobody waits for this any more.
+        # Mark the exception as retrieved: this future is never awaited if a later row is rejected.
         future.add_done_callback(lambda done: done.cancelled() or done.exception())
         sent.append(future)
 
     def _check_lane(self, new: NewTask) -> None:
-        """Refuse a lane that is not there or cannot run the handler, as far as both are known here."""
+        """Reject a lane that does not exist or cannot run the handler, as far as this process knows them."""
         core = self._loop.core
         lanes = core.executor.kinds if core is not None else {}
         if not new.lane or not lanes:
@@ -276,7 +278,7 @@ class SubmitService:
 
 
 class RowBuffer:
-    """Rows of a batch, encoded and gathered until they are worth a commit."""
+    """Encodes the rows of a batch and collects them into chunks that are worth a commit."""
 
     def __init__(self, calls: TaskBuilder, spec: HandlerSpec | None) -> None:
         self._encode = calls.encode
@@ -286,10 +288,10 @@ class RowBuffer:
         self.rows: list[bytes] = []
 
     def add(self, row: Mapping[str, object]) -> bool:
-        """Take a row in; True: it is time to `take` what there is.
+        """Add a row. Return True when the chunk is full and should be taken.
 
         Raises:
-            InvalidInput: names the row (from 1).
+            InvalidInput: the row is invalid; the error gives its 1-based number.
         """
         self.count += 1
         try:
@@ -301,7 +303,7 @@ class RowBuffer:
         return len(self.rows) >= CHUNK_ROWS or self._size_bytes >= CHUNK_BYTES
 
     def take(self) -> tuple[list[bytes], int]:
-        """What has gathered, and how many bytes it has."""
+        """Remove and return the collected rows and their size in bytes."""
         rows, size_bytes = self.rows, self._size_bytes
         self.rows, self._size_bytes = [], 0
         return rows, size_bytes

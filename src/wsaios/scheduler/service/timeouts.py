@@ -1,4 +1,4 @@
-"""Waits that are limited in time, and find what had ended before however short that is."""
+"""Waiting with a timeout that finds already finished work, however short the timeout is."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -9,16 +9,16 @@ from wsaios.kernel.errors import NotRunning, OperatorError
 from wsaios.planning.calls import patience
 
 T = TypeVar("T")
-_LOOK_S: Final = 1.0
+_CHECK_TIMEOUT_S: Final = 1.0
 
 
 async def in_time(
-    timeout_s: float | None, wait: Callable[[], Awaitable[T]], look: Callable[[], Awaitable[T | None]], what: str
+    timeout_s: float | None, wait: Callable[[], Awaitable[T]], check: Callable[[], Awaitable[T | None]], what: str
 ) -> T:
-    """What `wait` brings within so many seconds; after that what `look` finds, which does not wait for an end.
+    """Await `wait` for up to `timeout_s`, then call `check` once. `check` returns None for unfinished work.
 
     Raises:
-        TimeoutError: `what` has not ended.
+        TimeoutError: the work named by `what` has not finished.
     """
     patience("timeout_s", timeout_s)
     try:
@@ -28,9 +28,9 @@ async def in_time(
         if not limit.expired():
             raise
     with suppress(TimeoutError, OperatorError, NotRunning):
-        async with asyncio.timeout(_LOOK_S):
-            found = await look()
+        async with asyncio.timeout(_CHECK_TIMEOUT_S):
+            found = await check()
         if found is not None:
             return found
-    msg = f"{what} has not ended within {timeout_s or 0:g} s; it goes on"
+    msg = f"{what} has not finished within {timeout_s or 0:g} s; it was not cancelled"
     raise TimeoutError(msg)

@@ -1,4 +1,4 @@
-"""The use cases of triggers and events."""
+"""Operations on triggers and events."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -20,44 +20,49 @@ Check = Callable[[TriggerSpec], Awaitable[None]]
 
 
 class TriggerService:
-    """Declare triggers, look at them, act on them; emit events. Each is durable when it returns."""
+    """Declares, lists and controls triggers, and emits events. Each change is durable when its method returns."""
 
     def __init__(
         self,
         post: Post,
         max_data_bytes: int,
-        languages: TriggerParsers | None,
+        parsers: TriggerParsers | None,
         check: Check,
         handler: Callable[[str], HandlerSpec | None],
     ) -> None:
-        """`post` hands an event to the core; `languages` None: what is declared is checked by whoever fires it.
+        """Create the service. The caller may set `importing` to a function that registers a handler by name.
 
-        `check` refuses what could start no workflow; `handler` gives what is known of one, `importing` makes one known.
+        Args:
+            post: Sends an event to the core.
+            max_data_bytes: The largest event data, as JSON.
+            parsers: Validate a trigger when it is declared. If None, the scheduler that fires it validates it.
+            check: Rejects a trigger that could not start its workflow.
+            handler: Returns the spec of a registered handler, or None.
         """
         self._post = post
         self._max_data_bytes = max_data_bytes
-        self._languages = languages
+        self._parsers = parsers
         self._check = check
         self._handler = handler
         self.importing: Callable[[str], None] = lambda _: None
 
     def want(self, spec: TriggerSpec) -> None:
-        """Have the function that a trigger names as MODULE:FUNCTION known here.
+        """Import and register the function that a trigger names as MODULE:FUNCTION, unless it is registered.
 
         Raises:
-            UnknownHandler: it cannot be imported.
+            UnknownHandler: the function cannot be imported.
         """
         name = "" if isinstance(spec.start, StartWorkflow) else spec.start.handler
         if ":" in name and self._handler(name) is None:
             self.importing(name)
 
     async def put(self, spec: TriggerSpec) -> TriggerView:
-        """Declare a trigger, or change the one of that name.
+        """Create a trigger, or update the one with the same name.
 
         Raises:
-            InvalidInput, MissingExtra: it could never fire, or start nothing with what it gives; says why.
-            UnknownWorkflow: it starts a workflow that was not published.
-            UnknownHandler: as `want`.
+            InvalidInput, MissingExtra: the trigger could never fire, or its arguments do not fit its target.
+            UnknownWorkflow: it starts a workflow that has not been published.
+            UnknownHandler: its function cannot be imported.
         """
         await self._check(spec)
         self.want(spec)
@@ -68,40 +73,40 @@ class TriggerService:
         return found
 
     def declare(self, spec: TriggerSpec) -> "asyncio.Future[Any]":
-        """The same without a coroutine: what is refused is raised here. Its workflow may be published later."""
-        if self._languages is not None:
-            armed(spec, self._languages)
+        """Declare a trigger without checking its target, which may be published later. Invalid input raises at once."""
+        if self._parsers is not None:
+            armed(spec, self._parsers)
         return self._post(lambda token: PutTrigger(token, spec))
 
     async def act(self, verb: TriggerVerb, name: str) -> TriggerView:
-        """Pause, resume, remove or fire a trigger; where it then stands.
+        """Pause, resume, remove or fire a trigger, and return its updated view.
 
         Raises:
-            UnknownTrigger: there is none of that name.
-            NotPossible: it is paused and should fire.
+            UnknownTrigger: no trigger has this name.
+            NotPossible: a paused trigger cannot be fired.
         """
         found: TriggerView = await self._post(lambda token: ActOnTrigger(token, verb, name))
         return found
 
     async def views(self, name: str = "") -> list[TriggerView]:
-        """All triggers, or the one of that name.
+        """Return all triggers, or only the one with this name.
 
         Raises:
-            UnknownTrigger: there is none of that name.
+            UnknownTrigger: no trigger has this name.
         """
         found: list[TriggerView] = await self._post(lambda token: QueryTriggers(token, name))
         return found
 
     async def emit(self, name: str, data: object, token: str = "", *, again: bool = False) -> int:
-        """Tell an event to all triggers that are there; what it starts is durable with it. Returns its number.
+        """Send an event to all existing triggers and return its number. The work it starts is committed with it.
 
         Raises:
-            InvalidInput: no name, or data that is not JSON or too large.
-            NotPossible: too much waits already in a trigger that would hear it.
+            InvalidInput: the name is empty, or the data is not JSON or is too large.
+            NotPossible: a trigger that would receive the event has too many queued already.
         """
         text("event", name)
-        told = checked(data, "data")
-        size = len(msgspec.json.encode(told))
+        payload = checked(data, "data")
+        size = len(msgspec.json.encode(payload))
         if size > self._max_data_bytes:
-            raise InvalidInput("data", f"{size} bytes as JSON; this scheduler takes {self._max_data_bytes}")
-        return int(await self._post(lambda asked: Emit(asked, name, told, token, again=again)))
+            raise InvalidInput("data", f"{size} bytes as JSON; this scheduler accepts at most {self._max_data_bytes}")
+        return int(await self._post(lambda asked: Emit(asked, name, payload, token, again=again)))

@@ -1,4 +1,4 @@
-"""The use cases of workflows that are known by name: publish a version, share new runs between several."""
+"""Operations on named workflows: publishing versions and splitting new runs between them."""
 
 import asyncio
 import random
@@ -25,14 +25,14 @@ Read = Callable[..., Awaitable[Any]]
 
 
 class Post(Protocol):
-    """Hands an event to the loop."""
+    """Posts an event to the scheduler loop."""
 
     def __call__(self, make: Callable[[Any], Event], rows: int = 0, size: int = 0) -> "asyncio.Future[Any]":
-        """The reply."""
+        """Post the event that `make` builds, and return a future for the reply."""
 
 
 class VersionService:
-    """Names, and what they stand for."""
+    """Maps workflow names to their published versions."""
 
     def __init__(
         self,
@@ -43,7 +43,7 @@ class VersionService:
         plan: Callable[[str], Awaitable[WorkflowPlan]],
         ready: Callable[[WorkflowPlan], None],
     ) -> None:
-        """`plan` gives the plan of a version; `ready` raises for one of which no run could begin here."""
+        """Use `plan` to load a version's plan, and `ready` to reject a plan that cannot run in this process."""
         self._ready = ready
         self._reads = reads
         self._read = read
@@ -52,43 +52,45 @@ class VersionService:
         self._plan = plan
 
     async def publish(self, plan: WorkflowPlan, note: str, who: str) -> int:
-        """A plan is that of its name from now on: all new runs by that name get it. Returns its number there."""
+        """Publish a plan as the version for all new runs of its name, and return its version number."""
         self._ready(plan)
         stored = StoredDefinition(plan.version, plan.name, 0, plan.content)
         return int(await self._post(lambda token: Publish(token, stored, note, who), 1, len(plan.content)))
 
-    async def route(self, called: str, shares: Mapping[int, int]) -> Published:
-        """So many of a hundred new runs of a name get these versions, by number.
+    async def route(self, workflow_name: str, shares: Mapping[int, int]) -> Published:
+        """Split the new runs of a workflow between versions. `shares` maps version numbers to percentages.
 
         Raises:
-            UnknownWorkflow: no such name, or no such version of it.
-            InvalidInput: the shares do not add up to a hundred.
+            UnknownWorkflow: the name or one of the versions does not exist.
+            InvalidInput: the shares do not add up to 100.
         """
         if not shares:
-            raise InvalidInput("route", "names no version")
+            raise InvalidInput("route", "must name at least one version")
         for number, share in shares.items():
             whole("version", number, 1, 1 << 31)
             whole("route", share, 0, ALL)
-        found: Published = await self._post(lambda token: Route(token, called, dict(shares)))
+        found: Published = await self._post(lambda token: Route(token, workflow_name, dict(shares)))
         return found
 
-    async def published(self, called: str) -> Published:
-        """The versions of a name.
+    async def published(self, workflow_name: str) -> Published:
+        """Return the published versions of a workflow.
 
         Raises:
-            UnknownWorkflow: none was published.
+            UnknownWorkflow: nothing has been published under this name.
         """
-        facts = (await self._read(self._reads.asked, FactOf(WORKFLOW, called))).facts
+        facts = (await self._read(self._reads.asked, FactOf(WORKFLOW, workflow_name))).facts
         if not facts:
-            raise UnknownWorkflow(called)
+            raise UnknownWorkflow(workflow_name)
         return msgspec.convert(facts[0], Published, strict=False)
 
     async def check_start(self, spec: TriggerSpec) -> None:
-        """Refuse a trigger that starts a workflow which there is not, or which cannot be given that.
+        """Reject a trigger whose workflow does not exist or does not accept the trigger's input.
+
+        The input is checked against every version that new runs can get. Values known only at firing time are skipped.
 
         Raises:
-            UnknownWorkflow: nothing was published under its name.
-            InvalidInput: as for a run; of any version that new runs get. What the moment brings is not known yet.
+            UnknownWorkflow: nothing has been published under the workflow's name.
+            InvalidInput: the input does not fit one of the versions.
         """
         start = spec.start
         if not isinstance(start, StartWorkflow):
@@ -100,14 +102,14 @@ class VersionService:
             if found is not None and given is not None:
                 check_given((await self._plan(found.version)).definition, given)
 
-    async def chosen(self, called: str, options: Mapping[str, Any], sent: str = "") -> WorkflowPlan:
-        """The plan that a run of a name gets: by its route, or that of the run which these options ask for again.
+    async def chosen(self, workflow_name: str, options: Mapping[str, Any], sent: str = "") -> WorkflowPlan:
+        """Choose the plan for a run of a named workflow: by the route or, for a repeated request, the original run's.
 
-        `sent` is what a client called a submission that may have come before.
+        `sent` is the client's token for a submission that may have arrived before.
 
         Raises:
-            UnknownWorkflow: nothing was published under this name.
-            InvalidInput: there is no such option, or it has no such value.
+            UnknownWorkflow: nothing has been published under this name.
+            InvalidInput: an option is unknown or has an invalid value.
         """
         new = with_options(NewRun(None, ""), options)
         key = (RUN + new.tenant, new.idempotency_key)
@@ -115,13 +117,13 @@ class VersionService:
         if pairs:
             rows = (await self._read(self._reads.asked, IdempotencyOf(tuple(pairs), self._clock.now_us()))).keys
             for run in (await self._read(self._reads.asked, RunsById(tuple(row.task for row in rows)))).runs:
-                if run.name == called:
+                if run.name == workflow_name:
                     return await self._plan(run.version)
-        known = await self.published(called)
+        known = await self.published(workflow_name)
         numbers, shares = list(known.route), list(known.route.values())
-        # Of two that come at once with one key both must get the same.
-        chance = random.Random("\0".join(key) if new.idempotency_key else None)  # noqa: S311  # no secret
-        (number,) = chance.choices(numbers, shares)
+        # Seed with the idempotency key, so that concurrent requests with the same key get the same version.
+        rng = random.Random("\0".join(key) if new.idempotency_key else None)  # noqa: S311  # not for security
+        (number,) = rng.choices(numbers, shares)
         found = known.numbered(number)
-        assert found is not None  # a route names versions that are there
+        assert found is not None  # a route names only existing versions
         return await self._plan(found.version)

@@ -25,7 +25,7 @@ from wsaios.ports.events import (
 )
 from wsaios.ports.ledger import Reads
 from wsaios.scheduler.runtime.loop import Loop
-from wsaios.scheduler.runtime.waiters import Whole
+from wsaios.scheduler.runtime.waiters import BatchOrRun
 from wsaios.scheduler.service.completion_buffer import CompletionBuffer
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.scheduler.service.inspect import Inspector, Read, batch_view
@@ -35,9 +35,9 @@ from wsaios.scheduler.service.timeouts import in_time
 
 T = TypeVar("T")
 _PAGE: Final = 5000
-_MOMENT_S: Final = 0.5
+_OUTAGE_POLL_S: Final = 0.5
 _OUTCOMES: Final = 500
-_NEAR: Final = 100 << 22  # ids of a tenth of a second
+_NEAR: Final = 100 << 22  # the span of ids that are generated in 0.1 s
 
 
 class WaitService:
@@ -51,12 +51,12 @@ class WaitService:
         self._ends = ResultLoader(reads, read)
 
     async def result(self, number: int, timeout_s: float | None = None) -> Any:
-        """The result of a task, waiting for its end.
+        """Wait for a task to finish and return its result.
 
         Raises:
-            TaskFailed: it ended otherwise; says how.
-            TimeoutError: it has not ended in time; it goes on.
-            UnknownTask: there is none.
+            TaskFailed: the task did not succeed; the error has its state and failure.
+            TimeoutError: the task has not finished in time; it is not cancelled.
+            UnknownTask: no task has this id.
         """
         closed = await (self._end_of(number) if timeout_s is None else self.ended(number, timeout_s))
         if closed is None:
@@ -64,7 +64,7 @@ class WaitService:
         return unpack(closed.outcome, closed.result)
 
     async def ended(self, number: int, timeout_s: float | None = None) -> Closed:
-        """The outcome of a task, waiting for it."""
+        """Wait for a task to finish and return its outcome."""
         if timeout_s is not None:
             return await in_time(timeout_s, lambda: self.ended(number), lambda: self._ends.of(number), encode(number))
         while (found := await self._end_of(number)) is None:
@@ -72,7 +72,10 @@ class WaitService:
         return found
 
     def end_soon(self, number: int) -> "asyncio.Future[Closed | None]":
-        """How a task ended, without a coroutine; None: ask `ended`, which waits. Cancel it when nobody wants it."""
+        """Return a future for a task's outcome, without the cost of a coroutine.
+
+        If it resolves to None, call `ended`, which waits. Cancel the future when it is no longer needed.
+        """
         watch = self._loop.watch
         if not self._loop.running() or not (self._loop.will_end(number) or self._loop.rebuilding()):
             return self._ends.of(number)
@@ -81,19 +84,19 @@ class WaitService:
         return future
 
     async def batch_end(self, number: int, timeout_s: float | None = None) -> BatchView:
-        """Where a batch stands once all of its rows have ended, waiting for that.
+        """Wait for all rows of a batch to finish, and return the batch.
 
         Raises:
-            TimeoutError: not in time; the batch goes on.
-            UnknownBatch: there is none.
+            TimeoutError: the batch has not finished in time; it is not cancelled.
+            UnknownBatch: no batch has this id.
         """
         if timeout_s is not None:
 
-            async def look() -> BatchView | None:
+            async def check() -> BatchView | None:
                 view = await self._inspector.batch(number)
                 return view if view.finished else None
 
-            return await in_time(timeout_s, lambda: self.batch_end(number), look, encode(number, "batch"))
+            return await in_time(timeout_s, lambda: self.batch_end(number), check, encode(number, "batch"))
         while (found := await self._finish_of(number)) is None:
             pass
         return found
@@ -105,7 +108,7 @@ class WaitService:
                 try:
                     closed = await self._ends.of(number)
                 except LedgerUnavailable as error:
-                    return await self._meanwhile(future, error)
+                    return await self._wait_during_outage(future, error)
                 if closed is not None and not future.done():
                     return closed
             self._check_running(future)
@@ -120,7 +123,7 @@ class WaitService:
                 try:
                     view = await self._inspector.batch(number)
                 except LedgerUnavailable as error:
-                    late: Whole | None = await self._meanwhile(future, error)
+                    late: BatchOrRun | None = await self._wait_during_outage(future, error)
                     return batch_view(late) if isinstance(late, Batch) else None
                 if view.finished:
                     return view
@@ -130,15 +133,15 @@ class WaitService:
         finally:
             self._loop.watch.drop_batch(number, future)
 
-    async def _meanwhile(self, future: "asyncio.Future[T | None]", error: LedgerUnavailable) -> T | None:
-        """The ledger cannot be read, and its owner has not given up: what is waited for, or None after a moment.
+    async def _wait_during_outage(self, future: "asyncio.Future[T | None]", error: LedgerUnavailable) -> T | None:
+        """Wait briefly for `future` while the ledger cannot be read. Return None if it has not resolved by then.
 
         Raises:
-            LedgerUnavailable: the owner has ended.
+            LedgerUnavailable: the loop has stopped, so it will not reconnect.
         """
         if not self._loop.running():
             raise error
-        await asyncio.wait((future,), timeout=_MOMENT_S)
+        await asyncio.wait((future,), timeout=_OUTAGE_POLL_S)
         return future.result() if future.done() else None
 
     def _check_running(self, future: "asyncio.Future[Any]") -> None:
@@ -146,49 +149,51 @@ class WaitService:
             raise self._loop.not_running()
 
     async def ended_of(self, ranges: Sequence[tuple[int, int]]) -> AsyncGenerator[tuple[int, int], None]:
-        """(id, state) of every task of these (first, length) ranges as it ends, each once.
+        """Yield (id, state) once for each task in these (first id, length) ranges, as it finishes.
 
-        Those that have ended come first. Memory: one bit a task. Who consumes slowly is not waited for: what was
-        missed is read again.
+        Tasks that have already finished come first. Uses one bit of memory per task. A slow consumer does not delay the
+        scheduler: outcomes that it missed are read from the ledger.
 
         Raises:
-            UnknownTask: one of them (of a range the first that has not ended) is not in the ledger, or no longer.
+            UnknownTask: a task does not exist or was pruned. Only the first unfinished task of each range is checked.
         """
         parts = [IdRange(*part) for part in ranges]
-        places, fresh, told = IdSet(ranges), CompletionBuffer(), False
-        stop = self._loop.watch.listen(lambda closed: fresh.hear(closed, places))
+        ids, buffer, has_read = IdSet(ranges), CompletionBuffer(), False
+        stop = self._loop.watch.listen(lambda closed: buffer.add(closed, ids))
         try:
-            while places.left or fresh.more():
-                fresh.signal.clear()
-                if fresh.read_again():
-                    if told and not self._loop.running():
+            while ids.left or buffer.more():
+                buffer.signal.clear()
+                if buffer.must_read_ledger():
+                    if has_read and not self._loop.running():
                         raise self._loop.not_running()
                     async for number, state in self._ended_pages(parts):
-                        if places.mark(number):
+                        if ids.mark(number):
                             yield number, state
-                    if not told:
-                        await self._refuse_missing(places)
-                    told = True
-                for number, state in fresh.take():
+                    if not has_read:
+                        await self._refuse_missing(ids)
+                    has_read = True
+                for number, state in buffer.take():
                     yield number, state
-                if places.left and not fresh.more():
-                    await self._signalled(fresh.signal)
+                if ids.left and not buffer.more():
+                    await self._signalled(buffer.signal)
         finally:
             stop()
 
-    async def _refuse_missing(self, places: IdSet) -> None:
-        """What is neither live nor ended would be waited for without end."""
-        asked = list(places.first_left())
-        for place in range(0, len(asked), _PAGE):
+    async def _refuse_missing(self, ids: IdSet) -> None:
+        """Raise UnknownTask for a task that is not in the ledger, which would otherwise be awaited forever."""
+        asked = list(ids.first_left())
+        for start in range(0, len(asked), _PAGE):
             core = self._loop.core
             tasks = {} if core is None else core.table.tasks
-            doubtful = [number for number in asked[place : place + _PAGE] if number not in tasks]
-            _, missing = await patiently(self._loop, self._read, self._reads.ends, doubtful) if doubtful else ((), ())
+            not_in_memory = [number for number in asked[start : start + _PAGE] if number not in tasks]
+            _, missing = (
+                await patiently(self._loop, self._read, self._reads.ends, not_in_memory) if not_in_memory else ((), ())
+            )
             if missing:
                 raise UnknownTask(encode(missing[0]))
 
     async def outcomes(self, ranges: Sequence[tuple[int, int]]) -> AsyncIterator[tuple[Outcome, bytes]]:
-        """Every outcome of these ranges by id, which is input order, with its result bytes."""
+        """Yield every outcome in these ranges with its encoded result, in id order, which is the input order."""
         for part in (IdRange(*item) for item in ranges):
             first = part.first
             while part.length:
@@ -223,7 +228,7 @@ class WaitService:
 
 
 def _spans(parts: Sequence[IdRange]) -> Iterator[tuple[int, int]]:
-    """First and last ids that cover the parts: near ones share a span, for it costs little to read past a stranger."""
+    """Yield (first, last) id spans that cover the ranges. Close ranges are merged: extra ids are cheap to read."""
     spans: list[tuple[int, int]] = []
     for part in sorted(part for part in parts if part.length):
         if spans and part.first - spans[-1][1] <= _NEAR:
@@ -234,10 +239,10 @@ def _spans(parts: Sequence[IdRange]) -> Iterator[tuple[int, int]]:
 
 
 def unpack(outcome: Outcome, result: bytes) -> Any:
-    """The value of a succeeded outcome.
+    """Decode and return the result of a successful outcome.
 
     Raises:
-        TaskFailed: it did not succeed.
+        TaskFailed: the task did not succeed.
     """
     if outcome.state == State.SUCCEEDED:
         return msgspec.json.decode(result)
@@ -248,10 +253,10 @@ def unpack(outcome: Outcome, result: bytes) -> Any:
 
 
 def result_of(closed: Closed) -> bytes:
-    """The result of a task that succeeded.
+    """Return the encoded result of a successful task.
 
     Raises:
-        TaskFailed: it did not.
+        TaskFailed: the task did not succeed.
     """
     if closed.outcome.state != State.SUCCEEDED:
         unpack(closed.outcome, closed.result)

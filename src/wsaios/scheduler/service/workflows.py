@@ -1,4 +1,4 @@
-"""The use cases of runs: begin one, wait for it, see where it stands, tell it what happened."""
+"""Operations on workflow runs: start, wait, inspect and send events."""
 
 import asyncio
 import math
@@ -42,13 +42,13 @@ from wsaios.scheduler.service.versions import VersionService
 
 Read = Callable[..., Awaitable[Any]]
 _PAGE: Final = 5000
-_MOMENT_S: Final = 0.1
-_FAR: Final = (1 << 63) - 1
+_OUTAGE_POLL_S: Final = 0.1
+_MAX_ID: Final = (1 << 63) - 1
 _SORTED: Final = msgspec.json.Encoder(order="sorted")
 
 
 class ClientToken(NamedTuple):
-    """What a client called a submission, so that the same one, sent `again`, is the same task; empty: nothing."""
+    """A client's identifier for a submission, so that a resend (`again`) creates no duplicate. Empty means none."""
 
     token: str = ""
     again: bool = False
@@ -58,7 +58,7 @@ FROM_HERE: Final = ClientToken()
 
 
 class WorkflowService:
-    """Everything about runs; the verbs that tasks have too are those of the service."""
+    """Starts, signals, awaits and inspects runs. `ControlService` cancels, pauses, resumes and replays them."""
 
     def __init__(
         self,
@@ -74,11 +74,11 @@ class WorkflowService:
         self._reads = reads
         self._read = read
         self._post = partial(post, loop)
-        self.versions = VersionService(reads, read, self._post, clock, self.plan, lambda plan: self.ready(plan))  # noqa: PLW0108  # it is set later
+        self.versions = VersionService(reads, read, self._post, clock, self.plan, lambda plan: self.ready(plan))  # noqa: PLW0108  # `ready` is assigned later
         self._language = expressions or NoLanguage()
         self._signs = signs_callbacks
         self.ready: Callable[[WorkflowPlan], None] = lambda _: None
-        """Makes known whatever a plan calls, or raises; who runs work sets it."""
+        """Registers the handlers that a plan calls, or raises. The scheduler that runs the work sets it."""
 
     async def start(
         self,
@@ -87,12 +87,12 @@ class WorkflowService:
         options: Mapping[str, Any],
         sent: ClientToken = FROM_HERE,
     ) -> int:
-        """Begin a run of a checked plan; it is durable when this returns its id.
+        """Start a run of a validated plan, and return its id once it is durable.
 
         Raises:
-            InvalidInput: an input is missing, not declared or of the wrong kind; or an option is.
-            UnknownHandler: names all that the definition calls and nobody has.
-            IdempotencyConflict: the key stands for another run.
+            InvalidInput: an input is missing, undeclared or of the wrong type, or an option is invalid.
+            UnknownHandler: the definition calls handlers that are not registered; the error names all of them.
+            IdempotencyConflict: the key already belongs to a different run.
         """
         values = bound(plan.definition, given)
         self.ready(plan)
@@ -107,60 +107,68 @@ class WorkflowService:
         return int(await self._post(lambda token: StartRun(token, new, sent.token, again=sent.again), 1, size))
 
     async def start_named(
-        self, called: str, given: Mapping[str, object] | None, options: Mapping[str, Any], sent: ClientToken = FROM_HERE
+        self,
+        workflow_name: str,
+        given: Mapping[str, object] | None,
+        options: Mapping[str, Any],
+        sent: ClientToken = FROM_HERE,
     ) -> int:
-        """Begin a run of whatever version new runs of a name get. Raises as `start`, and UnknownWorkflow."""
+        """Start a run of a published workflow, choosing the version by its route.
+
+        Raises the same errors as `start`, and UnknownWorkflow.
+        """
 
         async def start() -> int:
-            plan = await self.versions.chosen(called, options, sent.token if sent.again else "")
+            plan = await self.versions.chosen(workflow_name, options, sent.token if sent.again else "")
             return await self.start(plan, given, options, sent)
 
-        # The same call may have begun a run just before new ones got another version: then that is found now.
+        # An identical call may have started a run just before the route changed; a second try finds that run.
         with suppress(IdempotencyConflict):
             return await start()
         return await start()
 
     async def ready_again(self, number: int) -> None:
-        """Make known whatever a run calls that is tried once more.
+        """Register the handlers that a run calls, before it is replayed.
 
         Raises:
-            UnknownRun, UnknownHandler: it cannot be.
+            UnknownRun, UnknownHandler: the run cannot be replayed.
         """
         run = await self._run(number)
         self.ready(await self.plan(run.version))
 
     def check(self, content: bytes) -> WorkflowPlan:
-        """The plan of a definition that came from elsewhere, checked anew; may take seconds for a very large one.
+        """Validate a definition sent by a client and return its plan. A very large one can take seconds.
 
         Raises:
-            InvalidDefinition: all that is wrong with it.
+            InvalidDefinition: the error lists all problems of the definition.
         """
         return check_text(content, source="definition", form="json", language=self._language)
 
     async def signal(
         self, event: str, data: object = None, *, run: int = 0, step: str = "", sent: ClientToken = FROM_HERE
     ) -> int:
-        """Tell an event to the steps that wait for it, or to one of a `run`; returns how many took it.
+        """Send an event to the steps that wait for it, or to one step of `run`, and return how many received it.
 
-        For a run that is 1, or 0 where it is kept, durably, for the first step that will wait for it.
+        With `run` the result is 1, or 0 if the event is stored durably for the first step that will wait for it.
 
         Raises:
-            InvalidInput: `data` is no JSON, a name is none, or the run has no such step.
-            UnknownRun, NotPossible: no such run, or nothing of it will ever take that, or too much is kept for it.
+            InvalidInput: `data` is not JSON, a name is invalid, or the run has no such step.
+            UnknownRun: no run has this id.
+            NotPossible: no step of the run will ever take the event, or the run has too many buffered events.
         """
         for field, value in (("event", event), ("step", step)):
-            # One of them is enough, and says which step it is for.
+            # Either name is enough to identify the step.
             if value or not (event or step):
                 name(field, value)
         text = msgspec.json.encode(checked(data, "data")).decode()
         return int(await self._post(lambda token: Signal(token, event, text, run, step, *sent)))
 
     async def ended(self, number: int, timeout_s: float | None = None) -> RunView:
-        """Where a run stands once it has ended, waiting for that.
+        """Wait for a run to finish and return its view.
 
         Raises:
-            TimeoutError: not in time; the run goes on.
-            UnknownRun: there is none.
+            TimeoutError: the run has not finished in time; it is not cancelled.
+            UnknownRun: no run has this id.
         """
 
         async def wait() -> RunView:
@@ -168,17 +176,17 @@ class WorkflowService:
                 pass
             return found
 
-        async def look() -> RunView | None:
+        async def check() -> RunView | None:
             view = await self.view(number)
             return view if view.ended else None
 
-        return await in_time(timeout_s, wait, look, encode(number, "run"))
+        return await in_time(timeout_s, wait, check, encode(number, "run"))
 
     async def result(self, number: int, timeout_s: float | None = None) -> JsonValue:
-        """What a run gives back, waiting for its end: its `output`, else the results of its last steps by their ids.
+        """Wait for a run and return its `output` or, if it defines none, its final steps' results by step id.
 
         Raises:
-            RunFailed: it did not succeed; says which step, and why.
+            RunFailed: the run did not succeed; the error names the step and the cause.
         """
         began_s = time.monotonic()
         view = await self.ended(number, timeout_s)
@@ -191,39 +199,39 @@ class WorkflowService:
     async def _output(self, number: int) -> JsonValue:
         run = await self._run(number)
         if run.output is not None:
-            said: JsonValue = msgspec.json.decode(run.output)
-            return said
+            output: JsonValue = msgspec.json.decode(run.output)
+            return output
         plan = await self.plan(run.version)
         wanted = set(plan.ends)
         rows = [row async for row in self._rows(number) if row.number in wanted]
         return {plan.steps[end].id: value for end, value in (await self._values(plan, rows)).items()}
 
     async def view(self, number: int) -> RunView:
-        """Where a run stands.
+        """Return the current view of a run.
 
         Raises:
-            UnknownRun: there is none.
+            UnknownRun: no run has this id.
         """
         return run_view(await self._run(number))
 
     async def runs(self, states: Sequence[str], before: int, limit: int) -> list[RunView]:
-        """Runs in one of the states (none: any), latest first, those before an id (0: all).
+        """Return runs with an id below `before` (0 for no bound), newest first. Empty `states` matches all.
 
         Raises:
-            InvalidInput: no state has that name.
+            InvalidInput: a state name is unknown.
         """
         known = {state.word: int(state) for state in RunState}
         for word in states:
             if word not in known:
-                raise InvalidInput("states", f"no state of a run is called {word!r}; there are {', '.join(known)}")
-        asked = RunsBefore(before or _FAR, tuple(known[word] for word in states), limit)
+                raise InvalidInput("states", f"unknown run state {word!r}; the states are {', '.join(known)}")
+        asked = RunsBefore(before or _MAX_ID, tuple(known[word] for word in states), limit)
         return [run_view(run) for run in (await self._read(self._reads.asked, asked)).runs]
 
     async def steps(self, number: int) -> list[StepView]:
-        """All steps of a run in the order of the plan.
+        """Return all steps of a run, in the plan's order.
 
         Raises:
-            UnknownRun: there is none.
+            UnknownRun: no run has this id.
         """
         run = await self._run(number)
         plan = await self.plan(run.version)
@@ -242,10 +250,10 @@ class WorkflowService:
         return list(views.values())
 
     async def plan(self, version: str) -> WorkflowPlan:
-        """The plan of a version that some run has.
+        """Load the plan of a stored definition version.
 
         Raises:
-            InvalidInput: there is none, or none that can be read.
+            InvalidInput: the version does not exist or cannot be read.
         """
         found = (await self._read(self._reads.asked, DefinitionOf(version))).definitions
         if not found:
@@ -271,10 +279,10 @@ class WorkflowService:
                 try:
                     view = await self.view(number)
                 except LedgerUnavailable:
-                    # It cannot be read, and its owner has not given up.
+                    # While the loop is running it keeps reconnecting, so wait briefly and let the caller retry.
                     if not self._loop.running():
                         raise
-                    await asyncio.wait((future,), timeout=_MOMENT_S)
+                    await asyncio.wait((future,), timeout=_OUTAGE_POLL_S)
                     return None
                 if view.ended:
                     return view
@@ -286,37 +294,37 @@ class WorkflowService:
             watch.drop_batch(number, future)
 
     async def _rows(self, number: int) -> AsyncIterator[StepRow]:
-        place = (-1, WHOLE)
+        cursor = (-1, WHOLE)
         while True:
-            page = (await self._read(self._reads.asked, StepsOf(number, *place, _PAGE))).steps
+            page = (await self._read(self._reads.asked, StepsOf(number, *cursor, _PAGE))).steps
             for row in page:
                 yield row
             if len(page) < _PAGE:
                 return
-            place = (page[-1].number, page[-1].item)
+            cursor = (page[-1].number, page[-1].item)
 
     async def _tasks(self, ids: list[int]) -> dict[int, Task | Outcome]:
         found: dict[int, Task | Outcome] = {}
-        for place in range(0, len(ids), _PAGE):
-            answer = await self._read(self._reads.asked, ById(tuple(ids[place : place + _PAGE])))
+        for cursor in range(0, len(ids), _PAGE):
+            answer = await self._read(self._reads.asked, ById(tuple(ids[cursor : cursor + _PAGE])))
             found.update((row.id, row) for row in (*answer.tasks, *answer.outcomes))
         return found
 
     async def _values(self, plan: WorkflowPlan, rows: list[StepRow]) -> dict[int, JsonValue]:
-        """The results of the last steps, by number."""
+        """Return the results of the plan's final steps, by step number."""
         ids = [row.task for row in rows if row.task]
-        told: dict[int, bytes] = {}
-        for place in range(0, len(ids), _PAGE):
-            answer = await self._read(self._reads.asked, ResultsOf(tuple(ids[place : place + _PAGE])))
-            told.update((each.id, each.data) for each in answer.results)
+        results: dict[int, bytes] = {}
+        for cursor in range(0, len(ids), _PAGE):
+            answer = await self._read(self._reads.asked, ResultsOf(tuple(ids[cursor : cursor + _PAGE])))
+            results.update((each.id, each.data) for each in answer.results)
         values: dict[int, Any] = dict.fromkeys(plan.ends)
         for row in rows:
             if row.item != WHOLE:
-                values[row.number][row.item] = msgspec.json.decode(told.get(row.task, b"null"))
+                values[row.number][row.item] = msgspec.json.decode(results.get(row.task, b"null"))
             elif row.state == StepState.LIST:
                 values[row.number] = [None] * len(msgspec.json.decode(row.data or "{}")["items"])
             elif row.task:
-                values[row.number] = msgspec.json.decode(told.get(row.task, b"null"))
+                values[row.number] = msgspec.json.decode(results.get(row.task, b"null"))
             elif row.state == StepState.SUCCEEDED:
                 values[row.number] = msgspec.json.decode(row.data or "null")
         return values

@@ -10,7 +10,7 @@ from wsaios.kernel.task import GRADES, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.ports.engine import Ended, Prefetch, Verdict, Yielded
 from wsaios.ports.events import Reported
 from wsaios.ports.ledger import LAST, TaskView
-from wsaios.scheduler.service.explain import in_time, parked, starts_in_s
+from wsaios.scheduler.service.explain import meets_deadline, parked, starts_in_s
 
 BULK, DEFAULT, INTERACTIVE = range(len(GRADES))
 SECOND_US = 1_000_000
@@ -126,7 +126,7 @@ def test_a_deadline_is_for_all_handlers_that_a_task_goes_through() -> None:
         (number,) = rig.submit(NewTask("clean", b"{}", deadline_us=soon_us, then=then))
         task = rig.core.table.tasks[number]
         view = TaskView(rig.core.table.shards[task.shard], task)
-        said.append(in_time(rig.core, view, task, 0.0, rig.now_us))
+        said.append(meets_deadline(rig.core, view, task, 0.0, rig.now_us))
     assert said == [True, False]
 
 
@@ -139,6 +139,6 @@ def test_what_another_one_asks_for_is_said_to_be_its_own() -> None:
     for task in rig.core.table.tasks.values():
         view = TaskView(rig.core.table.shards[task.shard], task)
         told.append((parked(rig.core, view, task, rig.now_us) or ("", ""))[1])
-    first = f"{encode(list(rig.core.table.tasks)[1])} goes before it, and waits: "
+    first = f"{encode(list(rig.core.table.tasks)[1])} is ahead of it and is waiting: "
     lack = "limit 'lane:default' has 0 of 1 gpu left, and the task needs 0.25"
     assert [said.partition(";")[0] for said in told[1:]] == [lack, lack, f"{first}{lack}"]

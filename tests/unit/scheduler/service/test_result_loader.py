@@ -61,8 +61,8 @@ async def test_a_ledger_that_cannot_be_read_is_told_to_everyone_and_asked_anew_n
 def test_an_end_is_on_its_way_from_launch_until_the_flight_has_left(number: int, *, expected: bool) -> None:
     pipeline, pending = CommitPipeline("work.db", CallThread("never started"), lambda: None), PendingCommit()
     pending.effects.ended = {7: 6}
-    assert not pipeline.ends(number)
-    pipeline.launch(pending, None)
-    assert pipeline.ends(number) is expected
-    pipeline.leave()
-    assert not pipeline.ends(number)
+    assert not pipeline.has_outcome(number)
+    pipeline.send(pending, None)
+    assert pipeline.has_outcome(number) is expected
+    pipeline.pop()
+    assert not pipeline.has_outcome(number)
