@@ -10,7 +10,7 @@ import pytest
 from tests.integration.embedded.conftest import Gate
 from wsaios import Scheduler, errors
 from wsaios.engines.local import thread_lane
-from wsaios.scheduler.runtime.lease import LONGEST_STALL
+from wsaios.scheduler.runtime.lease import MAX_STALL_LEASES
 
 
 class Lease:
@@ -64,8 +64,8 @@ async def test_a_blocked_event_loop_keeps_its_ledger_for_a_while_and_is_named(
         # As a coroutine does that calls a service without awaiting it.
         time.sleep(1.3)
         lease.ledger.lease_s = 1.0
-        assert 4 < lease.renewed - before <= LONGEST_STALL / 0.3 + 1
-    assert capsys.readouterr().err.count("the event loop stands still") == 1
+        assert 4 < lease.renewed - before <= MAX_STALL_LEASES / 0.3 + 1
+    assert capsys.readouterr().err.count("the event loop is blocked") == 1
 
 
 async def test_an_idle_owner_that_lost_the_ledger_stands_down(scheduler: Scheduler) -> None:

@@ -58,7 +58,7 @@ async def test_why_says_what_to_do_with_one_that_asked_for_more_than_there_was(u
 
         too_much = "asks for 4 gpu of limit 'tenant:acme', which has {}: raise the limit and resume it, or cancel it"
         assert [await said(1), await said(2)] == [too_much.format(1), too_much.format(2)]
-        assert await said(4) == "it asked for more than its limits had, and they have enough now: resume it"
+        assert await said(4) == "it asked for more than its limits allowed, but they are high enough now: resume it"
         await scheduler.resume(task.id)
         assert await task.result(timeout_s=LIMIT_S) == "free"
 

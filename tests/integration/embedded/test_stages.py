@@ -61,7 +61,7 @@ async def test_a_slow_handler_holds_a_fast_one_back(url: str) -> None:
         view, why = await batch.status(), await batch[400].why()
         assert len(begun) == 10
         assert [(queue.rows, queue.coming) for queue in view.then] == [(10, 0)]
-        told = "10 rows of its batch stand before 'slow' or are on the way there"
+        told = "its batch has 10 rows queued for or on the way to 'slow'"
         assert (why.waits_for, why.detail) == ("queue", told)
         gate.open()
         assert (await batch.wait(timeout_s=20)).ended == {"succeeded": 500}

@@ -242,7 +242,7 @@ async def test_events_that_cannot_be_told_are_refused(scheduler: Scheduler) -> N
             ("", 1, "event: must be"),
             ("e", object(), "data: object is not a JSON value"),
             ("e", float("nan"), "data: nan"),
-            ("e", "x" * (1 << 20), "bytes as JSON; this scheduler takes"),
+            ("e", "x" * (1 << 20), "bytes as JSON; this scheduler accepts at most"),
         ):
             with pytest.raises(InvalidInput, match=told):
                 await scheduler.emit(name, data)

@@ -40,7 +40,7 @@ async def test_a_call_that_stopped_at_a_checkpoint_says_so_and_where_it_stands(u
             ("running", "order", 1, None),
         ]
         assert {why.detail for why in found} == {
-            "attempt 1 stopped at a checkpoint, and waits to go on in lane 'default'"
+            "attempt 1 is suspended at a checkpoint, waiting to resume in lane 'default'"
         }
         began = {task.id: (await task.history())[-1].at for task in tasks}
         assert all(why.since > began[why.id] for why in found)
@@ -68,7 +68,7 @@ async def test_a_call_that_waits_to_go_on_stands_before_what_is_worse(url: str) 
     async with scheduler:
         bulk = await scheduler.submit("long", priority=-60)
         await long.began.wait()
-        assert str(await bulk.why()).startswith(f"{bulk.id} is running: attempt 1 runs (since ")
+        assert str(await bulk.why()).startswith(f"{bulk.id} is running: attempt 1 is in progress (since ")
         urgent = await scheduler.submit("gate", {"name": 1}, priority=60)
         await gate.seen(1)
         later = await scheduler.submit("quick", {"number": 1}, priority=-60)
@@ -80,7 +80,7 @@ async def test_a_call_that_waits_to_go_on_stands_before_what_is_worse(url: str) 
         await until(lambda: long.pieces > pieces)
         why = await later.why()
         assert (why.waits_for, why.ahead) == ("slot", 0)
-        assert (await bulk.why()).detail == "attempt 1 runs"
+        assert (await bulk.why()).detail == "attempt 1 is in progress"
         long.over = True
         await asyncio.gather(bulk.result(timeout_s=10), later.result(timeout_s=10))
 
@@ -99,23 +99,23 @@ async def test_slots_that_are_kept_for_better_classes_are_named_when_they_are_th
         await gate.seen(2)
         bulk = [await come("bulk", priority=-60) for _ in range(2)]
         assert (await bulk[0].why()).detail == (
-            "2 of 4 slots of lane 'default' are taken, 2 are kept for default and interactive work"
+            "2 of 4 slots of lane 'default' are in use, 2 are reserved for default and interactive work"
         )
         why = await bulk[1].why()
         assert (why.waits_for, why.ahead) == ("order", 1)
         assert why.detail == (
-            "waits for its turn in lane 'default', where 2 free slots are kept for default and interactive work"
+            "waits for its turn in lane 'default', where 2 free slots are reserved for default and interactive work"
         )
 
         await come("default")
         await gate.seen(3)
         default = await come("default")
         assert (await default.why()).detail == (
-            "3 of 4 slots of lane 'default' are taken, 1 is kept for interactive work"
+            "3 of 4 slots of lane 'default' are in use, 1 is reserved for interactive work"
         )
         await come("interactive", priority=60)
         await gate.seen(4)
-        assert (await default.why()).detail == "4 of 4 slots of lane 'default' are taken"
+        assert (await default.why()).detail == "4 of 4 slots of lane 'default' are in use"
         gate.open()
         await asyncio.gather(*(task.result(timeout_s=10) for task in (*bulk, default)))
 
@@ -195,8 +195,8 @@ async def test_a_lane_whose_functions_all_outlived_their_time_says_whose_they_ar
         waits = [await scheduler.submit("fresh") for _ in range(2)]
         first, second = [await task.why() for task in waits]
         late = f"calls that outlived their attempts: {hanging.id}"
-        assert first.detail == f"1 of 1 slots of lane 'thread' are taken, 1 of them by {late}"
-        assert second.detail.endswith(f"where calls that outlived their attempts have all slots: {hanging.id}")
+        assert first.detail == f"1 of 1 slots of lane 'thread' are in use, 1 of them by {late}"
+        assert second.detail.endswith(f"where calls that outlived their attempts hold all slots: {hanging.id}")
         assert (first.starts_in_s, second.starts_in_s) == (None, None)
         over.set()
         assert [await task.result(timeout_s=10) for task in waits] == ["free"] * 2

@@ -64,7 +64,7 @@ async def test_verbs_of_a_standby_go_to_the_owner(owner: Owner, url: str) -> Non
         assert (await scheduler.wait(batch.id, timeout_s=20)).ended == {"succeeded": 600}
         held = await scheduler.submit("holds", {"name": "a"})
         owner.await_line("holds a")
-        assert (await scheduler.why(held.id)).detail == "attempt 1 runs"
+        assert (await scheduler.why(held.id)).detail == "attempt 1 is in progress"
         assert await scheduler.cancel(held.id) == "cancelled"
         await scheduler.flush()
         with pytest.raises(NotPossible, match="standby"):

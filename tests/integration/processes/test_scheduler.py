@@ -52,7 +52,7 @@ async def test_short_calls_behind_one_that_takes_long_are_not_said_to_run(tmp_pa
         async with asyncio.timeout(LIMIT_S):
             while {(await task.status()).state for task in behind} != {"ready"}:  # noqa: ASYNC110  # no one tells
                 await asyncio.sleep(0.01)
-        assert (await behind[0].why()).detail.startswith("1 of 1 slots of lane 'process' are taken")
+        assert (await behind[0].why()).detail.startswith("1 of 1 slots of lane 'process' are in use")
         await held.cancel()
         assert [await task.result(timeout_s=LIMIT_S) for task in behind] == [2 * i for i in range(20)]
 

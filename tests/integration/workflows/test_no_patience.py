@@ -29,7 +29,7 @@ async def test_whoever_does_not_wait_learns_whether_it_is_over(site: Site) -> No
                 await asked.result(cancelled.id, timeout_s=0)
             with pytest.raises(UnknownTask):
                 await asked.result("task_0000000000001", timeout_s=0)
-            with pytest.raises(TimeoutError, match=f"{held.id} has not ended within 0 s"):
+            with pytest.raises(TimeoutError, match=f"{held.id} has not finished within 0 s"):
                 await asked.result(held.id, timeout_s=0)
-            with pytest.raises(TimeoutError, match=f"{held_batch.id} has not ended within 0 s"):
+            with pytest.raises(TimeoutError, match=f"{held_batch.id} has not finished within 0 s"):
                 await asked.wait(held_batch.id, timeout_s=0)

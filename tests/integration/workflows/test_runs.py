@@ -411,7 +411,7 @@ async def test_runs_are_listed_latest_first(site: Site) -> None:
     assert [view.id for view in await scheduler.runs(limit=2)] == [runs[2].id, runs[1].id]
     assert [view.id for view in await scheduler.runs(["succeeded"], before=runs[1])] == [runs[0].id]
     assert await scheduler.runs(["running"]) == []
-    with pytest.raises(InvalidInput, match="no state of a run is called 'ready'"):
+    with pytest.raises(InvalidInput, match="unknown run state 'ready'"):
         await scheduler.runs(["ready"])
 
 

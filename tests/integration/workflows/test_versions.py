@@ -48,7 +48,7 @@ async def test_a_route_shares_new_runs_and_goes_back(site: Site) -> None:
         await scheduler.route("named", {3: 100})
     with pytest.raises(InvalidInput, match="the total is 90"):
         await scheduler.route("named", {1: 90})
-    with pytest.raises(InvalidInput, match="names no version"):
+    with pytest.raises(InvalidInput, match="must name at least one version"):
         await scheduler.route("named", {})
     with pytest.raises(UnknownWorkflow):
         await scheduler.route("nobody", {1: 100})

@@ -316,4 +316,4 @@ def test_one_that_died_alone_says_how_long_its_process_must_live_first() -> None
     task = rig.core.table.tasks[number]
     kept = parked(rig.core, TaskView(rig.core.table.shards[task.shard], task), task, rig.now_us)
     assert kept is not None
-    assert "must live for 30 s without it first" in kept[1]
+    assert "it is held back for 30 s first" in kept[1]
