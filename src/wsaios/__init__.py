@@ -1,4 +1,4 @@
-"""One scheduler for AI work: it decides what runs next, and never loses it."""
+"""A durable scheduler for AI work. Public names are imported on first use."""
 
 from typing import TYPE_CHECKING, Any
 

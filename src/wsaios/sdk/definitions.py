@@ -1,4 +1,4 @@
-"""What stands between a definition and its run: it is read and checked, and whatever it calls is there."""
+"""Load and validate workflow definitions, and register the handlers that they call."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
@@ -18,13 +18,13 @@ from wsaios.sdk.handler_import import import_function
 from wsaios.sdk.workflows import Workflow, plan_in, read_plan
 
 Definition = str | Path | Workflow | WorkflowPlan | Mapping[str, Any]
-"""A file, a builder, what one of them became, the definition as a value of JSON, or a name that was published."""
+"""A file path, a `Workflow`, a validated plan, a dict in the JSON format, or the name of a published workflow."""
 AGAIN_S = 1.0
 SUFFIXES = (".yaml", ".yml", ".json")
 
 
 class HasHandlers(Protocol):
-    """A scheduler as far as handlers go."""
+    """The handler registration method of a scheduler."""
 
     def add_handler(
         self,
@@ -36,22 +36,22 @@ class HasHandlers(Protocol):
         max_wait_s: float = 0.01,
         **options: Any,
     ) -> None:
-        """Register one."""
+        """Register a function as a handler."""
 
 
 def name_in(definition: Definition) -> str:
-    """The name of a published workflow, where that is what was given; else nothing."""
+    """Return `definition` if it is the name of a published workflow, otherwise an empty string."""
     is_name = isinstance(definition, str) and not definition.endswith(SUFFIXES) and "/" not in definition
     return str(definition) if is_name else ""
 
 
 async def plan_from(definition: Definition) -> WorkflowPlan:
-    """The checked plan of a definition; what is large is read in a thread.
+    """Validate a definition and return its plan; files and dicts are processed in a thread.
 
     Raises:
-        InvalidDefinition: all that is wrong with it.
-        InputError: a file that cannot be read.
-        InvalidInput: it is none of these.
+        InvalidDefinition: lists every flaw.
+        InputError: the file cannot be read.
+        InvalidInput: the value is not a definition.
     """
     if isinstance(definition, WorkflowPlan):
         return definition
@@ -62,21 +62,23 @@ async def plan_from(definition: Definition) -> WorkflowPlan:
     if not isinstance(definition, str | Path):
         raise InvalidInput("definition", f"must be a path, a Workflow or a dict, not {definition!r:.80}")
     if not str(definition).endswith(SUFFIXES):
-        reason = f"{str(definition)!r} names no file of a definition, which ends in {', '.join(SUFFIXES)}"
+        reason = f"{str(definition)!r} is not a definition file; the name must end in {', '.join(SUFFIXES)}"
         raise InvalidInput("definition", reason)
     return await asyncio.to_thread(read_plan, definition)
 
 
 def make_ready(scheduler: HasHandlers, known: Collection[str], plan: WorkflowPlan) -> None:
-    """Make known whatever a plan calls, as `make_known`."""
+    """Register every handler that a plan calls; see `register_handlers`."""
     make_known(scheduler, known, (each for step in plan.steps for each in (handler_of(step), *step.then)))
 
 
 def make_known(scheduler: HasHandlers, known: Collection[str], names: Iterable[str]) -> None:
-    """Make handlers known: MODULE:FUNCTION is imported, a model is loaded.
+    """Register the handlers in `names` that are not yet `known`.
+
+    MODULE:FUNCTION is imported, and a model is loaded.
 
     Raises:
-        UnknownHandler: names all that nobody has.
+        UnknownHandler: lists every name that cannot be resolved.
     """
     missing: dict[str, str] = {}
     for name in dict.fromkeys(names):
@@ -97,10 +99,10 @@ def make_known(scheduler: HasHandlers, known: Collection[str], names: Iterable[s
 
 
 def look_up(name: str) -> Handler | None:
-    """A handler as far as it can be known without a scheduler: MODULE:FUNCTION is imported.
+    """Import and describe a MODULE:FUNCTION handler without a scheduler; return None for any other name.
 
     Raises:
-        CallerError: there is no such function or model.
+        CallerError: the function or model does not exist.
     """
     if name.startswith(MODEL):
         check_model(name.removeprefix(MODEL))
@@ -108,26 +110,26 @@ def look_up(name: str) -> Handler | None:
 
 
 def check_lanes(plan: WorkflowPlan, lanes: Collection[str]) -> None:
-    """Refuse a run of which a step names a lane that there is not.
+    """Check that every lane named by a step exists.
 
     Raises:
-        InvalidInput: names the step.
+        InvalidInput: names the step with the unknown lane.
     """
     for step in plan.steps:
         if step.lane and step.lane not in lanes:
-            told = f"there is no lane {step.lane!r}; there are {', '.join(sorted(lanes))}"
-            raise InvalidInput(f"steps.{step.id}.lane", told)
+            reason = f"there is no lane {step.lane!r}; there are {', '.join(sorted(lanes))}"
+            raise InvalidInput(f"steps.{step.id}.lane", reason)
 
 
 class HandlerResolver:
-    """Makes known what runs of versions call, once for each.
+    """Registers the handlers that workflow runs need, once per workflow version.
 
-    Where that fails it is tried again when another run of that version has begun; not more often than once in a while,
-    for many may begin, and each try is logged.
+    A version that failed is retried when another run of it starts, at most once per `RETRY_INTERVAL_S`, because many
+    runs may start and every attempt is logged.
     """
 
     def __init__(self, recall: Callable[[set[str]], Awaitable[set[str]]]) -> None:
-        """`recall` returns the versions for which it failed."""
+        """Use `restore` to register the handlers of a set of versions; it returns the versions that failed."""
         self._recall = recall
         self._known: set[str] = set()
         self._failed: dict[str, bool] = {}
@@ -135,7 +137,7 @@ class HandlerResolver:
         self._closed = False
 
     async def now(self, versions: Iterable[str]) -> None:
-        """Make known what is not yet."""
+        """Register the handlers of those versions that are not resolved yet."""
         failed = fresh = set(versions) - self._known
         self._known |= fresh
         try:
@@ -146,7 +148,7 @@ class HandlerResolver:
                 asyncio.get_running_loop().call_later(AGAIN_S, self._let_go, failed)
 
     def begun(self, versions: Iterable[str]) -> None:
-        """Runs of these have begun."""
+        """Note that runs of these versions have started, and resolve new versions in the background."""
         self._failed.update((version, True) for version in versions if version in self._failed)
         if not self._closed and not self._known.issuperset(versions):
             task = asyncio.ensure_future(self.now(versions))
@@ -154,7 +156,7 @@ class HandlerResolver:
             task.add_done_callback(self._tasks.discard)
 
     async def close(self) -> None:
-        """Begin nothing more, and wait for what was begun."""
+        """Start no more background work, and wait for what is in progress."""
         self._closed = True
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
@@ -166,20 +168,23 @@ class HandlerResolver:
 
 
 async def recall_triggers(triggers: TriggerService, log: Log) -> None:
-    """Make known what the triggers of a ledger start; what nobody has waits for its handler, and `why` says so."""
+    """Register the handlers that the ledger's triggers start.
+
+    A missing handler is logged. Its tasks wait for it, and `why` reports that.
+    """
     for view in await triggers.views():
         try:
             triggers.want(view.spec)
         except WsaiosError as error:
-            log.warning("what a trigger starts is not here", trigger=view.name, reason=str(error))
+            log.warning("the target of a trigger is not available", trigger=view.name, reason=str(error))
 
 
 async def recall_handlers(
     scheduler: HasHandlers, known: Collection[str], workflows: WorkflowService, log: Log, versions: Iterable[str]
 ) -> set[str]:
-    """Make known what runs of these versions call; returns those of which not everything is here.
+    """Register the handlers of these workflow versions, and return the versions for which any is missing.
 
-    Their steps wait for the handler, and `why` says so.
+    Steps with a missing handler wait for it, and `why` reports that.
     """
     failed: set[str] = set()
     for version in sorted(versions):
@@ -187,9 +192,9 @@ async def recall_handlers(
             make_ready(scheduler, known, await workflows.plan(version))
         except WsaiosError as error:
             failed.add(version)
-            log.warning("not all that an unfinished run calls is here", version=version, reason=str(error))
-        except Exception as error:  # noqa: BLE001  # what other versions call must be made known
+            log.warning("an unfinished run needs a missing handler", version=version, reason=str(error))
+        except Exception as error:  # noqa: BLE001  # one failure must not block the other versions
             failed.add(version)
             reason = f"{type(error).__name__}: {error}"
-            log.error("no handlers of an unfinished run", version=version, reason=reason)  # noqa: TRY400  # as elsewhere
+            log.error("cannot load a run's handlers", version=version, reason=reason)  # noqa: TRY400  # no traceback
     return failed

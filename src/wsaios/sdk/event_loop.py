@@ -1,4 +1,4 @@
-"""Which event loop runs what this package starts by itself."""
+"""Choose the implementation of the event loops that this package creates."""
 
 import asyncio
 import os
@@ -6,15 +6,15 @@ from collections.abc import Callable
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """That of the faster loop, uvloop, where it is installed; None: asyncio's own.
+    """Return uvloop's loop factory if it is installed and safe to use, otherwise None for asyncio's default.
 
-    Without a standard stream its own descriptors would get the number of that, and it ends the process when it closes
-    such a one.
+    uvloop is unsafe when a standard stream is closed: one of its own file descriptors would get that number, and it
+    aborts the process when it closes a descriptor below 3.
     """
     try:
         for stream in range(3):
             os.fstat(stream)
-        import uvloop  # noqa: PLC0415  # an extra, which takes long to import
+        import uvloop  # noqa: PLC0415  # optional, and slow to import
     except (ImportError, OSError):
         return None
     factory: Callable[[], asyncio.AbstractEventLoop] = uvloop.new_event_loop

@@ -1,4 +1,4 @@
-"""Finds the function that ``module:function`` names, and which arguments it takes."""
+"""Import the function that a ``module:function`` string names."""
 
 import importlib
 import inspect
@@ -17,18 +17,19 @@ _OWN: Final = (__file__, "<frozen importlib", importlib.__file__)
 
 
 def import_function(text: str, folder: Path, option: str = "--handler") -> Callable[..., Any]:
-    """The function that `text` names as ``module:function``; modules in `folder` come first.
+    """Import and return the function that `text` names as ``module:function``, searching `folder` first.
 
     Raises:
-        InvalidInput: `text` has another form.
-        UnknownHandler: there is no such module or function, or importing it raised: then the message ends with the
-            user's own part of the traceback.
+        InvalidInput: `text` is not of that form.
+        UnknownHandler: the module or function does not exist, or the import raised. In that case the message ends with
+        the user's frames of the traceback.
     """
     name, colon, attribute = text.partition(":")
     parts = [*name.split("."), *attribute.split(".")]
     if not colon or not all(part.isidentifier() for part in parts):
         raise InvalidInput(option, f"{text!r} {_FORM}")
-    # Not for a module that is there: it may have left its folder, for one whose files would hide others from workers.
+    # Leave sys.path alone for a module that is already imported. It may have changed the working directory, and files
+    # in the new one could shadow other modules in worker processes.
     if name not in sys.modules and str(folder) not in sys.path:
         sys.path.insert(0, str(folder))
     found: Any = _module(name, text, folder)
@@ -52,7 +53,7 @@ def _module(name: str, text: str, folder: Path) -> ModuleType:
                 if name.endswith(".py")
                 else ""
             )
-            reason = f"there is no module {error.name!r} in {folder} nor among installed ones{hint}"
+            reason = f"there is no module {error.name!r} in {folder} or among the installed packages{hint}"
             raise UnknownHandler(text, reason) from error
         raise UnknownHandler(text, _told(name, error)) from error
     except (Exception, SystemExit) as error:
@@ -71,7 +72,7 @@ def _missing(module: object, name: str, attribute: str, folder: Path) -> str:
 
 
 def _told(name: str, error: BaseException) -> str:
-    """Why the import failed, with the frames of the user alone."""
+    """Describe a failed import, showing only the user's traceback frames."""
     frames = list(_frames(error))
     lines = traceback.format_list(frames) + traceback.format_exception_only(error)
     return f"importing {name!r} failed:\n{''.join(lines).rstrip()}"

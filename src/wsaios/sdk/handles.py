@@ -1,4 +1,4 @@
-"""What `submit`, `submit_many` and `run_workflow` hand out: a task, a batch, a run."""
+"""Handles for the tasks, batches and runs that `submit`, `submit_many` and `run_workflow` return."""
 
 from collections.abc import Iterable, Iterator
 from typing import Any
@@ -14,7 +14,7 @@ Verbs = Operations
 
 
 class Task:
-    """One accepted task. Two handles of the same task are equal."""
+    """A handle to a submitted task. Two handles to the same task are equal."""
 
     __slots__ = ("_operations", "number")
 
@@ -24,33 +24,33 @@ class Task:
 
     @property
     def id(self) -> str:
-        """The id that all verbs take."""
+        """The task id, accepted by every method and command that takes a task."""
         return encode(self.number)
 
     async def result(self, timeout_s: float | None = None) -> Any:
-        """The result, waiting for it.
+        """Wait for the task and return its result.
 
         Raises:
-            TaskFailed: the task ended otherwise.
-            TimeoutError: not in time; the task goes on.
+            TaskFailed: the task did not succeed.
+            TimeoutError: `timeout_s` passed; the task is not cancelled.
         """
-        # The handle itself: to spell its id and to read it again would cost as much as the rest of this call.
+        # Pass the handle itself: encoding and parsing the id would double the cost of this call.
         return await self._operations.result(self, timeout_s=timeout_s)
 
     async def status(self) -> Status:
-        """Where it stands."""
+        """Return the current status of the task."""
         return await self._operations.status(self.id)
 
     async def history(self) -> list[Transition]:
-        """Every change, oldest first."""
+        """Return every state change of the task, oldest first."""
         return await self._operations.history(self.id)
 
     async def why(self) -> Why:
-        """What it waits for."""
+        """Explain what the task is waiting for."""
         return await self._operations.why(self.id)
 
     async def cancel(self, reason: str = "") -> str:
-        """End it; what runs is told to stop and can no longer commit. Returns its state in a word."""
+        """Cancel the task and return its new state. A running handler is asked to stop; its result is discarded."""
         return str(await self._operations.cancel(self.id, reason=reason))
 
     def __eq__(self, other: object) -> bool:
@@ -64,7 +64,7 @@ class Task:
 
 
 class Batch:
-    """One accepted batch: its length and its tasks in input order, without asking anyone."""
+    """A handle to a submitted batch. `len`, indexing and iteration give its tasks in input order, without I/O."""
 
     __slots__ = ("_operations", "length", "number", "ranges")
 
@@ -76,7 +76,7 @@ class Batch:
 
     @property
     def id(self) -> str:
-        """The id that all verbs take."""
+        """The batch id, accepted by every method and command that takes a batch."""
         return encode(self.number, "batch")
 
     def __len__(self) -> int:
@@ -86,7 +86,7 @@ class Batch:
         return (Task(self._operations, number) for number in walk(self.ranges))
 
     def __getitem__(self, index: int) -> Task:
-        """The task of row `index` (0-based; negative counts from the end)."""
+        """Return the task of row `index` (0-based; a negative index counts from the end)."""
         place = index + self.length if index < 0 else index
         if not 0 <= place < self.length:
             msg = f"row {index} of a batch of {self.length}"
@@ -98,19 +98,19 @@ class Batch:
         raise IndexError(index)
 
     async def status(self) -> BatchView:
-        """Where it stands."""
+        """Return the current status of the batch."""
         return await self._operations.batch_status(self.id)
 
     async def wait(self, timeout_s: float | None = None) -> BatchView:
-        """Until all rows have ended.
+        """Wait until every row has finished, and return the status of the batch.
 
         Raises:
-            TimeoutError: not in time; the batch goes on.
+            TimeoutError: `timeout_s` passed; the batch is not cancelled.
         """
         return await self._operations.wait(self.id, timeout_s=timeout_s)
 
     async def cancel(self, reason: str = "") -> int:
-        """End what has not ended; returns how many rows that were."""
+        """Cancel the unfinished rows and return their number."""
         return int(await self._operations.cancel(self.id, reason=reason))
 
     def __repr__(self) -> str:
@@ -118,7 +118,7 @@ class Batch:
 
 
 class Run:
-    """One run of a workflow. Two handles of the same run are equal."""
+    """A handle to a workflow run. Two handles to the same run are equal."""
 
     __slots__ = ("_operations", "number")
 
@@ -128,61 +128,65 @@ class Run:
 
     @property
     def id(self) -> str:
-        """The id that all verbs take."""
+        """The run id, accepted by every method and command that takes a run."""
         return encode(self.number, "run")
 
     async def result(self, timeout_s: float | None = None) -> Any:
-        """What it gives back, waiting for it: the `output` of its definition, else the results of its last steps.
+        """Wait for the run and return the `output` of its definition or, without one, the results of its last steps.
 
         Raises:
-            RunFailed: it did not succeed; says which step, and why.
-            TimeoutError: not in time; the run goes on.
+            RunFailed: the run did not succeed; the error names the step and the cause.
+            TimeoutError: `timeout_s` passed; the run is not cancelled.
         """
         return await self._operations.run_result(self.id, timeout_s=timeout_s)
 
     async def wait(self, timeout_s: float | None = None) -> RunView:
-        """Until it has ended, however.
+        """Wait until the run has finished, in any state, and return its status.
 
         Raises:
-            TimeoutError: not in time; the run goes on.
+            TimeoutError: `timeout_s` passed; the run is not cancelled.
         """
         return await self._operations.run_end(self.id, timeout_s=timeout_s)
 
     async def status(self) -> RunView:
-        """Where it stands."""
+        """Return the current status of the run."""
         return await self._operations.run_status(self.id)
 
     async def steps(self) -> list[StepView]:
-        """Where its steps stand, each after those that it depends on."""
+        """Return the status of every step, each after its dependencies."""
         return await self._operations.run_steps(self.id)
 
     async def signal(self, event: str = "", data: Any = None, *, step: str = "") -> int:
-        """Tell an event to it: the step that waits for that takes it, or the first one that will; or this `step`.
+        """Send an event to the step that waits for it, to the first step that will, or to the given `step`.
 
-        Returns 1 when a step took it, and 0 when it is kept, durably, until one does or the run succeeds.
+        Returns 1 if a step received the event. Returns 0 if the event was stored; it is kept durably until a step
+        receives it or the run succeeds.
 
         Raises:
-            NotPossible: no step of it will ever take that, or too much is kept for it; says what it waits for.
+            NotPossible: no step can ever receive the event, or too much is already stored for the run. The error says
+            what the run waits for.
         """
         return await self._operations.signal(event, data, run=self.id, step=step)
 
     async def cancel(self, reason: str = "") -> str:
-        """End it, with all that runs for it. Returns its state in a word."""
+        """Cancel the run and all its tasks, and return its new state."""
         return str(await self._operations.cancel(self.id, reason=reason))
 
     async def pause(self, reason: str = "") -> str:
-        """Begin nothing more of it until `resume`; what runs goes on. Returns its state in a word."""
+        """Start no more of the run's work until `resume`, and return its new state. Running tasks continue."""
         return str(await self._operations.pause(self.id, reason=reason))
 
     async def resume(self) -> str:
-        """Go on. Returns its state in a word."""
+        """Resume a paused run and return its new state."""
         return str(await self._operations.resume(self.id))
 
     async def retry(self, *, from_step: str | None = None) -> str:
-        """Run again what failed, with all that depends on it, or `from_step` on; what succeeded before stays.
+        """Run the failed steps, or `from_step`, again, together with all steps that depend on them.
+
+        Other steps that succeeded keep their results.
 
         Raises:
-            NotPossible: it has not ended, or all of it succeeded and no step is named.
+            NotPossible: the run has not finished, or it succeeded and `from_step` is not given.
         """
         return await self._operations.retry(self.id, from_step=from_step)
 
@@ -206,10 +210,10 @@ def task_number(task: object) -> int:
 
 
 def ranges_of(tasks: Batch | Iterable[Task]) -> list[tuple[int, int]]:
-    """The (first id, length) ranges in which each of these tasks is once.
+    """Return (first id, length) ranges that contain each of the tasks exactly once.
 
     Raises:
-        InvalidInput: something among them is no task.
+        InvalidInput: an item is not a task.
     """
     if isinstance(tasks, Batch):
         return [(part.first, part.length) for part in tasks.ranges]

@@ -1,4 +1,4 @@
-"""What users write to name things: ids or handles of tasks, batches and runs, rows, and what a verb is meant for."""
+"""Parse the ids, handles and targets that users pass to operations."""
 
 import getpass
 import os
@@ -17,14 +17,14 @@ class Handle(Protocol):
 
     @property
     def id(self) -> str:
-        """The id."""
+        """The id of the task, batch or run."""
 
 
 def number_of(text: object, kind: Any = "task") -> int:
-    """The number inside an id, or of a handle.
+    """Return the number encoded in an id, or in the id of a handle.
 
     Raises:
-        InvalidInput: it is not an id of that kind.
+        InvalidInput: the value is not an id of this `kind`.
     """
     try:
         return decode(str(getattr(text, "id", text)), kind)
@@ -33,10 +33,10 @@ def number_of(text: object, kind: Any = "task") -> int:
 
 
 def scope_of(target: object) -> Scope:
-    """What a verb is meant for: a task, batch or run id (or handle), ``"lane:NAME"`` or ``"all"``.
+    """Parse the target of an operation: a task, batch or run (id or handle), ``"lane:NAME"`` or ``"all"``.
 
     Raises:
-        InvalidInput: it is none of these.
+        InvalidInput: the target has none of these forms.
     """
     text = str(getattr(target, "id", target))
     if text == "all":
@@ -48,7 +48,7 @@ def scope_of(target: object) -> Scope:
 
 
 def user() -> str:
-    """The name of who runs this program, or the number where there is no name, as in many containers."""
+    """Return the current user's name, or the uid if it has no name, as in many containers."""
     try:
         return getpass.getuser()
     except (KeyError, OSError):  # KeyError: before Python 3.13

@@ -1,4 +1,4 @@
-"""Triggers and events as programs see them."""
+"""The public API for managing triggers, and the registry of triggers declared in code."""
 
 import asyncio
 import time
@@ -23,20 +23,24 @@ MOST_TIMES: Final = 1000
 
 
 class AskTriggers(Protocol):
-    """Who answers."""
+    """A callable that sends a trigger request to the scheduler."""
 
     def __call__(self, question: requests.Request[requests.A], /) -> Awaitable[requests.A]:
-        """The answer."""
+        """Send a request and return its answer."""
 
 
 class Triggers:
-    """The triggers of a ledger. What is declared here is durable when the call returns, and stays until `remove`.
+    """Manages the triggers stored in a ledger. A trigger is durable once declared, and stays until `remove`.
 
-    Options of all that declare: `name` (that of the handler or workflow, unless given), `overlap` (``"skip"``,
-    ``"queue"``, ``"cancel_running"`` or ``"allow"``: what happens while what the last firing started has not ended),
-    `rows` for a batch in place of `arguments`, and the options of `Scheduler.submit` that do not name a time or a task;
-    `deadline_after_s` and `expires_after_s` count from the firing. `workflow` in place of a handler: the name of a
-    published one, with `input`, `priority`, `tenant` and `callback`.
+    `cron`, `at`, `on_event` and `on_change` accept these options:
+
+    - `name`: defaults to the name of the handler or workflow.
+    - `overlap`: what to do while the work of the last firing is unfinished: ``"skip"``, ``"queue"``,
+      ``"cancel_running"`` or ``"allow"``.
+    - `rows`: submit a batch instead of one task with `arguments`.
+    - `deadline_after_s`, `expires_after_s`: counted from the firing.
+    - The options of `Scheduler.submit`, except those that name a time or a task.
+    - `workflow`: run this published workflow instead of a handler, with `input`, `priority`, `tenant` and `callback`.
     """
 
     def __init__(self, question: AskTriggers) -> None:
@@ -52,46 +56,46 @@ class Triggers:
         tz: str = "UTC",
         **options: Any,
     ) -> TriggerView:
-        """Start at the times of a cron expression, as `Scheduler.cron`; a trigger of the same name is changed."""
+        """Declare a trigger that fires on a cron schedule, or update the one of that name; see `Scheduler.cron`."""
         return await self.add(declare.declared(declare.cron(expression, tz, options), handler, arguments, options))
 
     async def at(
         self, moment: datetime | float, handler: str | None = None, arguments: Arguments = None, /, **options: Any
     ) -> TriggerView:
-        """Start once, as `Scheduler.at`."""
+        """Declare a trigger that fires once, at `moment`; see `Scheduler.at`."""
         return await self.add(declare.declared(declare.time(moment), handler, arguments, options))
 
     async def on_event(
         self, event: str, handler: str | None = None, arguments: Arguments = None, /, *, where: str = "", **options: Any
     ) -> TriggerView:
-        """Start at each event of a name, as `Scheduler.on_event`."""
+        """Declare a trigger that fires on each event of this name; see `Scheduler.on_event`."""
         return await self.add(declare.declared(declare.event(event, where), handler, arguments, options))
 
     async def on_change(
         self, key: str, handler: str | None = None, arguments: Arguments = None, /, *, where: str = "", **options: Any
     ) -> TriggerView:
-        """Start when a value of the state changes, as `Scheduler.on_change`."""
+        """Declare a trigger that fires when the value of a state key changes; see `Scheduler.on_change`."""
         return await self.add(declare.declared(declare.change(key, where), handler, arguments, options))
 
     async def add(self, spec: TriggerSpec) -> TriggerView:
-        """Declare what was written as a value.
+        """Declare a trigger from its specification.
 
         Raises:
-            InvalidInput, MissingExtra: it could never fire; says why.
-            UnknownWorkflow: it starts a workflow that was not published.
+            InvalidInput, MissingExtra: the trigger could never fire; the error says why.
+            UnknownWorkflow: its workflow is not published.
         """
         armed(spec, LANGUAGES)
         return await self._ask(requests.DeclareTrigger(spec))
 
     async def list(self) -> list[TriggerView]:
-        """All of them, in the order in which they were declared."""
+        """Return all triggers in the order of their declaration."""
         return await self._ask(requests.ListTriggers())
 
     async def get(self, name: str) -> TriggerView:
-        """The one of that name.
+        """Return the trigger with this name.
 
         Raises:
-            UnknownTrigger: there is none.
+            UnknownTrigger: there is no such trigger.
         """
         if not name:
             raise InvalidInput("name", "must name a trigger")
@@ -99,27 +103,27 @@ class Triggers:
         return found
 
     async def pause(self, name: str) -> TriggerView:
-        """Have it fire no more until `resume`: times and events that pass meanwhile are over."""
+        """Stop a trigger from firing until `resume`. Times and events that occur meanwhile are skipped."""
         return await self._act("pause", name)
 
     async def resume(self, name: str) -> TriggerView:
-        """Go on."""
+        """Let a paused trigger fire again."""
         return await self._act("resume", name)
 
     async def remove(self, name: str) -> TriggerView:
-        """Forget it, and what waits in it; what it has started goes on."""
+        """Delete a trigger and its queued firings. Work that it has started continues."""
         return await self._act("remove", name)
 
     async def fire(self, name: str) -> TriggerView:
-        """Have it fire now, as well as at its times.
+        """Fire a trigger now, in addition to its schedule.
 
         Raises:
-            NotPossible: it is paused, or no scheduler runs.
+            NotPossible: the trigger is paused, or no scheduler is running.
         """
         return await self._act("fire", name)
 
     async def next(self, name: str, count: int = 5) -> Sequence[datetime]:
-        """The next times at which it fires by the clock; none for one that waits for events or changes."""
+        """Return the next `count` times at which a trigger fires; empty for event and state change triggers."""
         return next_times(await self.get(name), count)
 
     async def _act(self, verb: TriggerVerb, name: str) -> TriggerView:
@@ -127,46 +131,46 @@ class Triggers:
 
 
 class Declarations:
-    """The triggers that a program declares in its code, told to each core that comes to own the ledger here."""
+    """The triggers that a program declares in code. They are stored again whenever it acquires the ledger."""
 
     def __init__(
         self, post: Callable[[TriggerSpec], "asyncio.Future[Any]"], failed: Callable[[str, BaseException], None]
     ) -> None:
-        """`post` hands one to the core and gives a future; `failed` hears of one that could not be stored."""
+        """Use `post` to send a trigger to the core, and `failed` to report one that could not be stored."""
         self._post = post
         self._failed = failed
         self._specs: dict[str, TriggerSpec] = {}
         self._live = False
 
     def add(self, spec: TriggerSpec) -> None:
-        """Declare one.
+        """Declare a trigger, and send it at once if the core is running.
 
         Raises:
-            InvalidInput, MissingExtra: it could never fire, or another one was declared under its name.
+            InvalidInput, MissingExtra: it could never fire, or a different trigger has the same name.
         """
         armed(spec, LANGUAGES)
         if self._specs.setdefault(spec.name, spec) != spec:
-            reason = f"this program declares two triggers {spec.name!r}; give one of them another name=…"
+            reason = f"this program declares two triggers named {spec.name!r}; rename one with name=…"
             raise InvalidInput("name", reason)
         if self._live:
             self._send(spec)
 
     def specs(self) -> list[TriggerSpec]:
-        """All that are declared."""
+        """Return all declared triggers."""
         return list(self._specs.values())
 
     def discard(self, name: str) -> None:
-        """It was removed, and is not to be declared again."""
+        """Forget a removed trigger, so that it is not declared again."""
         self._specs.pop(name, None)
 
     async def begin(self) -> None:
-        """A core runs here from now on; returns when it knows them all, so that nothing passes them by."""
+        """Send all triggers to the core that has just started, and wait for it, so that they miss no events."""
         self._live = True
         if self._specs:
             await asyncio.wait([self._send(spec) for spec in self._specs.values()])
 
     def end(self) -> None:
-        """No more."""
+        """Stop sending triggers, because the core has stopped."""
         self._live = False
 
     def _send(self, spec: TriggerSpec) -> "asyncio.Future[Any]":
@@ -184,7 +188,7 @@ class Declarations:
 
 
 def next_times(view: TriggerView, count: int) -> list[datetime]:
-    """When a trigger fires next by the clock, so many times at most."""
+    """Return up to `count` upcoming firing times of an active cron or one-time trigger."""
     when = view.spec.when
     if isinstance(when, OnTime) and view.state == "active":
         return [moment(when.at_us)]
@@ -192,10 +196,10 @@ def next_times(view: TriggerView, count: int) -> list[datetime]:
 
 
 def next_of(when: OnCron, count: int) -> list[datetime]:
-    """The next times of an expression.
+    """Return up to `count` upcoming times of a cron expression.
 
     Raises:
-        InvalidInput: it cannot be read, or its time zone.
+        InvalidInput: the expression or its time zone is invalid.
     """
     whole("count", count, 1, MOST_TIMES)
     cron, found = Cron(when.expression, zone_of(when.tz, LANGUAGES.zones)), list[datetime]()

@@ -1,4 +1,4 @@
-"""Workflows as users write them: a file, or a builder in Python that says the same."""
+"""The `Workflow` builder, and functions that turn definition files and dicts into validated plans."""
 
 import sys
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -20,7 +20,7 @@ _STEP: Final = 2
 
 
 class StepOptions(TypedDict, total=False):
-    """What a step may have beside its id, its work and its arguments; None leaves it out."""
+    """The optional settings of a step; None omits a setting."""
 
     when: str | None
     foreach: str | None
@@ -44,9 +44,13 @@ class StepOptions(TypedDict, total=False):
 
 
 class Workflow:
-    """A definition that is built step by step; the same content as a file has the same version.
+    """Builds a workflow definition step by step. It has the same version as a file with the same content.
 
-    Nothing is checked before `check`, which then says all that is wrong, with the line of each `step`.
+    Nothing is validated before `check`, which reports every flaw with the source line of its `step` call.
+
+    Args:
+        input: declares the inputs of a run, by name.
+        output: the result of a run; it may contain ``${ … }`` expressions.
     """
 
     def __init__(
@@ -54,10 +58,9 @@ class Workflow:
         name: str,
         *,
         description: str = "",
-        input: Mapping[str, Any] | None = None,  # noqa: A002  # the name that it has in a file
+        input: Mapping[str, Any] | None = None,  # noqa: A002  # the key in definition files
         output: Any = None,
     ) -> None:
-        """`input` declares what a run is given, by name; `output` is what it gives back, with ``${ … }`` in it."""
         parts = {"name": name, "description": description, "input": input and dict(input), "output": output}
         self._parts = {key: value for key, value in parts.items() if value not in (None, "")}
         self._steps: list[dict[str, Any]] = []
@@ -66,7 +69,7 @@ class Workflow:
 
     def step(
         self,
-        id: str,  # noqa: A002  # the name that it has in a file
+        id: str,  # noqa: A002  # the key in definition files
         *,
         handler: str | None = None,
         http: Mapping[str, Any] | None = None,
@@ -75,9 +78,9 @@ class Workflow:
         depends_on: str | Iterable[str] = (),
         **options: Unpack[StepOptions],
     ) -> str:
-        """Add a step and return its id, for `depends_on` of others.
+        """Add a step and return its id, for use in the `depends_on` of other steps.
 
-        It does one of `handler`, `http`, `model`, or only waits for an event (`wait_for`).
+        A step has one of `handler`, `http` and `model`, or only waits for an event (`wait_for`).
         """
         names = [depends_on] if isinstance(depends_on, str) else list(depends_on)
         given = {"id": id, "handler": handler, "http": http, "model": model, "args": args, **options}
@@ -87,24 +90,26 @@ class Workflow:
         return id
 
     def to_dict(self) -> dict[str, Any]:
-        """The definition as a value of JSON, as it stands in a file.
+        """Return the definition as a dict in the format of a definition file.
 
         Raises:
-            InvalidInput: something in it is no value of JSON.
+            InvalidInput: it contains a value that is not JSON.
         """
         value = checked({**self._parts, "steps": self._steps}, "workflow")
-        assert isinstance(value, dict)  # noqa: S101  # a dict went in
+        assert isinstance(value, dict)  # noqa: S101  # the input was a dict
         return value
 
     def to_json(self) -> str:
-        """The definition as the text of a JSON file."""
+        """Return the definition as the contents of a JSON file."""
         return msgspec.json.format(msgspec.json.encode(self.to_dict()), indent=2).decode() + "\n"
 
     def check(self, handlers: Collection[str] | None = None) -> WorkflowPlan:
-        """The plan, checked and ordered; `handlers` are those that there are, None: whatever is named will be there.
+        """Validate the definition and return its plan, with the steps in dependency order.
+
+        `handlers` lists the available handler names; None accepts any name.
 
         Raises:
-            InvalidDefinition: all that is wrong with it, with the file and line of the step.
+            InvalidDefinition: lists every flaw, with the file and line of its step.
         """
         findings = Findings()
         try:
@@ -124,11 +129,11 @@ class Workflow:
 
     @classmethod
     def read(cls, path: str | Path) -> Self:
-        """The builder of a definition in a file, to go on from; the file is checked first.
+        """Validate a definition file and return a builder that can extend it.
 
         Raises:
-            InputError: it cannot be read.
-            InvalidDefinition: all that is wrong with it.
+            InputError: the file cannot be read.
+            InvalidDefinition: lists every flaw.
         """
         definition = msgspec.json.decode(read_plan(path).content)
         steps = definition.pop("steps")
@@ -139,12 +144,12 @@ class Workflow:
 
 
 def read_plan(path: str | Path, handlers: Collection[str] | None = None, find: Find | None = None) -> WorkflowPlan:
-    """The plan of a definition in a file ending in .yaml, .yml or .json; `handlers` and `find` as in `check_text`.
+    """Read and validate a .yaml, .yml or .json definition; `handlers` and `find` are passed to `check_text`.
 
     Raises:
-        InputError: it cannot be read.
-        InvalidDefinition: all that is wrong with it, each with its line and column.
-        MissingExtra: a library that this needs is not installed.
+        InputError: the file cannot be read.
+        InvalidDefinition: lists every flaw, with its line and column.
+        MissingExtra: a required library is not installed.
     """
     source = str(path)
     form = format_of(source)
@@ -157,17 +162,17 @@ def read_plan(path: str | Path, handlers: Collection[str] | None = None, find: F
 
 
 def _caller() -> tuple[str, int]:
-    """The file and line from which the method at hand was called."""
-    frame = sys._getframe(2)  # noqa: SLF001  # the inspect module is slow to import and does the same
+    """Return the file and line from which the calling method was called."""
+    frame = sys._getframe(2)  # noqa: SLF001  # inspect does the same, but is slow to import
     return frame.f_code.co_filename, frame.f_lineno
 
 
 def plan_in(definition: Mapping[str, Any]) -> WorkflowPlan:
-    """The checked plan of a definition as a value of JSON.
+    """Validate a definition given as a dict, and return its plan.
 
     Raises:
-        InvalidDefinition: all that is wrong with it, each with the way to its place.
-        InvalidInput: something in it is no value of JSON.
+        InvalidDefinition: lists every flaw, with its key path.
+        InvalidInput: the dict contains a value that is not JSON.
     """
     findings = Findings()
     plan = check_value(checked(dict(definition), "definition"), findings, Cel())
@@ -179,10 +184,10 @@ def plan_in(definition: Mapping[str, Any]) -> WorkflowPlan:
 
 
 def check_arguments(plan: WorkflowPlan, find: Find) -> None:
-    """Refuse a plan of which a handler does not take what its step gives.
+    """Check that each handler accepts the arguments that its step passes.
 
     Raises:
-        InvalidDefinition: names all such steps.
+        InvalidDefinition: lists every step whose arguments do not fit.
     """
     findings = Findings()
     check_callees(plan.definition, find, findings)
@@ -191,6 +196,6 @@ def check_arguments(plan: WorkflowPlan, find: Find) -> None:
 
 
 def _flaw(found: Finding) -> Flaw:
-    """With the way to its place, as Python writes it."""
+    """Convert a finding to a flaw located by its key path, such as ``steps[0].args``."""
     place = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in found.path).lstrip(".")
     return Flaw(place or "definition", 0, 0, found.kind, found.message, found.name, found.suggestion)

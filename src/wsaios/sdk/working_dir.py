@@ -1,4 +1,4 @@
-"""The folder in which a command was given, which a module of the user may leave when it is imported."""
+"""Resolve paths against a command's original working directory, which an imported user module may change."""
 
 import os
 from pathlib import Path
@@ -13,10 +13,10 @@ from wsaios.ledger.location import locate
 
 
 def ledger_from(folder: Path, given: str | None) -> str:
-    """The address that means here and now the ledger that `given` meant in `folder`.
+    """Return an address that still names the ledger that `given` named when `folder` was the working directory.
 
     Raises:
-        InvalidInput: it names no place that a ledger can have.
+        InvalidInput: `given` is not a valid ledger address.
     """
     url = ledger_url(given)
     place = locate(url)
@@ -26,5 +26,8 @@ def ledger_from(folder: Path, given: str | None) -> str:
 
 
 def lanes_from(folder: Path) -> tuple[LaneSpec, ...]:
-    """For `Settings`: workers start in `folder`, so that a module that leaves it comes to the same place as here."""
+    """Return lanes for `Settings` whose worker processes start in `folder`.
+
+    A module that changes directory on import then reaches the same directory in a worker as in this process.
+    """
     return (msgspec.structs.replace(lanes_of(Settings())["process"], processes=Processes(folder=str(folder))),)

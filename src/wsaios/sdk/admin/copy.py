@@ -1,4 +1,4 @@
-"""Moving a project from one ledger to another, on either database."""
+"""Copy one ledger to another, on SQLite or PostgreSQL."""
 
 from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.kernel.errors import InvalidInput, MissingExtra
@@ -12,13 +12,13 @@ from wsaios.ports.failpoints import Failpoint, nothing
 
 
 def copy(source: str, target: str, listener: CopyListener, failpoint: Failpoint = nothing) -> Copied:
-    """Copy a ledger to one that is not there yet, or is empty, or holds an unfinished copy of the same.
+    """Copy a ledger to a target that is missing, empty, or an unfinished copy of the same ledger.
 
-    Both are owned while it lasts: no scheduler may live on either.
+    The copy owns both ledgers, so no scheduler may be running on either.
 
     Raises:
-        InvalidInput: an address names no ledger, or both the same, or one a file of the other.
-        LedgerOwned, NotPossible, Fenced, LedgerBroken, LedgerTooNew, LedgerUnavailable: as in `ledger.copying`.
+        InvalidInput: an address is invalid, both name the same ledger, or one names a file of the other.
+        LedgerOwned, NotPossible, Fenced, LedgerBroken, LedgerTooNew, LedgerUnavailable: see `ledger.copying`.
     """
     ends = _side(ledger_url(source), nothing), _side(ledger_url(target), failpoint)
     if _place(source) == _place(target):
@@ -33,10 +33,10 @@ def _side(url: str, failpoint: Failpoint) -> CopyEndpoint:
     place = locate(url)
     if not place.remote:
         if place.path is None:
-            raise InvalidInput("ledger", "one in memory is inside its process; name a file")
+            raise InvalidInput("ledger", "an in-memory ledger is private to its process; name a file")
         return SqliteCopyEndpoint(place, WHO, failpoint)
     try:
-        # Its driver is an extra, and takes 0.1 s to import.
+        # The driver is optional, and takes 0.1 s to import.
         from wsaios.ledger.postgres.copy import PostgresCopyEndpoint  # noqa: PLC0415  # see above
     except ModuleNotFoundError as error:
         raise MissingExtra("asyncpg, the driver of PostgreSQL,", "postgres") from error

@@ -1,4 +1,4 @@
-"""The run that a command left when it was killed."""
+"""Find the unfinished run that a killed command left behind, and check that this process can continue it."""
 
 from collections.abc import Mapping
 from contextlib import suppress
@@ -17,7 +17,7 @@ _LATEST: Final = 1000
 
 
 def unfinished_run(ledger: str | None, of: WorkflowPlan | str, given: Mapping[str, object], tenant: str | None) -> str:
-    """The id of the latest run that is under way of a plan or name, with this input and tenant; "": there is none."""
+    """Return the id of the latest unfinished run of a plan or workflow name with this input and tenant, or ""."""
     with Client(ledger) as client:
         try:
             views = client.runs(("running", "paused"), limit=_LATEST)
@@ -29,7 +29,7 @@ def unfinished_run(ledger: str | None, of: WorkflowPlan | str, given: Mapping[st
             same = view.version == of.version if isinstance(of, WorkflowPlan) else view.workflow == of
             if same and view.tenant == (tenant or DEFAULT_TENANT):
                 plan = of if isinstance(of, WorkflowPlan) else plan_of(client.run_definition(view.version))
-                # An older version may have taken other input.
+                # An older version may declare different inputs.
                 with suppress(InvalidInput):
                     if view.input == bound(plan.definition, given):
                         return view.id

@@ -1,4 +1,4 @@
-"""What an operator does to a whole ledger, without owning it."""
+"""Back up, prune and read a whole ledger without running a scheduler."""
 
 import asyncio
 import time
@@ -26,32 +26,34 @@ _PAUSE_S: Final = 0.05
 
 
 def backup(ledger: str | None, file: str, advance: Callable[[int, int], None]) -> int:
-    """Copy a ledger to a file, beside a live owner too; returns how many bytes it has.
+    """Copy a SQLite ledger to a file, even while a scheduler is running, and return its size in bytes.
 
-    `advance` hears after each step how many bytes are copied, and of how many.
+    `advance` is called after each step with the bytes copied and the total.
 
     Raises:
-        InvalidInput: nothing may or can be written there, or the address names no ledger.
-        NotPossible: the ledger is on a server; the message has the command that copies it.
-        LedgerBroken, LedgerUnavailable: it cannot be read.
+        InvalidInput: the file must not or cannot be written, or the ledger address is invalid.
+        NotPossible: the ledger is on PostgreSQL; the message gives the command that backs it up.
+        LedgerBroken, LedgerUnavailable: the ledger cannot be read.
     """
     url = ledger_url(ledger)
     place = locate(url)
     if place.remote:
-        raise NotPossible("back up", place.name, "on a server", f"run: {dump_command(url, file)}")
+        raise NotPossible("back up", place.name, "a PostgreSQL ledger", f"run: {dump_command(url, file)}")
     require_file(place)
     return copy_of_file(place, file, advance)
 
 
 def prune(ledger: str | None, older_than_days: float | None) -> int:
-    """Remove what ended so long ago (None: its retention time), while no scheduler lives; returns how many rows went.
+    """Delete work that finished more than `older_than_days` ago, and return the number of rows deleted.
 
-    Rows of a kept batch stay. The ledger is held for a second at a time, so that a scheduler that starts gets it.
+    None means the ledger's retention time. Rows of a kept batch stay. No scheduler may be running; the ledger is held
+    for a second at a time, so that one can start.
 
     Raises:
-        InvalidInput: no such number of days, or the address names no ledger.
-        NotPossible: a scheduler has the ledger, and prunes it by itself; or clients left work that none has taken in.
-        LedgerBroken, LedgerTooNew, LedgerUnavailable: it cannot be read or written, or needs a scheduler first.
+        InvalidInput: the number of days or the ledger address is invalid.
+        NotPossible: a scheduler owns the ledger and prunes it itself, or submitted work is still in the intake.
+        LedgerBroken, LedgerTooNew, LedgerUnavailable: the ledger cannot be read or written, or a scheduler must start
+        on it first.
     """
     age_s = None
     if older_than_days is not None:
@@ -65,8 +67,8 @@ def prune(ledger: str | None, older_than_days: float | None) -> int:
         try:
             gone, more = _prune_a_while(url, clock, age_s)
         except LedgerOwned as error:
-            hint = "a scheduler removes what is over by itself, after Settings(retention_s=…); stop it to do so now"
-            done = f"; {removed} rows were removed before it came" if removed else ""
+            hint = "a scheduler prunes finished work itself, after Settings(retention_s=…); stop it to prune now"
+            done = f"; {removed} rows were removed before it started" if removed else ""
             raise NotPossible("prune", place.name, f"owned by {error.owner}", hint + done) from error
         removed += gone
         if more:
@@ -76,11 +78,11 @@ def prune(ledger: str | None, older_than_days: float | None) -> int:
 
 @contextmanager
 def reading_of(ledger: str | None) -> Iterator[Reads]:
-    """A way to read a ledger, beside a live owner too.
+    """Open a ledger for reading, even while a scheduler is running.
 
     Raises:
-        InvalidInput: the address names no ledger.
-        LedgerBroken, LedgerTooNew, LedgerUnavailable: it cannot be read.
+        InvalidInput: the ledger address is invalid.
+        LedgerBroken, LedgerTooNew, LedgerUnavailable: the ledger cannot be read.
     """
     url = ledger_url(ledger)
     place = locate(url)
@@ -94,10 +96,10 @@ def reading_of(ledger: str | None) -> Iterator[Reads]:
 
 
 def _prune_a_while(url: str, clock: SystemClock, age_s: float | None) -> tuple[int, bool]:
-    """Prune in small steps while the ledger is held; returns how many rows went, and whether there may be more."""
+    """Hold the ledger briefly and prune in small steps; return the rows deleted and whether more may remain."""
     store = ledger_of(url, Settings(only_client=True))
     try:
-        # Opening makes a ledger where none is, and brings an older one up to date: neither is asked for.
+        # Read first, to fail on a missing or older ledger: opening would create or migrate it.
         store.reads()
         opening = store.open(clock.now_us(), "ledger prune")
         place = locate(url)
@@ -117,8 +119,8 @@ def _prune_a_while(url: str, clock: SystemClock, age_s: float | None) -> tuple[i
 
 
 def _refuse_left(url: str, name: str) -> None:
-    """Refuse while work waits in the intake: what it depends on must not go."""
-    from wsaios.ledger.postgres.connection import SharedConnection  # noqa: PLC0415  # its driver is an extra
+    """Refuse to prune while tasks are in the intake, because their dependencies must not be deleted."""
+    from wsaios.ledger.postgres.connection import SharedConnection  # noqa: PLC0415  # optional driver
 
     async def ask() -> int:
         link = SharedConnection(url)
@@ -130,17 +132,18 @@ def _refuse_left(url: str, name: str) -> None:
 
     left = asyncio.run(ask())
     if left:
-        hint = "start a scheduler on it, which takes that in; it removes what is over by itself"
-        raise NotPossible("prune", name, f"a ledger with {amount(left, 'task')} that nobody took in", hint)
+        hint = "start a scheduler on it, which admits them and prunes finished work itself"
+        raise NotPossible("prune", name, f"a ledger with {amount(left, 'task')} still in the intake", hint)
 
 
 def require_file(place: Location) -> None:
-    """Make sure that a ledger that is not on a server is there.
+    """Check that the file of a SQLite ledger exists.
 
     Raises:
-        InvalidInput, LedgerUnavailable: it is not.
+        InvalidInput: the ledger is in memory.
+        LedgerUnavailable: the file does not exist.
     """
     if place.path is None:
-        raise InvalidInput("ledger", "one in memory is inside its process; name a file")
+        raise InvalidInput("ledger", "an in-memory ledger is private to its process; name a file")
     if not place.path.exists():
         raise LedgerUnavailable.missing(place.name)

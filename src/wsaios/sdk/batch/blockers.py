@@ -1,4 +1,4 @@
-"""What keeps rows of a batch from running, told to who runs it: nobody else can ask this ledger meanwhile."""
+"""Explain what blocks the rows of a batch run. The run must report this itself, as it accepts no clients."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -18,27 +18,27 @@ _PASSING: Final = frozenset({"slot", "order", "nothing"})
 
 
 async def refuse_paused(parts: Wiring, url: str, plan: BatchPlan, batch: Batch) -> None:
-    """Nobody could resume it: a run lets no clients in.
+    """Refuse to run paused work, which could not be resumed because a batch run accepts no clients.
 
     Raises:
-        NotPossible: the batch, one of its rows, its lane or everything is paused; says how to go on.
+        NotPossible: the batch, a row, its lane or the whole ledger is paused; the error says how to resume.
     """
     core, name = parts.loop.core, encode(batch.id, "batch")
     places = {"all:*": "all", **{f"lane:{spec.lane}": f"lane:{spec.lane}" for spec in plan.specs}}
     places[f"batch:{batch.id}"] = name
     for key in places.keys() & (core.table.paused if core is not None else set()):
         call = f"Client({url!r}).resume({places[key]!r})"
-        ends = f"wsaios batch resume {name}" if places[key] == name else call
-        raise NotPossible("run", name, "paused", f"end that first with `{ends}`, or use another --ledger")
+        command = f"wsaios batch resume {name}" if places[key] == name else call
+        raise NotPossible("run", name, "paused", f"resume it first with `{command}`, or use another --ledger")
     rows = await _rows(parts, batch, (State.PAUSED,), _NAMED)
     if rows:
         more = "; more may be paused: `wsaios task list --state paused`" if len(rows) == _NAMED else ""
-        hint = f"end that first with `wsaios task resume {' '.join(rows)}`{more}"
-        raise NotPossible("run", name, "held up by rows that are paused", hint)
+        hint = f"resume them first with `wsaios task resume {' '.join(rows)}`{more}"
+        raise NotPossible("run", name, "blocked by paused rows", hint)
 
 
 async def limits_told(parts: Wiring, plan: BatchPlan, batch: Batch) -> list[str]:
-    """The limits of the ledger that hold for the rows, and the options of this run that they go before."""
+    """Describe the stored limits that apply to the rows, and the options of this run that they override."""
     known = {view.limit.on: view.limit for view in await parts.service.settings.limit(())}
     own = {f"handler:{spec.name}": spec.limit for spec in plan.specs if spec.limit is not None}
     names = [f"{kind}:{name}" for spec in plan.specs for kind, name in (("handler", spec.name), ("lane", spec.lane))]
@@ -48,35 +48,35 @@ async def limits_told(parts: Wiring, plan: BatchPlan, batch: Batch) -> list[str]
         limit, said = known.get(on) or known.get(each), own.get(on, Limit(on))
         if limit is not None and (bounds := ", ".join(_bounds(limit, said))):
             options = " and ".join(_overruled(limit, said))
-            before = f"; that goes before {options}" if options else ""
-            told.append(f"this ledger limits {on} to {bounds}{before} (`wsaios limit remove {limit.on}` ends it)")
+            overrides = f"; this overrides {options}" if options else ""
+            told.append(f"this ledger limits {on} to {bounds}{overrides} (`wsaios limit remove {limit.on}` removes it)")
     return told
 
 
 async def why_still(parts: Wiring, batch: Batch) -> str:
-    """Why no row has ended for a while; "": they run, and are slow."""
+    """Explain why no row has finished recently; return "" if rows are running and merely slow."""
     core = parts.loop.core
     if core is None:
         return ""
     shards = core.table.shards
     rows = [task for task in core.table.tasks.values() if shards[task.shard].batch == batch.id]
-    # Those that are tried again soonest are in memory, and not all where they are many.
+    # When many rows await a retry, only those that are due soonest are in memory.
     again = [task for task in rows if task.state == State.RETRYING]
     if again:
         soonest = min(again, key=lambda task: task.due_us or 0)
         reason, *_ = (soonest.body.reason or "").splitlines() or [""]
-        return f"rows wait to be tried again; the next one: {reason:.200}"
+        return f"rows are waiting for a retry; the next one: {reason:.200}"
     waiting = [] if any(task.state == State.RUNNING for task in rows) else await _rows(parts, batch, _WAITING, 1)
     if not waiting:
         return ""
     why = await parts.service.inspector.why(decode(waiting[0]))
     if why.waits_for in _PASSING:
         return ""
-    return f"nothing runs: {why.id} is {why.state}: {why.detail}; to change that, stop this run first"
+    return f"nothing is running: {why.id} is {why.state}: {why.detail}; to change that, stop this run first"
 
 
 async def _rows(parts: Wiring, batch: Batch, states: tuple[State, ...], most: int) -> list[str]:
-    """The first rows of a batch in one of the states."""
+    """Return the ids of the first `most` rows of a batch that are in one of `states`."""
     found: list[str] = []
     for part in (IdRange(*each) for each in batch.ranges):
         if len(found) < most:
@@ -86,7 +86,7 @@ async def _rows(parts: Wiring, batch: Batch, states: tuple[State, ...], most: in
 
 
 def _bounds(limit: Limit, own: Limit) -> Iterator[str]:
-    """What a limit says beyond what a handler says of itself."""
+    """Describe each bound of a stored limit that differs from the handler's `own` limit."""
     for unit, most in limit.running.items():
         if own.running.get(unit) != most:
             yield f"{most:g} {unit} at a time"
@@ -94,7 +94,7 @@ def _bounds(limit: Limit, own: Limit) -> Iterator[str]:
         if own.rates.get(unit) != rate:
             yield rate_words(unit, rate)
     if limit.learn not in {None, own.learn}:
-        yield "as many at a time as it learns"
+        yield "an adaptive number at a time"
 
 
 def _overruled(limit: Limit, own: Limit) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Which batch of a ledger stands behind a plan, and whose files are in the way of its own."""
+"""Keep a batch run from overwriting files that belong to another batch, the ledger or the user."""
 
 from collections.abc import Iterable
 from pathlib import Path
@@ -11,7 +11,7 @@ from wsaios.ledger.location import files_of
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import errors_beside
 
-_HINT: Final = "name another --out, or add --fresh to run anew and replace it"
+_HINT: Final = "name another --out, or add --fresh to start over and replace it"
 _WHOLE: Final = "sealed"
 _TOLD: Final = (
     ("digest", "the content of the input"),
@@ -27,10 +27,10 @@ _TOLD: Final = (
 
 
 def refuse_foreign(plan: BatchPlan, batches: Iterable[BatchView]) -> None:
-    """Make sure that the files of the plan are its own to write; `batches` are those of the ledger, latest first.
+    """Check that no other batch owns the plan's output files; `batches` are those of the ledger, newest first.
 
     Raises:
-        InvalidInput: another batch has this ``--out``, and what differs; or files stand there that nobody here wrote.
+        InvalidInput: another batch has this ``--out``; the error says how that batch differs.
     """
     if plan.request.fresh:
         return
@@ -45,7 +45,7 @@ def refuse_foreign(plan: BatchPlan, batches: Iterable[BatchView]) -> None:
 
 
 def refuse_ledger(plan: BatchPlan, ledger: Path | None) -> None:
-    """Make sure that no file of the plan is one of the ledger's, which not even ``--fresh`` may replace.
+    """Check that no output file is one of the ledger's files, which even ``--fresh`` must not replace.
 
     Raises:
         InvalidInput: names the file.
@@ -58,7 +58,7 @@ def refuse_ledger(plan: BatchPlan, ledger: Path | None) -> None:
 
 
 def refuse_unknown(plan: BatchPlan, existing: Iterable[Path]) -> None:
-    """Refuse files that stand where those of the plan would, when no batch of the ledger is known to have written them.
+    """Refuse to replace `existing` output files that no batch of this ledger wrote, unless ``--fresh`` is given.
 
     Raises:
         InvalidInput: names the file.
@@ -70,7 +70,7 @@ def refuse_unknown(plan: BatchPlan, existing: Iterable[Path]) -> None:
 
 
 def given_up(plan: BatchPlan, batches: Iterable[BatchView], current: str) -> list[str]:
-    """The ids of those that the current batch replaces and that are not finished."""
+    """Return the ids of the unfinished batches that `current` replaces: those with the same key or output file."""
     mine = {"key": plan.key, "out": str(plan.paths.results)}
     return [
         batch.id
@@ -83,7 +83,7 @@ def given_up(plan: BatchPlan, batches: Iterable[BatchView], current: str) -> lis
 
 
 def owns_out(plan: BatchPlan, batch: Batch | None) -> bool:
-    """Whether the batch was run for the very files of the plan."""
+    """Return whether the batch was submitted with the same output files as the plan."""
     return batch is not None and batch.meta.get("out") == str(plan.paths.results)
 
 

@@ -1,4 +1,4 @@
-"""The input of a batch as a file, read in chunks and as often as needed."""
+"""The input file of a batch, which is read in chunks and more than once."""
 
 import stat
 from collections.abc import Callable, Iterator
@@ -10,24 +10,22 @@ from wsaios.planning.inputs.chunks import ContentDigest
 
 CHUNK_BYTES: Final = 1 << 18
 OnBytes = Callable[[int], None]
-"""Called with how many bytes were read so far."""
+"""A progress callback that receives the number of bytes read so far."""
 
 
 class InputFile:
-    """A regular file. `source` is how the caller named it, and what errors call it."""
+    """A regular input file. `source` is its name as the caller gave it, which error messages use."""
 
     def __init__(self, source: str) -> None:
-        """Look at the file without reading it.
+        """Check the file without reading it.
 
         Raises:
-            InputError: there is no such file, it is none, or it is empty.
+            InputError: the file is missing, empty or not a regular file.
         """
         self.source = source
         self.path = Path(source).absolute()
         if not is_text(str(self.path)):
-            raise InputError(
-                ascii(source), "", "the name of the file or of its folder is not UTF-8; give it another one"
-            )
+            raise InputError(ascii(source), "", "the name of the file or of its folder is not UTF-8; rename it")
         try:
             found = self.path.stat()
         except FileNotFoundError as error:
@@ -35,17 +33,17 @@ class InputFile:
         except (OSError, ValueError) as error:
             raise self._unreadable(error) from error
         if not stat.S_ISREG(found.st_mode):
-            what = "a folder" if stat.S_ISDIR(found.st_mode) else "no regular file"
-            raise InputError(source, "", f"this is {what}; an input is a file, because it is read more than once")
+            what = "a folder" if stat.S_ISDIR(found.st_mode) else "not a regular file"
+            raise InputError(source, "", f"this is {what}; the input must be a file, because it is read more than once")
         self.size_bytes = found.st_size
         if not self.size_bytes:
             raise InputError(source, "", "the file is empty")
 
     def chunks(self, on_bytes: OnBytes | None = None) -> Iterator[bytes]:
-        """The bytes from the start.
+        """Yield the file's bytes in chunks, from the start.
 
         Raises:
-            InputError: it cannot be read.
+            InputError: the file cannot be read.
         """
         done = 0
         try:
@@ -59,7 +57,7 @@ class InputFile:
             raise self._unreadable(error) from error
 
     def unchanged(self, digest: str) -> "Unchanged":
-        """The chunks, with a check at the end that they are still those of `digest`."""
+        """Return the file's chunks in a form that can be verified against `digest` afterwards."""
         return Unchanged(self, digest)
 
     def _unreadable(self, error: Exception) -> InputError:
@@ -67,7 +65,7 @@ class InputFile:
 
 
 def is_text(name: str) -> bool:
-    """Whether a name of a file can be written in the ledger and in answers, which are UTF-8."""
+    """Return whether a file name can be encoded as UTF-8, as the ledger and its answers require."""
     try:
         name.encode()
     except UnicodeEncodeError:
@@ -76,7 +74,7 @@ def is_text(name: str) -> bool:
 
 
 class Unchanged:
-    """The chunks of a file that must be what they were when it was checked."""
+    """Iterates over a file's chunks, and verifies that the content has not changed since it was validated."""
 
     def __init__(self, file: InputFile, digest: str) -> None:
         self._file = file
@@ -87,12 +85,12 @@ class Unchanged:
         return iter(self._content)
 
     def prove(self) -> None:
-        """Read what is left and compare.
+        """Read the rest of the file and compare its digest.
 
         Raises:
-            InputError: the file was changed meanwhile.
+            InputError: the file has changed.
         """
         if self._content.whole() != self._digest:
             raise InputError(
-                self._file.source, "", "the file was changed while the batch ran; put it back as it was and run again"
+                self._file.source, "", "the file was changed while the batch ran; restore it and run again"
             )

@@ -1,4 +1,4 @@
-"""What one ``batch run`` is to do, checked from the first byte of its input to the last, before anything is created."""
+"""Plan a ``batch run``: validate its options and its whole input before anything is created."""
 
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
@@ -28,7 +28,7 @@ MAX_WAIT_S = 0.01
 
 
 class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """What a person asks for; exactly one of `handler` and `model`."""
+    """The options of a ``batch run``. Exactly one of `handler` and `model` must be set."""
 
     source: str
     out: str
@@ -51,24 +51,27 @@ class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def callee(self) -> str:
-        """The name that the handler has in the ledger."""
+        """The handler's name in the ledger."""
         return self.handler if self.handler is not None else f"{MODEL}{self.model}"
 
     def but(self, *, accepted: bool) -> str:
-        """What must be different in the command that goes on with this batch, once that was accepted."""
+        """Return the suffix for a "run the same command again" hint: once accepted, ``--fresh`` must be dropped."""
         return " without --fresh" if self.fresh and accepted else ""
 
     @property
     def way(self) -> list[dict[str, object]] | None:
-        """The handlers behind it as the ledger keeps them; None: there are none."""
+        """The ``--then`` stages in the form that the ledger stores, or None if there are none."""
         way = [{"handler": each, "buffer": self.buffer, "overflow": self.overflow} for each in self.then]
         return way or None
 
 
 class BatchPlan(msgspec.Struct, frozen=True):
-    """A batch that can run. `key` is equal for equal input, mapping, handlers and options.
+    """A validated batch that is ready to run.
 
-    `specs` are the handlers that a row goes through; `folder` is where it was asked for.
+    Attributes:
+        specs: the handlers that each row passes through, in order.
+        key: identifies the batch; equal for the same input, mapping, handlers and options.
+        folder: the working directory of the command.
     """
 
     request: BatchRequest
@@ -82,7 +85,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     folder: Path
 
     def meta(self) -> dict[str, Any]:
-        """What the ledger keeps beside the batch, so that people can tell it from others."""
+        """Return the metadata stored with the batch, which distinguishes it from other batches."""
         request = self.request
         return {
             "name": self.file.path.name,
@@ -101,10 +104,10 @@ class BatchPlan(msgspec.Struct, frozen=True):
         }
 
     def arguments(self) -> Iterator[Mapping[str, object]]:
-        """The arguments of every row, in order.
+        """Yield the arguments of every row, in order.
 
         Raises:
-            InputError: the file is no longer what was checked.
+            InputError: the file has changed since it was validated.
         """
         chunks = self.file.unchanged(self.checked.digest)
         for entry in entries(chunks, self.intake):
@@ -112,10 +115,10 @@ class BatchPlan(msgspec.Struct, frozen=True):
         chunks.prove()
 
     def row_ids(self) -> Iterator[RowId]:
-        """The id of every row, in order.
+        """Yield the id of every row, in order.
 
         Raises:
-            InputError: the file is no longer what was checked.
+            InputError: the file has changed since it was validated.
         """
         column = self.request.id_column
         if column is None:
@@ -129,25 +132,28 @@ class BatchPlan(msgspec.Struct, frozen=True):
 
 
 def prepare(request: BatchRequest, folder: Path, on_size: Callable[[int], None], on_bytes: OnBytes) -> BatchPlan:
-    """Check all of it; creates nothing.
+    """Validate the request and its whole input, and return the plan. Nothing is created.
 
-    `folder` is where modules of handlers are looked for first. `on_size` is told before how many bytes are to be read,
-    `on_bytes` how many were read so far.
+    Args:
+        request: the options of the command.
+        folder: searched first for handler modules.
+        on_size: called once with the size of the input in bytes, before it is read.
+        on_bytes: called with the number of bytes read so far.
 
     Raises:
-        InvalidInput, InputError: names the option, or the place in the input.
-        UnknownHandler, UnknownModel, MissingExtra: as they say.
+        InvalidInput, InputError: names the option, or the position in the input.
+        UnknownHandler, UnknownModel, MissingExtra: a handler or model is not available.
     """
     if (request.handler is None) == (request.model is None):
         raise InvalidInput("--handler", "give either --handler module:function or --model NAME")
     if request.resume and request.fresh:
-        raise InvalidInput("--fresh", "it runs anew, and --resume goes on; give one of them")
+        raise InvalidInput("--fresh", "it starts over, while --resume continues; give only one of them")
     columns = ColumnMapping.parse(request.mapping)
     file = InputFile(request.source)
     kind = kind_of(request.source)
     paths = Paths.of(request.out)
     if file.path.resolve() in {paths.results, paths.errors}:
-        raise InvalidInput("--out", f"{request.out} would write over the input; name another file")
+        raise InvalidInput("--out", f"{request.out} would overwrite the input; name another file")
     handlers = Handlers()
     handler, size, required, accepted = _callee(request, handlers, folder)
     if request.overflow not in OVERFLOWS:
@@ -170,7 +176,7 @@ def prepare(request: BatchRequest, folder: Path, on_size: Callable[[int], None],
 def _callee(
     request: BatchRequest, handlers: Handlers, folder: Path
 ) -> tuple[Handler, int, frozenset[str], frozenset[str] | None]:
-    """The handler with its batch size, and the arguments that a row must and may give."""
+    """Return the first handler, its batch size, and the required and accepted argument names (None: any)."""
     size = request.batch_size
     if size is not None:
         whole("--batch-size", size, 1, MAX_BATCH_SIZE)
@@ -185,13 +191,13 @@ def _callee(
 
 
 def _limit(request: BatchRequest) -> Limit | None:
-    """What bounds the calls of the first handler; not in the key of the batch, so that its next run may change it."""
+    """Return the limit on the first handler. It is not part of the batch key, so a later run can change it."""
     rates = None if request.rate is None else {REQUESTS: rate_of("--rate", request.rate)}
     return of_handler(request.callee, request.running, rates, request.learn)
 
 
 def _behind(stage: str, handlers: Handlers, folder: Path) -> tuple[Handler, int]:
-    """A handler that gets results, with its batch size."""
+    """Register a ``--then`` handler, and return it with its batch size."""
     if not stage.startswith(MODEL):
         return handlers.add(stage, import_function(stage, folder, "--then")), 1
     model = resolve(stage.removeprefix(MODEL))

@@ -1,4 +1,4 @@
-"""The files that a batch leaves: results and errors, each whole or not there."""
+"""Write the results file and the errors file of a batch, each atomically."""
 
 import os
 from collections.abc import Iterator, Sequence
@@ -22,17 +22,17 @@ RowId = str | int
 
 
 class Paths(msgspec.Struct, frozen=True):
-    """Where results go, and the failed rows beside them."""
+    """The paths of the results file and of the errors file next to it."""
 
     results: Path
     errors: Path
 
     @classmethod
     def of(cls, out: str) -> "Paths":
-        """The absolute paths for ``--out``; links are followed.
+        """Return the absolute paths for ``--out``, following symlinks.
 
         Raises:
-            InvalidInput: no file can be made there, or it is called what it will not be.
+            InvalidInput: the file cannot be created there, or its extension suggests another format.
         """
         results = Path(os.path.realpath(out))
         if not out or out.endswith(os.sep) or results.is_dir():
@@ -40,7 +40,7 @@ class Paths(msgspec.Struct, frozen=True):
         if not results.parent.is_dir():
             raise InvalidInput("--out", f"there is no folder {results.parent}; create it, or name another")
         if results.exists() and not results.is_file():
-            raise InvalidInput("--out", f"{out} is no regular file, so it cannot appear whole")
+            raise InvalidInput("--out", f"{out} is not a regular file, so it cannot be replaced atomically")
         if results.suffix.lower() in _OTHER_KINDS:
             reason = f"results are JSON lines, an object for each row: call it {results.stem}.jsonl, not {results.name}"
             raise InvalidInput("--out", reason)
@@ -51,14 +51,14 @@ class Paths(msgspec.Struct, frozen=True):
         return cls(results, errors_beside(results))
 
     def existing(self) -> list[Path]:
-        """Those of the two that are there."""
+        """Return those of the two paths that exist."""
         return [path for path in (self.results, self.errors) if path.exists()]
 
 
 class ResultFiles:
-    """Takes the outcomes of all rows in input order; nothing is in its place before `place`.
+    """Writes row outcomes, in input order, to temporary files, which `install` moves into place.
 
-    `way` are the handlers that a row goes through; where there are several, an error says at which of them it was.
+    `stages` are the handlers that a row passes through. If there are several, an error names the one that failed.
     """
 
     def __init__(self, paths: Paths, way: Sequence[str], results: BinaryIO, errors: BinaryIO) -> None:
@@ -69,7 +69,7 @@ class ResultFiles:
         self._failed = False
 
     def add(self, number: int, row_id: RowId, outcome: Outcome, result: bytes) -> None:
-        """The outcome of data row `number`, from 1."""
+        """Write the outcome of data row `number` (counted from 1)."""
         if outcome.state == _SUCCEEDED:
             self._results.write(b'{"id":%b,"result":%b}\n' % (_encode(row_id), result))
             return
@@ -83,17 +83,17 @@ class ResultFiles:
         self._failed = True
 
     def sync(self) -> None:
-        """Make what was written durable, still aside."""
+        """Flush the temporary files to disk."""
         for file in (self._results, self._errors):
             file.flush()
             os.fsync(file.fileno())
 
     def differ(self) -> bool:
-        """Whether what stands in the two places is anything else than what was written."""
+        """Return whether the existing output files differ from the temporary ones."""
         return not (_equal(self._paths.results, aside(self._paths.results)) and self._errors_equal())
 
     def place(self, failpoint: Failpoint) -> None:
-        """Put both into their places, the errors first: where there are results, there are their errors."""
+        """Move both files into place, errors first, so that results never exist without their errors."""
         if self._failed:
             _replace(self._paths.errors, failpoint)
         else:
@@ -113,7 +113,9 @@ class ResultFiles:
 
 @contextmanager
 def result_files(paths: Paths, way: Sequence[str], but: str = "") -> Iterator[ResultFiles]:
-    """Files to be written aside; what was not placed is gone at the end. `but` is as in `Request`.
+    """Open the temporary output files, and delete on exit those that were not installed.
+
+    `rerun_suffix` is appended to the "run the same command again" hint of an error.
 
     Raises:
         InvalidInput: the disk is full or the folder cannot be written.
@@ -135,12 +137,12 @@ def result_files(paths: Paths, way: Sequence[str], but: str = "") -> Iterator[Re
 
 
 def errors_beside(results: Path) -> Path:
-    """Where failed rows go when results go there."""
+    """Return the path of the errors file for a results file."""
     return results.with_name(f"{results.stem}.errors{results.suffix}")
 
 
 def aside(path: Path) -> Path:
-    """Where a file is written before it appears: hidden, in the same folder."""
+    """Return the hidden temporary file, in the same folder, that is renamed to `path` when complete."""
     return path.with_name(f".{path.name}.tmp")
 
 

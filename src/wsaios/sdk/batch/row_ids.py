@@ -1,4 +1,4 @@
-"""What the rows of a batch are called in its files: by the column that was named, else by number."""
+"""Look up the ids that rows have in a batch's output files: the ``--id`` column, or else the row number."""
 
 from collections.abc import Collection, Mapping
 from typing import Any
@@ -10,10 +10,10 @@ from wsaios.sdk.batch.result_files import RowId
 
 
 def ids_of(meta: Mapping[str, Any], rows: Collection[int]) -> dict[int, RowId]:
-    """The ids of these data rows (from 1) of a batch; reads its input again when a column gives the ids.
+    """Return the ids of these data rows (counted from 1); with an id column, this reads the input again.
 
     Raises:
-        InputError: the input is gone, or no longer what was run.
+        InputError: the input is missing, or has changed since the batch ran.
     """
     column, source = meta.get("id"), meta.get("input")
     if not isinstance(column, str) or not isinstance(source, str) or not rows:

@@ -1,4 +1,4 @@
-"""Runs one batch to its end under a ledger of its own, and writes its files; killed and run again, it goes on."""
+"""Run one batch to completion as the ledger's owner, and write its files. An interrupted run resumes when repeated."""
 
 import asyncio
 import time
@@ -31,20 +31,20 @@ _GIVEN_UP: Final = "replaced by a fresh run"
 
 
 class BatchListener(Protocol):
-    """Who wants to know how far a batch has come."""
+    """Receives the progress of a batch run."""
 
     def phase(self, phase: Phase, total: int) -> None:
-        """A part of the work begins: bytes for "check", else rows."""
+        """Start a phase; `total` is in bytes for "check", otherwise in rows."""
 
     def advance(self, done: int, failed: int = 0) -> None:
-        """How much of this part is done by now, and how many of these rows failed."""
+        """Report how much of the current phase is done, and how many of those rows failed."""
 
     def note(self, text: str) -> None:
-        """Something that a person should know."""
+        """Show a message to the user."""
 
 
 class BatchRun:
-    """One run of one plan; `go` once."""
+    """One execution of a batch plan; call `go` only once."""
 
     def __init__(
         self, plan: BatchPlan, listener: BatchListener, *, ledger: str | None = None, grace_s: float = GRACE_S
@@ -61,11 +61,11 @@ class BatchRun:
         self._grace_s = grace_s
 
     async def go(self) -> Summary:
-        """Own the ledger, run what is left of the batch, write its files; after `stop`, what came of it so far.
+        """Acquire the ledger, run the remaining rows and write the files. After `stop`, return a partial summary.
 
         Raises:
-            InvalidInput, InputError: ``--out`` belongs to another batch or the ledger, or the input was changed.
-            LedgerOwned, LedgerTooNew, LedgerBroken, LedgerUnavailable: as they say.
+            InvalidInput, InputError: ``--out`` belongs to another batch or to the ledger, or the input has changed.
+            LedgerOwned, LedgerTooNew, LedgerBroken, LedgerUnavailable: the ledger cannot be used.
         """
         plan = self._plan
         location = locate(self._url)
@@ -74,7 +74,7 @@ class BatchRun:
             refuse_unknown(plan, plan.paths.existing())
         settings = Settings(lanes_from(plan.folder), grace_s=self._grace_s, serves=False)
         self._parts = Wiring(self._url, settings, plan.handlers, {spec.name: spec for spec in plan.specs})
-        # Nothing of what the ledger holds may start before this batch is known.
+        # Other work in the ledger must not start, so hold everything until this batch is identified.
         self._parts.loop.post(Hold(held=True))
         await self._parts.start(f"batch run of {plan.file.path.name}")
         try:
@@ -90,11 +90,11 @@ class BatchRun:
 
     @property
     def but(self) -> str:
-        """As `Request.but`, for what is known by now."""
+        """The suffix for a "run the same command again" hint, given whether the batch has been accepted yet."""
         return self._plan.request.but(accepted=self._batch is not None)
 
     def stop(self) -> None:
-        """Have `go` end soon: what runs gets its grace time, the rest stays in the ledger for the next run."""
+        """Make `go` return soon. Running rows get the grace period; the others stay in the ledger for the next run."""
         self._stopping = True
         if self._work is not None:
             self._work.cancel()
@@ -108,7 +108,7 @@ class BatchRun:
 
     async def _found_or_accepted(self) -> Batch:
         plan, parts = self._plan, self._parts
-        await parts.service.control.flush()  # from here on, what an interrupted submission left is discarded
+        await parts.service.control.flush()  # after this, an interrupted submission's rows are discarded
         known = await parts.service.inspector.batches(_BATCHES_KNOWN)
         refuse_foreign(plan, known)
         found = await parts.service.batch_by_key(plan.key)
@@ -116,19 +116,19 @@ class BatchRun:
             if not owns_out(plan, found):
                 refuse_unknown(plan, plan.paths.existing())
             if plan.request.resume:
-                self._listener.note("there is nothing to resume: the batch starts")
+                self._listener.note("there is nothing to resume; starting the batch")
             found = await self._accept()
         elif (given_up_before := await self._given_up(found)) or not _over(found):
             if not owns_out(plan, found):
                 refuse_unknown(plan, plan.paths.existing())
-            self._listener.note(f"going on with {encode(found.id, 'batch')}")
+            self._listener.note(f"resuming {encode(found.id, 'batch')}")
             found = await self._wanted_again(found, given_up_before)
         for earlier in given_up(plan, known, encode(found.id, "batch")):
             await parts.service.control.act("cancel", Scope("batch", decode(earlier, "batch")), _GIVEN_UP)
         return found
 
     async def _given_up(self, batch: Batch) -> list[int]:
-        """Rows that were cancelled for nothing but the files that another run wanted."""
+        """Return the rows that were cancelled only because another run replaced this batch."""
         if not batch.ended.get(State.CANCELLED):
             return []
         outcomes = self._parts.service.waits.outcomes(batch.ranges)
@@ -150,8 +150,8 @@ class BatchRun:
                 plan.request.callee, rows, {"then": plan.request.way}, keep=True, key=plan.key, meta=plan.meta()
             )
         except (Unacknowledged, Interrupted) as error:
-            # Whether it was accepted or not: the key of the batch leads the next run to what is there.
-            reason = f"{error.reason or 'it went away for a moment'}; nothing is lost, run the same command again"
+            # Whether or not the batch was accepted, the next run finds out by its key.
+            reason = f"{error.reason or 'it was briefly unavailable'}; nothing is lost, run the same command again"
             raise LedgerUnavailable("--ledger", reason) from error
 
     def _counted(self, rows: Iterator[Mapping[str, object]]) -> Iterator[Mapping[str, object]]:
@@ -192,7 +192,7 @@ class BatchRun:
                     since_s, patience_s = time.monotonic(), 2 * patience_s
                 away = False
             except LedgerUnavailable as error:
-                # What runs goes on meanwhile; whether there is any hope is for `finished` to say.
+                # Running rows continue; `finished` fails if the outage is permanent.
                 if not away:
                     listener.note(f"waiting for the ledger: {error.reason}")
                 away = True

@@ -1,4 +1,4 @@
-"""How a run of a batch ended."""
+"""The summary of a batch run."""
 
 from typing import Final
 
@@ -13,9 +13,12 @@ _ENDS: Final = (State.SUCCEEDED, State.FAILED, State.CANCELLED, State.EXPIRED, S
 
 
 class Summary(msgspec.Struct, frozen=True):
-    """How a run ended. `ran` rows ended in it, the others before; `errors` is None when no row failed.
+    """The row counts, duration and output files of a batch run.
 
-    `first_out` is where results of the batch went first: only there its files are replaced when rows ran again.
+    Attributes:
+        ran: the rows that finished in this run rather than in an earlier one.
+        first_out: the batch's original results file; only there are files replaced after rows have run again.
+        errors: the errors file, or None if no row failed.
     """
 
     id: str | None
@@ -35,24 +38,24 @@ class Summary(msgspec.Struct, frozen=True):
 
     @property
     def ended(self) -> int:
-        """Rows that are over, in this run or before."""
+        """The number of rows that have finished, in this run or an earlier one."""
         return self.succeeded + self.unsuccessful
 
     @property
     def rate(self) -> float:
-        """Rows a second in this run."""
+        """The rows finished per second in this run."""
         return self.ran / self.seconds if self.seconds > 0 else 0.0
 
     @property
     def unsuccessful(self) -> int:
-        """Rows that ended without a result."""
+        """The number of rows that finished without a result."""
         return self.failed + self.cancelled + self.expired + self.lost
 
 
 def summary_of(
     plan: BatchPlan, batch: Batch | None, before: int, *, whole: bool, seconds: float, ledger: str
 ) -> Summary:
-    """What came of a plan. `before` rows had ended when the run began, `whole`: it was not stopped."""
+    """Summarize a run; `before` rows had finished when it started, and `completed` means it was not stopped."""
     ended = {} if batch is None else batch.ended
     done, succeeded = sum(ended.values()), ended.get(State.SUCCEEDED, 0)
     finished = whole and batch is not None and done >= batch.rows

@@ -1,4 +1,4 @@
-"""The executor as programs see it: actions registered by name, submitted as lists, counted."""
+"""The action API behind `Scheduler.executor` and `TaskExecutor`: register, submit and count actions."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Protocol
@@ -10,58 +10,58 @@ _FIELDS = {"type", "target", "params"}
 
 
 class Runner(Protocol):
-    """The scheduler behind it."""
+    """The scheduler methods that `Actions` uses."""
 
     def add_handler(self, name: str, function: Callable[..., Any], **options: Any) -> None:
         """Register a handler."""
 
     async def submit_each(self, calls: Sequence[tuple[str, Mapping[str, object]]]) -> list[str]:
-        """Accept a task for each call, all or none; their ids."""
+        """Submit one task per call, atomically, and return the task ids."""
 
     async def start(self) -> None:
-        """Begin."""
+        """Start the scheduler."""
 
     async def stop(self) -> None:
-        """End."""
+        """Stop the scheduler."""
 
     def counted(self) -> dict[str, int]:
-        """Actions ended since this process started."""
+        """Return how many actions have succeeded and failed since this process started."""
 
     def count(self, name: str) -> None:
-        """Count the tasks of this handler."""
+        """Include the tasks of this handler in `counted`."""
 
 
 class Actions:
-    """Registers and submits actions; an action is a task of the handler it names."""
+    """Registers and submits actions. An action is a task of the handler that it names."""
 
     def __init__(self, runner: Runner) -> None:
         self._runner = runner
 
     def register(self, name: str, func: Callable[..., Any], **options: Any) -> None:
-        """Make a function an action, with the options of `Scheduler.handler`.
+        """Register a function as an action, with the options of `Scheduler.handler`.
 
         Raises:
-            InvalidInput: the name is taken, or the function cannot be called by name of its arguments.
+            InvalidInput: the name is taken, or the function cannot be called with keyword arguments.
         """
         self._runner.add_handler(name, func, **options)
         self._runner.count(name)
 
     async def start(self) -> None:
-        """Begin to run what is submitted."""
+        """Start running submitted actions."""
         await self._runner.start()
 
     async def stop(self) -> None:
-        """Let what runs end, within the grace time."""
+        """Stop, giving running actions the grace period to finish."""
         await self._runner.stop()
 
     async def submit(self, actions: Sequence[Mapping[str, Any]]) -> list[str]:
-        """Accept actions ``{"type", "target", "params"}`` and return their task ids once they are durable.
+        """Submit ``{"type", "target", "params"}`` actions and return their task ids once they are durable.
 
-        Type ``handler`` calls the action named `target` with `params` as its arguments; type ``api`` calls the HTTP
-        address `target` with `params` method, json, params, timeout.
+        - Type ``handler`` calls the action named `target`, with `params` as its arguments.
+        - Type ``api`` calls the URL `target`; `params` may hold `method`, `json`, `params` and `timeout`.
 
         Raises:
-            InvalidInput: names the action (from 1) and what is wrong with it; none was accepted.
+            InvalidInput: names the invalid action (counted from 1); nothing was submitted.
         """
         if isinstance(actions, str | Mapping) or not isinstance(actions, Iterable):
             raise InvalidInput("actions", f"must be a list of mappings, not {type(actions).__name__}")
@@ -70,7 +70,7 @@ class Actions:
 
     @property
     def stats(self) -> dict[str, int]:
-        """``{"ok", "fail"}``: actions that ended since this process started."""
+        """The numbers of actions that succeeded and failed since this process started, as ``{"ok", "fail"}``."""
         return self._runner.counted()
 
 

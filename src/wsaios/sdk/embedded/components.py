@@ -1,4 +1,4 @@
-"""The components that programs may use alone."""
+"""The components that programs can use without a scheduler."""
 
 from wsaios.components.goals import GoalQueue
 from wsaios.components.optimizer import ParamOptimizer

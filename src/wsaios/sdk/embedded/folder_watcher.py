@@ -1,4 +1,4 @@
-"""A folder of definitions of workflows, each published when it comes and again when it changes."""
+"""Watch a folder of workflow definitions, and publish each file when it appears or changes."""
 
 import asyncio
 from collections.abc import AsyncGenerator, Iterable
@@ -26,25 +26,28 @@ from wsaios.sdk.workflows import read_plan
 
 _STEP_MS: Final = 100
 _AGAIN_S: Final = 1.0
-# How often a path is asked whether it still stands for the folder that is watched: one stat, which costs nothing.
+# How often to check that the path still refers to the watched folder. A check is a single stat call.
 _SAME_S: Final = 2.0
 
 
 class Publisher(Protocol):
-    """A scheduler or a client, as far as names of workflows go."""
+    """The publishing methods of a scheduler or client."""
 
     async def publish(self, definition: WorkflowPlan, /, *, note: str = "", who: str = "") -> int:
-        """Have new runs get this."""
+        """Publish a definition for new runs, and return its version number."""
 
     async def published(self, name: str) -> Published:
-        """What a name stands for."""
+        """Return the published versions of a workflow."""
 
 
 class WatchedFile(NamedTuple):
-    """A file of a folder that is watched, or the folder itself, and what became of it.
+    """The result of publishing one file of a watched folder, or a problem with the folder itself.
 
-    `workflow` and `number` are the version that was published from it last, empty and 0 where none was; `fresh`: just
-    now. `flaw` is why the file as it is was not published.
+    Attributes:
+        workflow: the name last published from this file; empty if none.
+        number: the version last published from this file; 0 if none.
+        fresh: whether this scan published that version.
+        flaw: why the current content was not published.
     """
 
     file: str
@@ -54,22 +57,22 @@ class WatchedFile(NamedTuple):
     flaw: str = ""
 
     def __str__(self) -> str:
-        """The same for people."""
-        there = f"{self.workflow} v{self.number}" if self.number else ""
+        """Describe the result for display."""
+        version = f"{self.workflow} v{self.number}" if self.number else ""
         if self.flaw:
-            return f"{self.file}: {self.flaw}" + (f"\n{there} stays" if there else "")
-        return f"{self.file}: {there} {'is published' if self.fresh else 'was published before'}"
+            return f"{self.file}: {self.flaw}" + (f"\n{version} stays" if version else "")
+        return f"{self.file}: {version} {'is published' if self.fresh else 'was published before'}"
 
 
 class Folder:
-    """The definitions in one folder, by file; a file that cannot be used changes nothing.
+    """Publishes the definition files of one folder. An invalid file changes nothing.
 
-    What a file says when it is first seen, and was published before, is left as it stands: a route or a rollback that
-    somebody chose outlives a restart.
+    If a file's content is already published when it is first seen, it is not published again, so a route or rollback
+    survives a restart.
     """
 
     def __init__(self, folder: str | Path, verbs: Publisher) -> None:
-        """Be ready to look.
+        """Check that the folder exists.
 
         Raises:
             InputError: there is no such folder.
@@ -78,7 +81,7 @@ class Folder:
         self._verbs = verbs
         self._seen: dict[str, bytes] = {}
         self._good: dict[str, tuple[str, int]] = {}
-        # What the folder said last of each name, also in a file that is gone.
+        # The latest version seen in this folder for each workflow name, even if its file was deleted.
         self._versions: dict[str, str] = {}
         self._told: dict[str, str] = {}
         self._doubtful = False
@@ -88,16 +91,16 @@ class Folder:
             raise InputError(str(folder), "", "there is no such folder")
 
     async def look(self) -> list[WatchedFile]:
-        """Publish what is new, or has changed since the last look; what became of each such file.
+        """Publish the files that are new or changed since the last scan, and return the result for each.
 
-        While the folder itself cannot be read nothing changes, and its path stands for a file, once.
+        If the folder cannot be read, nothing changes, and the error is reported once under the folder's path.
         """
         try:
             there = await asyncio.to_thread(self._read)
         except OSError as error:
-            # It may be about to be replaced: it is looked at again.
+            # The folder may be in the middle of being replaced, so scan again soon.
             self._doubtful = True
-            return self._itself(f"it cannot be read, and is tried again; what was published stays: {error}")
+            return self._itself(f"it cannot be read; retrying, and published versions stay in use: {error}")
         found = self._itself(self._watch.flaw)
         found += self._leave([file for file in self._seen if file not in there])
         self._doubtful = False
@@ -111,13 +114,13 @@ class Folder:
         return found
 
     async def follow(self) -> AsyncGenerator[list[WatchedFile], None]:
-        """What a look found now, and then whenever something in the folder changes, or another takes its place.
+        """Yield the results of a scan now, and again whenever the folder changes or is replaced.
 
         Raises:
-            MissingExtra: nothing that watches folders is installed.
+            MissingExtra: watchfiles is not installed.
         """
         try:
-            # Before the first look, so that nothing can change unseen between the two.
+            # Start watching before the first scan, so that no change is missed between the two.
             await self._watch.open()
             while True:
                 yield await self.look()
@@ -126,7 +129,7 @@ class Folder:
             await self._watch.close()
 
     def _read(self) -> dict[str, bytes]:
-        """The files, each by a hash of what is in it."""
+        """Return the content hash of each definition file, by file name."""
         found = {}
         for path in sorted(self._folder.iterdir()):
             if _defines(path.name) and path.is_file():
@@ -134,17 +137,17 @@ class Folder:
         return found
 
     def _itself(self, flaw: str) -> list[WatchedFile]:
-        """What is wrong with the folder, once."""
+        """Report a problem with the folder itself, unless it was also the last one reported."""
         told, self._flaw = self._flaw, flaw
         return [WatchedFile(str(self._folder), flaw=flaw)] if flaw and flaw != told else []
 
     def _leave(self, gone: Iterable[str]) -> list[WatchedFile]:
-        """Files that are no more; others may have waited for the name that one of them had."""
+        """Forget deleted files, and retry rejected ones, which may have conflicted with their workflow names."""
         found = []
         for file in gone:
             del self._seen[file]
             self._told.pop(file, None)
-            found.append(WatchedFile(file, *self._good.pop(file, ("", 0)), flaw="it is gone"))
+            found.append(WatchedFile(file, *self._good.pop(file, ("", 0)), flaw="it was removed"))
         if found:
             self._seen = {file: seen for file, seen in self._seen.items() if file in self._good}
         return found
@@ -158,7 +161,7 @@ class Folder:
         except WsaiosError as error:
             flaw = str(error)
             if isinstance(error, UnknownHandler) or not isinstance(error, CallerError):
-                # Nothing need be wrong with the file: it is looked at again.
+                # The file itself may be fine, so retry it in the next scan.
                 self._doubtful = True
                 del self._seen[file]
         return WatchedFile(file, *self._good.get(file, ("", 0)), flaw=flaw)
@@ -166,7 +169,7 @@ class Folder:
     async def _published(self, file: str, plan: WorkflowPlan) -> WatchedFile:
         for other, (name, _) in self._good.items():
             if name == plan.name and other != file:
-                raise InvalidInput("name", f"{name!r} is defined in {other} already")
+                raise InvalidInput("name", f"{name!r} is already defined in {other}")
         changed = self._versions.get(plan.name, plan.version) != plan.version
         number = 0 if changed else await self._number(plan)
         fresh = not number
@@ -176,7 +179,7 @@ class Folder:
         return WatchedFile(file, plan.name, number, fresh)
 
     async def _number(self, plan: WorkflowPlan) -> int:
-        """Which version of its name it is already; 0: none."""
+        """Return the version number under which this plan is already published, or 0."""
         try:
             versions = (await self._verbs.published(plan.name)).versions
         except UnknownWorkflow:
@@ -189,11 +192,11 @@ class Folder:
 
 
 class _Watch:
-    """Whether something has changed where a path leads to, also when that is another folder than before.
+    """Detects changes in the folder at a path, including the replacement of the folder itself.
 
-    What watches stays with the folder that it found. That one was replaced when it is told to be deleted, since the
-    next one may have its inode, or when the path stands for another inode, of which nothing is told. `flaw` is why
-    nothing is watched; then it is tried again.
+    An operating system watch stays with the original folder, so it must be reopened in two cases: the folder is
+    reported deleted (its replacement may reuse the inode), or the path has a new inode (which causes no notification).
+    If the watch fails, `flaw` holds the reason and it is retried.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -204,10 +207,10 @@ class _Watch:
         self.flaw = ""
 
     async def open(self) -> None:
-        """Watch what the path stands for now."""
+        """Start watching the folder that is now at the path."""
         await self.close()
         self.flaw = ""
-        # Before the watch: what comes between the two is another inode later.
+        # Read the inode first: a replacement before the watch starts then shows up later as a new inode.
         self._inode = await asyncio.to_thread(_inode, self._folder)
         if self._inode is None:
             return
@@ -217,7 +220,7 @@ class _Watch:
         self._take()
 
     async def close(self) -> None:
-        """Watch no more."""
+        """Stop watching."""
         change, self._change = self._change, None
         changes, self._changes = self._changes, None
         if change is not None:
@@ -227,7 +230,7 @@ class _Watch:
             await changes.aclose()
 
     async def wait(self, *, again: bool) -> None:
-        """Until a look may find something, soon at the latest if it is to be looked `again`."""
+        """Wait until a scan may find a change; with `again`, wait no longer than the retry interval."""
         while True:
             if self._change is None:
                 await asyncio.sleep(_AGAIN_S)
@@ -241,14 +244,14 @@ class _Watch:
                 return
 
     def _take(self) -> bool:
-        """Whether something has changed; the next change is waited for unless the folder itself is gone."""
+        """Return whether a change was reported, and watch for the next one unless the folder was deleted."""
         if self._change is None or not self._change.done():
             return False
         change, self._change = self._change, None
         try:
             gone = any(Path(path) == self._folder.absolute() for _, path in change.result())
         except (OSError, RuntimeError) as error:
-            self.flaw = f"it is not watched, but looked at every {_AGAIN_S:g} s: {error}"
+            self.flaw = f"it cannot be watched, and is polled every {_AGAIN_S:g} s: {error}"
             return False
         if not gone and self._changes is not None:
             self._change = asyncio.ensure_future(anext(self._changes))
@@ -256,7 +259,7 @@ class _Watch:
 
 
 class FolderWatcher:
-    """The folders that a scheduler watches until it stops; what is wrong in them is logged."""
+    """Watches folders on behalf of a scheduler until it stops, and logs the problems in them."""
 
     def __init__(self, verbs: Publisher, log: Log) -> None:
         self._verbs = verbs
@@ -264,7 +267,7 @@ class FolderWatcher:
         self._tasks: list[asyncio.Task[None]] = []
 
     async def watch(self, folder: str | Path) -> list[WatchedFile]:
-        """Publish what is there and go on; what became of each file."""
+        """Publish the folder's files, keep watching it in the background, and return the result for each file."""
         follows = Folder(folder, self._verbs).follow()
         found = await anext(follows)
         self._tell(found)
@@ -272,7 +275,7 @@ class FolderWatcher:
         return found
 
     async def close(self) -> None:
-        """Watch no more."""
+        """Stop watching all folders."""
         tasks, self._tasks = self._tasks, []
         for task in tasks:
             task.cancel()
@@ -283,8 +286,8 @@ class FolderWatcher:
             async with aclosing(follows):
                 async for found in follows:
                     self._tell(found)
-        except Exception as error:  # noqa: BLE001  # whatever it was, somebody must hear of it
-            self._log.error("a folder is watched no more", reason=f"{type(error).__name__}: {error}")
+        except Exception as error:  # noqa: BLE001  # a background task must log any failure
+            self._log.error("stopped watching a folder", reason=f"{type(error).__name__}: {error}")
 
     def _tell(self, found: list[WatchedFile]) -> None:
         for each in found:
@@ -300,12 +303,12 @@ def _digest(path: Path) -> bytes:
     try:
         return blake2b(path.read_bytes(), digest_size=16).digest()
     except OSError as error:
-        # Whoever reads it says what is wrong with it.
+        # The error is reported later, when the file is parsed.
         return str(error).encode()
 
 
 def _inode(path: Path) -> tuple[int, int] | None:
-    """What a path stands for, links followed."""
+    """Return the (device, inode) of a path, following symlinks, or None if it cannot be read."""
     try:
         found = path.stat()
     except OSError:
@@ -314,14 +317,16 @@ def _inode(path: Path) -> tuple[int, int] | None:
 
 
 def _concerns(path: Path) -> bool:
-    """Whether a change may be one of definitions; some systems swap whole folders behind a link that begins with .."""
+    """Return whether a change to this path may affect definitions.
+
+    Some systems swap whole folders behind a symlink whose name starts with two dots.
+    """
     return _defines(path.name) or path.name.startswith("..")
 
 
 def _changes(folder: Path) -> AsyncGenerator[Any, None]:
     try:
-        # Whoever watches nothing need not have it.
-        from watchfiles import Change, awatch  # noqa: PLC0415  # see above
+        from watchfiles import Change, awatch  # noqa: PLC0415  # optional dependency
     except ImportError as error:
         raise MissingExtra("watchfiles, which watches folders,", "workflows") from error
 

@@ -1,4 +1,4 @@
-"""Lanes as a program names them."""
+"""Parse the `lanes` argument of `Scheduler`."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -11,10 +11,10 @@ from wsaios.planning.calls import whole
 
 
 def lanes_of(given: Mapping[str, int | LaneSpec]) -> tuple[LaneSpec, ...]:
-    """Their specifications.
+    """Convert a mapping of lane names to slot counts or `LaneSpec` values into specifications.
 
     Raises:
-        InvalidInput: names the lane and what is wrong with it.
+        InvalidInput: names the invalid lane.
     """
     if not isinstance(given, Mapping):
         raise InvalidInput("lanes", f"must be a mapping of names to slots, not {given!r:.80}")
@@ -22,7 +22,7 @@ def lanes_of(given: Mapping[str, int | LaneSpec]) -> tuple[LaneSpec, ...]:
     for name, lane in given.items():
         if isinstance(lane, LaneSpec):
             if lane.name != name:
-                raise InvalidInput(f"lanes[{name!r}]", f"is called {lane.name!r} inside; use one name")
+                raise InvalidInput(f"lanes[{name!r}]", f"its LaneSpec is named {lane.name!r}; the names must match")
             found.append(lane)
         else:
             kind: Any = name if name in {"thread", "process"} else "async"

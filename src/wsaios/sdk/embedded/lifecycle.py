@@ -1,4 +1,4 @@
-"""A scheduler that is started and stopped for its program: by `run` or by a block, and by signals."""
+"""Start and stop a scheduler through `run`, ``async with`` and signals."""
 
 import asyncio
 import signal
@@ -17,13 +17,13 @@ from wsaios.sdk.embedded.standby import Standby
 from wsaios.sdk.embedded.startup import Startup
 
 _BLOCKS: Final[ContextVar[tuple[Signals, ...]]] = ContextVar("wsaios_blocks", default=())
-"""The signals of the blocks that this code is in, or was begun in."""
+"""The signal listeners of the ``async with`` blocks that enclose the current code, or that created its task."""
 STARTED: Final["WeakSet[LifecycleMixin]"] = WeakSet()
-"""Every scheduler of this process that was started."""
+"""Every scheduler that was started in this process."""
 
 
 class LifecycleMixin(ABC):
-    """`run` and ``async with``. Mixed into `Scheduler`."""
+    """Provides `run` and ``async with`` for `Scheduler`."""
 
     home: LoopBinding
     standby: Standby | None
@@ -38,29 +38,29 @@ class LifecycleMixin(ABC):
 
     @abstractmethod
     async def start(self) -> None:
-        """Begin."""
+        """Start the scheduler."""
 
     @abstractmethod
     async def stop(self) -> None:
-        """End."""
+        """Stop the scheduler."""
 
     @abstractmethod
     async def _over(self) -> BaseException:
-        """Return when it has ended by itself and does not begin again, with the reason."""
+        """Wait until the scheduler has stopped by itself and will not restart, and return the cause."""
 
     async def run(self) -> None:
-        """Start, serve until SIGTERM, SIGINT or `stop`, stop; a second SIGINT leaves at once, and nothing is lost.
+        """Start the scheduler, serve until SIGTERM, SIGINT or `stop`, then stop it.
 
-        A start or a takeover that is stuck by then, as behind a lock of the database, is waited for no longer than
-        `grace_s` and a second.
+        A second SIGINT exits at once; no work is lost. If a start or a takeover is blocked, for example on a database
+        lock, shutdown waits for it at most `grace_s` plus one second.
 
         Raises:
-            Fenced, Exception: why it had to end by itself, for instance because somebody removed the lock file of its
-                ledger and another one took that. Start the process anew.
-            LedgerOwned, NotPossible: as `start`.
+            Fenced, Exception: the scheduler had to stop by itself, for example because the ledger's lock file was
+            deleted and another scheduler acquired the ledger. Restart the process.
+            LedgerOwned, NotPossible: see `start`.
         """
         if self._stopped_from_within:
-            # A handler has been quicker than this call.
+            # A handler called stop() before this call began.
             await self.stop()
             return
         self._starts.check()
@@ -83,9 +83,10 @@ class LifecycleMixin(ABC):
                 signals.close()
 
     async def __aenter__(self) -> Self:
-        """As `start`. SIGTERM then cancels the task that entered, so that the block is left and `stop` runs.
+        """Start the scheduler. SIGTERM then cancels the entering task, so that it leaves the block and `stop` runs.
 
-        A block within another one, or within a handler, leaves the signal to that. `stop` does not end the block.
+        Inside another such block, or inside a handler, the outer scheduler handles the signal. Calling `stop` does not
+        leave the block.
         """
         self._starts.check()
         self._inside = asyncio.current_task()
@@ -106,7 +107,7 @@ class LifecycleMixin(ABC):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """As `stop`. A process that got SIGTERM ends by it once all schedulers of this loop are stopped."""
+        """Stop the scheduler. After a SIGTERM, stop all schedulers on this loop, then exit by that signal."""
         await self._leave_block()
 
     async def _serve(self, told: asyncio.Event) -> None:
@@ -123,7 +124,7 @@ class LifecycleMixin(ABC):
             self._inside.cancel()
 
     async def _leave(self) -> None:
-        """Stop; behind a start or a takeover that is stuck the stop goes on alone."""
+        """Stop the scheduler. If a start or takeover is blocked, time out and let the stop finish in the background."""
         if self._starts.under_way() or (self.standby is not None and self.standby.taking_over):
             with suppress(TimeoutError):
                 await asyncio.wait_for(self.stop(), self._parts.settings.grace_s + 1)
@@ -131,7 +132,7 @@ class LifecycleMixin(ABC):
             await self.stop()
 
     async def _leave_block(self) -> None:
-        # A SIGTERM from here on must not cut the stop short.
+        # From here on, a SIGTERM must not interrupt the stop.
         signals, self._signals, self._inside = self._signals, None, None
         try:
             await self._leave()
@@ -146,7 +147,7 @@ class LifecycleMixin(ABC):
 
 
 def _in_a_handler() -> bool:
-    """Whether this code is part of a call that runs on this loop; a forked process inherits the variable too."""
+    """Return whether this code runs inside a handler on this loop; a forked process also inherits `CALL`."""
     call = CALL.get()
     task = None if call is None else call[1].task
     return task is not None and task.get_loop() is asyncio.get_running_loop()

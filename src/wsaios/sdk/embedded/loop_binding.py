@@ -1,4 +1,4 @@
-"""Calls from other threads, run on the scheduler's loop."""
+"""Run calls from other threads and event loops on the scheduler's loop."""
 
 import asyncio
 import functools
@@ -16,7 +16,7 @@ _AT_ONCE: Final = 1000
 
 
 class LoopBinding:
-    """The loop and thread a scheduler lives on; before `settle` every thread is at home."""
+    """The event loop and thread that a scheduler runs on. Until `bind`, calls run in the calling thread."""
 
     def __init__(self) -> None:
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -24,15 +24,15 @@ class LoopBinding:
         self._process = 0
 
     def settle(self) -> None:
-        """This thread's running loop is home from now on."""
+        """Bind to the running loop and the current thread."""
         self._loop, self._thread = asyncio.get_running_loop(), threading.get_ident()
         self._process = os.getpid()
 
     def check(self) -> None:
-        """Refuse what could never be done.
+        """Check that the bound loop is usable.
 
         Raises:
-            NotPossible: the loop of this scheduler is closed, or runs in the process that forked this one.
+            NotPossible: the loop is closed, or belongs to the parent of this forked process.
         """
         if self._loop is not None and self._process != os.getpid():
             raise NotPossible(
@@ -43,34 +43,34 @@ class LoopBinding:
             raise NotPossible("use", "this scheduler", "on an event loop that is closed", hint)
 
     def leave(self) -> None:
-        """There is no home any more."""
+        """Release the binding."""
         self._loop = None
 
     def run(self, function: Callable[..., T], *arguments: Any, **options: Any) -> T:
-        """Call at home, from whatever thread, and return what it returns."""
+        """Call a function on the bound loop's thread, from any thread, and return its result."""
         loop = self._loop
         if loop is not None and self._process != os.getpid():
             self.check()
         if loop is None or threading.get_ident() == self._thread:
             return function(*arguments, **options)
 
-        async def at_home() -> T:
+        async def call() -> T:
             return function(*arguments, **options)
 
-        return asyncio.run_coroutine_threadsafe(at_home(), loop).result()
+        return asyncio.run_coroutine_threadsafe(call(), loop).result()
 
     def here(self) -> bool:
-        """Whether the caller runs on the loop that is home."""
+        """Return whether the caller is running on the bound loop."""
         try:
             return asyncio.get_running_loop() is self._loop
         except RuntimeError:
             return False
 
     def elsewhere(self) -> asyncio.AbstractEventLoop | None:
-        """The loop that must be gone to; None: the one that runs here is the right one.
+        """Return the bound loop if it is not the running one, otherwise None.
 
         Raises:
-            NotPossible: as `check`.
+            NotPossible: see `check`.
         """
         self.check()
         loop = self._loop
@@ -78,21 +78,21 @@ class LoopBinding:
 
 
 class HasLoopBinding(Protocol):
-    """What has a home."""
+    """An object that is bound to an event loop."""
 
     @property
     def home(self) -> LoopBinding:
-        """Where it lives."""
+        """The object's loop binding."""
 
 
 def at_home(
     verb: Callable[Concatenate[S, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[S, P], Coroutine[Any, Any, T]]:
-    """A verb that may be awaited on any loop in any thread; it runs on the scheduler's."""
+    """Decorate an async method so that it runs on the scheduler's loop, whichever loop or thread awaits it."""
 
     @functools.wraps(verb)
     def call(self: S, /, *arguments: P.args, **options: P.kwargs) -> Coroutine[Any, Any, T]:
-        # Nearly every call comes from home, and one coroutine around another costs.
+        # Nearly all calls come from the scheduler's loop; spare them the cost of a wrapper coroutine.
         if self.home.here():
             return verb(self, *arguments, **options)
         return there(self, *arguments, **options)
@@ -107,7 +107,7 @@ def at_home(
 
 
 async def fetched(items: AsyncIterator[T], loop: asyncio.AbstractEventLoop) -> AsyncIterator[T]:
-    """What an iterator brings that lives on that loop; None ends it. What is there at once comes at once."""
+    """Iterate over `items`, which must run on another `loop`, fetching ready items in batches; None ends it."""
     ahead: asyncio.Future[T | None] | None = None
 
     async def following() -> list[T | None]:
@@ -117,7 +117,7 @@ async def fetched(items: AsyncIterator[T], loop: asyncio.AbstractEventLoop) -> A
             ahead = ahead or asyncio.ensure_future(anext(items, None))
             if found:
                 await asyncio.sleep(0)
-                # An error waits for the next call: what was found before it must not be lost.
+                # Defer an error to the next call, so that the items before it are not lost.
                 if not ahead.done() or ahead.exception() is not None:
                     break
             found.append(await ahead)
@@ -138,7 +138,7 @@ async def fetched(items: AsyncIterator[T], loop: asyncio.AbstractEventLoop) -> A
 
 
 class LoopBoundProxy(Generic[T]):
-    """Stands for an object whose methods must run on the loop's thread."""
+    """A proxy that calls an object's methods on the thread of the bound loop."""
 
     def __init__(self, home: LoopBinding, real: T) -> None:
         self._home = home

@@ -1,4 +1,4 @@
-"""The time in which a scheduler owns its ledger; on a server there may be several."""
+"""Acquire and release ownership of the ledger. On PostgreSQL a scheduler may do so several times."""
 
 import math
 from collections.abc import Mapping, Sequence
@@ -14,7 +14,7 @@ _LOOKS: Final = 3
 
 
 class Ownership:
-    """Begins and ends all that only an owner does."""
+    """Starts and stops everything that runs only while this scheduler owns the ledger."""
 
     def __init__(self, url: str, parts: Wiring, recalls: HandlerResolver, declarations: Declarations) -> None:
         self._url = url
@@ -25,11 +25,11 @@ class Ownership:
         self._kept_s, self._looks = math.inf, 0
 
     async def take(self) -> None:
-        """Own the ledger and begin; also again after `lose`.
+        """Acquire the ledger and start running work; may be called again after `lose`.
 
         Raises:
-            LedgerOwned: another one has it.
-            LedgerTooNew, LedgerBroken, LedgerUnavailable: as they say.
+            LedgerOwned: another scheduler owns the ledger.
+            LedgerTooNew, LedgerBroken, LedgerUnavailable: the ledger cannot be opened.
         """
         opening = await self._parts.start(self._parts.settings.who, self._declarations.specs())
         try:
@@ -43,36 +43,40 @@ class Ownership:
             raise
 
     async def over(self) -> BaseException:
-        """Return when it has ended by itself, with the reason."""
+        """Wait until the scheduler loop has stopped by itself, and return the cause."""
         return await self._parts.loop.over()
 
     async def lose(self) -> None:
-        """Another one has the ledger: end what runs here, and be ready to take it again."""
-        # What was said and not written is lost, as after a crash.
+        """Stop local work after another scheduler took the ledger, and prepare to acquire it again."""
+        # Uncommitted changes to facts are lost, as in a crash.
         self._parts.changes.clear()
         await self.end()
         self._door = door_of(self._url, self._parts)
 
     def tidy(self) -> None:
-        """Nobody writes what is said here while another one has the ledger: it must not grow."""
+        """Coalesce local changes to facts; a standby commits none, so they would grow without bound."""
         self._parts.changes.squeeze()
 
     def follow(self, facts: Sequence[tuple[str, str, object]], changed_us: Mapping[tuple[str, str], int]) -> None:
-        """Know the facts that another owner has; of what was said here and changed there the later one holds."""
+        """Load the facts of the current owner. If a fact was changed both here and there, the later change wins."""
         self._parts.changes.give_way(changed_us)
         self._parts.load(facts)
         self._kept_s = retention_of(facts)
 
     def compare(self) -> None:
-        """Warn once of an owner whose retention is shorter at three looks: a new one may still write it."""
+        """Warn once if the owner's retention is shorter than this scheduler's.
+
+        The warning needs three consecutive polls, because a new owner may not have stored its retention yet.
+        """
         shorter = self._kept_s < (self._parts.settings.retention_s or 0)
         self._looks = self._looks + 1 if shorter else 0
         if self._looks == _LOOKS:
-            said = "the owner of this ledger keeps finished work for less than this standby would"
-            self._parts.log.warning(said, retention_s=self._kept_s, reason="let this one take over, or tell both")
+            message = "the owner of this ledger has a shorter retention than this standby"
+            hint = "let this scheduler take over, or give both the same retention"
+            self._parts.log.warning(message, retention_s=self._kept_s, reason=hint)
 
     async def end(self) -> None:
-        """Release the ledger in good order. Safe to call twice."""
+        """Shut down and release the ledger. Safe to call twice."""
         self._declarations.end()
         await self._parts.stop(self._door.shut)
         await self._door.close()

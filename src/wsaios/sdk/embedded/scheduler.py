@@ -1,4 +1,4 @@
-"""The embedded scheduler: one process, one ledger, handlers as functions."""
+"""`Scheduler`: the embedded scheduler, which runs Python functions as handlers in the caller's process."""
 
 import asyncio
 import time
@@ -65,15 +65,28 @@ from wsaios.sdk.workflows import check_arguments
 
 F = TypeVar("F", bound=Callable[..., Any])
 _MOMENT_S: Final = 1.0
-"""A call that goes on for longer after a task of its own asked for a stop or a drain is taken to wait for that."""
+"""If a handler runs this long after a task that it created called stop or drain, assume that it awaits that call."""
 _HANDLER_OPTIONS: Final = (*TRIES, *ASKS, *CALL_DEFAULTS, "preemptible", "running", "rates", "learn")
 
 
 class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
-    """Accepts work durably, runs it here, never loses it.
+    """A durable scheduler that stores work in a ledger and runs it in this process.
 
-    Use it as ``async with Scheduler("sqlite:///work.db") as scheduler:`` or with `start` and `stop`. One
-    scheduler owns a ledger; other processes reach it through `wsaios.Client`.
+    Use it as ``async with Scheduler("sqlite:///work.db") as scheduler:``, or call `start` and `stop`. One scheduler
+    owns a ledger; other processes reach it through `wsaios.Client`.
+
+    Args:
+        ledger: the ledger address. Defaults to WSAIOS_LEDGER, then to ``sqlite:///wsaios.db`` in the working directory.
+        lanes: slot counts or `LaneSpec` values by lane name; a new name adds a lane.
+        limits: `Limit` values for lanes, handlers, tenants and keys; stored limits on other subjects stay. Or a
+        `Limits`, which bounds the work that waits for its commit.
+        grace_s: how long `stop` waits for running tasks.
+        policy: the scheduling policy, such as ``"deadline"``; None keeps the stored one.
+        fair_share: fair share between tenants; None keeps the stored setting.
+        settings: all settings in one value; it cannot be combined with any argument but `ledger`.
+
+    Raises:
+        InvalidInput: names the invalid setting.
     """
 
     def __init__(
@@ -87,23 +100,11 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         fair_share: bool | FairShare | None = None,
         settings: Settings | None = None,
     ) -> None:
-        """`ledger` like ``sqlite:///work.db``.
-
-        Without it WSAIOS_LEDGER, else ``sqlite:///wsaios.db`` in the working folder.
-
-        `lanes` sets slots by name, or adds lanes; `grace_s` is how long `stop` waits for what runs. `policy`, such as
-        ``"deadline"``, and `fair_share` between tenants say what starts next; None: as before. `limits` is a list of
-        `Limit` for lanes, handlers, tenants and keys (those of other names stay as the ledger has them), or `Limits`
-        for what may wait for its commit.
-
-        Raises:
-            InvalidInput: names the setting.
-        """
         super().__init__()
         self.url = ledger_url(ledger)
         beside = [lanes, limits, policy, fair_share]
         if settings is not None and (grace_s != GRACE_S or any(each is not None for each in beside)):
-            raise InvalidInput("settings", "give everything but the ledger inside of it, not beside it")
+            raise InvalidInput("settings", "cannot be combined with any argument but the ledger; put the others in it")
         chosen = settings or Settings(
             lanes=lanes_of(lanes or {}),
             limits=limits if isinstance(limits, Limits) else Limits(),
@@ -157,25 +158,34 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         max_wait_s: float = 0.01,
         **options: Any,
     ) -> Callable[[F], F]:
-        """Register the decorated function; coroutines run on the loop, plain functions in threads.
+        """Return a decorator that registers a function as a handler.
 
-        With ``lane="process"`` a plain function runs in a worker process, which imports it by its name.
+        Args:
+            name: defaults to the function's name.
+            lane: by default, coroutines run on the event loop and plain functions in threads. With ``"process"``, a
+            plain function runs in a worker process, which imports it by name.
+            batch_size: makes the handler batched: it takes a list of at most this many argument dicts, and returns one
+            result for each.
+            max_wait_s: how long a partial batch waits for more rows, counted from its oldest row.
+            **options: see below.
 
-        With `batch_size` it is batched: it takes a list of argument dicts, at most that many, and returns one result
-        for each; an
-        under-filled batch waits at most `max_wait_s` from its oldest row. `options` are defaults of its tasks:
-        max_attempts, timeout_s, backoff_initial_s, backoff_factor, backoff_max_s, delivery, concurrency_limit,
-        priority, delay_s, concurrency_key; `resources` that a call holds and `costs` that a task takes of
-        rates, by unit. `running` is how many of its tasks run at a time, `rates` how much starts in a time, as
-        ``{"requests": "60/m"}``; with `learn` True (or `Learn`) how many run is found out from what is refused. With
-        ``preemptible=True`` a call must give its slot to better work of a higher class: a coroutine at its next
-        `Context.checkpoint`, a process is ended and its task runs again.
+        Options:
+
+        - Defaults for its tasks, as in `submit`: `max_attempts`, `timeout_s`, `backoff_initial_s`, `backoff_factor`,
+          `backoff_max_s`, `delivery`, `priority`, `delay_s`, `concurrency_key`, `concurrency_limit`.
+        - `resources`: the amounts that a call holds while it runs, by unit.
+        - `costs`: the amounts that a task consumes from rate limits, by unit.
+        - `running`: the maximum number of its tasks that run at a time.
+        - `rates`: rate limits by unit, such as ``{"requests": "60/m"}``.
+        - `learn`: True or a `Learn`, to adapt the number of running tasks to refused calls.
+        - `preemptible`: True to give a call's slot to better-ranked work of a higher priority class. A coroutine is
+          suspended at its next `Context.checkpoint`; a process is terminated, and its task runs again.
 
         Raises:
-            InvalidInput: names the option, or says why the function cannot be a handler.
+            InvalidInput: an option is invalid, or the function cannot be a handler.
         """
         if callable(name):
-            raise InvalidInput("handler", "needs brackets: write @scheduler.handler() above the function")
+            raise InvalidInput("handler", "needs parentheses: write @scheduler.handler() above the function")
 
         def register(function: F) -> F:
             called = name or str(getattr(function, "__name__", type(function).__name__))
@@ -194,7 +204,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         max_wait_s: float = 0.01,
         **options: Any,
     ) -> None:
-        """The same as `handler`, for a function that is there already."""
+        """Register a function as a handler without using a decorator; the arguments are those of `handler`."""
         if batch_size is not None:
             whole("batch_size", batch_size, 1, MAX_BATCH_SIZE)
         preemptible = options.pop("preemptible", False)
@@ -225,30 +235,32 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             self._parts.know(spec)
 
     async def start(self) -> None:
-        """Own the ledger, recover what a dead owner left, and begin.
+        """Acquire the ledger, recover the work of a crashed owner, and start running tasks.
 
-        When another live scheduler owns a ledger on a server, this one stands by: it returns at once, its verbs go to
-        that one, and it takes over when that one is gone (`on_standby` says which). So does one that was replaced
-        because it stood still for longer than its lease.
+        If another scheduler owns a PostgreSQL ledger, this one goes on standby (see `on_standby`): the call returns at
+        once, operations are forwarded to the owner, and it takes over when the owner is gone. An owner that is
+        replaced, because it hung for longer than its lease, goes on standby too.
 
         Raises:
-            LedgerOwned: another live scheduler has a ledger in a file; names it. It may be tried again.
-            Fenced, Exception: it was started and had to end by itself; why.
-            LedgerTooNew, LedgerBroken, LedgerUnavailable: as they say.
-            NotPossible: it was stopped or is about to be, or its event loop is closed.
+            LedgerOwned: another running scheduler, which the error names, owns the SQLite ledger. `start` can be
+            retried.
+            Fenced, Exception: the scheduler was already started and had to stop by itself, for this reason.
+            LedgerTooNew, LedgerBroken, LedgerUnavailable: the ledger cannot be opened.
+            NotPossible: the scheduler is stopped or about to be, or its event loop is closed.
         """
         self.home.check()
         await self._starts.run(self._start)
 
     async def stop(self) -> None:
-        """Start nothing more, wait up to `grace_s` for what runs, put the rest back, release the ledger.
+        """Start no new tasks, wait up to `grace_s` for running ones, requeue the rest, and release the ledger.
 
-        It goes on to its end even when who awaits it is cancelled; a second call waits for the same end. Called from a
-        handler of this scheduler it only begins, and that handler is waited for like any other. The same holds for a
-        task that a handler began, unless the handler ends within a second (or half of `grace_s`).
+        The shutdown completes even if the caller is cancelled, and a second call waits for the same shutdown. Called
+        from one of this scheduler's handlers, `stop` starts the shutdown and returns; that handler is waited for like
+        any other. The same applies in an asyncio task that a handler created, unless the handler finishes within one
+        second (or half of `grace_s`, if less).
 
         Raises:
-            NotPossible: its event loop is closed; the ledger is released when this process ends.
+            NotPossible: the scheduler's event loop is closed; the ledger is released when this process exits.
         """
         if self._parts.engine.calling() is not None:
             self._stopped_from_within = True
@@ -258,13 +270,13 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         await self._stop_at_home(waits=True)
 
     async def _in_a_call(self, patience_s: float) -> bool:
-        """Whether a call of a handler waits for the code that asks, as far as can be told in that time."""
+        """Return whether a handler appears to be awaiting the caller; allow it `timeout_s` to finish."""
         call = self._parts.engine.calling()
         if call is None:
             return False
         if call.task is not asyncio.current_task() and self.home.here():
             until_s = time.monotonic() + patience_s
-            while not call.closed and time.monotonic() < until_s:  # noqa: ASYNC110  # too rare for a future in each call
+            while not call.closed and time.monotonic() < until_s:  # noqa: ASYNC110  # not worth a future per call
                 await asyncio.sleep(0.005)
         return not call.closed
 
@@ -281,18 +293,18 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             await asyncio.shield(self._stopping)
 
     async def drain(self) -> None:
-        """Start nothing more, and return when what runs here has ended; a `stop` after that interrupts nobody.
+        """Start no new tasks, and wait until the running ones have finished; a later `stop` then interrupts nothing.
 
-        Work is still taken in. Calls that await other tasks, which do not start any more, are not waited for. On
-        standby it takes over no more.
+        Submissions are still accepted. Handlers that await tasks which will no longer start are not waited for. A
+        drained standby never takes over.
 
         Raises:
-            NotPossible: a handler of this scheduler asks, or a task that it began while it goes on for a second more:
-                it would wait for its own end.
+            NotPossible: the call would wait for itself. It came from one of this scheduler's handlers, or from an
+            asyncio task created by a handler that is still running a second later.
         """
         if await self._in_a_call(_MOMENT_S):
-            hint = "call stop(), or set an event on which the program drains it"
-            raise NotPossible("drain", "this scheduler", "running the handler that asks", hint)
+            hint = "call stop(), or set an event that makes the main program drain it"
+            raise NotPossible("drain", "this scheduler", "running the calling handler", hint)
         await self._drain_at_home()
 
     @at_home
@@ -321,13 +333,13 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         try:
             await (self._ownership.take() if standby is None else standby.begin())
         except BaseException:
-            # It may be started on another event loop.
+            # A retry may happen on another event loop.
             self.home.leave()
             raise
         self.standby, self._started = standby, True
 
     def _ready(self, plan: WorkflowPlan) -> None:
-        """Refuse a run that could not go on here, and make known what it calls."""
+        """Check that a workflow can run here, and register the handlers that it calls."""
         check_lanes(plan, self._parts.lanes)
         make_ready(self, self._specs, plan)
         check_arguments(plan, self._specs.get)
@@ -336,7 +348,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         return await (self._ownership if self.standby is None else self.standby).over()
 
     async def _stop(self) -> None:
-        # A takeover that has begun goes on to its end, and must start nothing.
+        # A takeover in progress will complete, and must not start any work.
         self._parts.lifecycle.drained = True
         if self.standby is not None:
             await self.standby.close()
@@ -349,29 +361,42 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
 
     @property
     def on_standby(self) -> bool:
-        """Whether another scheduler owns the ledger: verbs go to that one, and nothing runs here before it is gone."""
+        """Whether another scheduler owns the ledger. If so, operations are forwarded to it and no tasks run here."""
         return self.standby is not None and self.standby.waiting
 
     @at_home
     @or_handed_in
     async def submit(self, handler: str, arguments: Mapping[str, object] | None = None, /, **options: Any) -> Task:
-        """Accept one task; it is durable when this returns.
+        """Submit one task, which is durable when this returns.
 
-        Options: priority (−100…100, larger first), delay_s or run_at, deadline, expires_at, max_attempts, timeout_s,
-        backoff_initial_s, backoff_factor, backoff_max_s, delivery, lane, tenant, idempotency_key, depends_on,
-        concurrency_key, concurrency_limit, traceparent, then (the handlers that its result goes through), callback (an
-        address that is told of its end).
+        Options:
+
+        - `priority`: from −100 to 100; larger runs first.
+        - `delay_s` or `run_at`: the earliest start.
+        - `deadline`: the target completion time, used by scheduling policies.
+        - `expires_at`: the task expires unless it has started by then.
+        - `max_attempts`, `backoff_initial_s`, `backoff_factor`, `backoff_max_s`: the retry policy.
+        - `timeout_s`: the time limit of each attempt.
+        - `delivery`: ``"at_least_once"`` or ``"at_most_once"``.
+        - `lane`: the lane to run in.
+        - `tenant`: the account for fair share and limits.
+        - `idempotency_key`: submitting again with the same key returns the same task.
+        - `depends_on`: tasks that must succeed first.
+        - `concurrency_key`, `concurrency_limit`: at most that many tasks with the same key run at a time.
+        - `traceparent`: a W3C trace context, passed to the handler.
+        - `then`: handlers that the result passes through, in order.
+        - `callback`: a URL that is notified when the task finishes.
 
         Raises:
-            InvalidInput, UnknownLane, IdempotencyConflict: nothing was accepted.
-            QueueFull: says when to try again.
-            Unacknowledged: nobody knows; repeat with the same idempotency_key.
+            InvalidInput, UnknownLane, IdempotencyConflict: nothing was submitted.
+            QueueFull: the error says when to retry.
+            Unacknowledged: the outcome is unknown; submit again with the same `idempotency_key`.
         """
         return Task(self, await self._service.submissions.submit(handler, arguments, options))
 
     @at_home
     async def submit_each(self, calls: Sequence[tuple[str, Mapping[str, object]]]) -> list[str]:
-        """Accept a task for each (handler, arguments): all or none; returns their ids."""
+        """Submit one task per (handler, arguments) pair, atomically, and return the task ids."""
         if self.on_standby:
             raise NotPossible(
                 "submit actions", "this scheduler", "on standby", "submit tasks, or wait until it owns the ledger"
@@ -383,18 +408,23 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
     async def submit_many(
         self, handler: str, rows: Rows, /, *, keep: bool = False, name: str | None = None, **options: Any
     ) -> Batch:
-        """Accept a batch of any length from any iterable: all rows, or none when one of them cannot be read or used.
+        """Submit a batch of any length from any iterable. If any row is unreadable or invalid, none is submitted.
 
-        `keep` True: its rows are never pruned. `name` is for people. `callback` is told of the end of the batch, once.
+        Args:
+            handler: the name of the handler that every row calls.
+            rows: the arguments of each task, as an iterable or async iterable of mappings.
+            keep: True to never prune its rows.
+            name: a label for display.
+            **options: as for `submit`; `callback` is notified once, when the batch finishes.
 
         Raises:
-            InvalidInput: names the row (from 1).
+            InvalidInput: names the invalid row (counted from 1).
         """
         meta = {"name": name} if name else {}
         return Batch(self, await self._service.submissions.submit_many(handler, rows, options, keep=keep, meta=meta))
 
     async def as_completed(self, tasks: Batch | Iterable[Task]) -> AsyncIterator[Task]:
-        """Every one of them as it ends, whatever its end, each once; those that have ended before come first."""
+        """Yield each task once, as it finishes in any state; tasks that have already finished come first."""
         loop = self.home.elsewhere()
         named = tasks if isinstance(tasks, Batch) else list(tasks)
         ends = self._ended_of(named)
@@ -415,12 +445,12 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
     @at_home
     @or_handed_in
     async def result(self, task_id: str | Handle, *, timeout_s: float | None = None) -> Any:
-        """The result of a task, waiting for it; a coroutine handler that waits gives its slot away meanwhile.
+        """Wait for a task and return its result. A coroutine handler releases its slot while it waits here.
 
         Raises:
-            TaskFailed: it ended otherwise; says how.
-            TimeoutError: not in time; the task goes on.
-            UnknownTask: there is none.
+            TaskFailed: the task did not succeed; the error says how it finished.
+            TimeoutError: `timeout_s` passed; the task is not cancelled.
+            UnknownTask: there is no such task.
         """
         with standing_aside():
             return await self._service.waits.result(task_number(task_id), timeout_s)
@@ -432,19 +462,18 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         definition: Definition,
         /,
         *,
-        input: Mapping[str, object] | None = None,  # noqa: A002  # the name that it has in a definition
+        input: Mapping[str, object] | None = None,  # noqa: A002  # the key in definition files
         **options: Any,
     ) -> Run:
-        """Begin a run of a workflow: a file, a `Workflow`, a dict, or a name that was published.
+        """Start a workflow run from a file, a `Workflow`, a dict or a published name; it is durable on return.
 
-        It is durable when this returns.
-
-        Options: priority (added to that of each step), tenant, idempotency_key, callback (as for `submit`).
+        Options: `priority` (added to that of each step), and `tenant`, `idempotency_key` and `callback` as for
+        `submit`.
 
         Raises:
-            InvalidDefinition: all that is wrong with it.
-            InvalidInput: an input is missing, not declared or of the wrong kind.
-            UnknownHandler: names all that it calls and nobody has.
+            InvalidDefinition: lists every flaw.
+            InvalidInput: an input is missing, undeclared or of the wrong type.
+            UnknownHandler: lists every handler that the workflow calls and that cannot be found.
         """
         called, workflows = name_in(definition), self._service.workflows
         if called:
@@ -454,25 +483,25 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
     @at_home
     @or_handed_in
     async def publish(self, definition: Definition, /, *, note: str = "", who: str = "") -> int:
-        """Have new runs by the name of a workflow get this definition; runs that began stay with theirs.
+        """Publish a definition, so that new runs started by its name use it. Existing runs keep their version.
 
-        Returns which version of that name it is, from 1; the same content published again keeps its number.
+        Returns the version number, counted from 1 for each name. Publishing the same content again keeps its number.
 
         Raises:
-            UnknownHandler, InvalidInput: no run of it could begin; the version before it stays.
+            UnknownHandler, InvalidInput: no run of this definition could start; the previous version stays in use.
         """
         return await self._service.workflows.versions.publish(await plan_from(definition), note, who)
 
     @at_home
     async def watch_workflows(self, folder: str | Path) -> list[WatchedFile]:
-        """Publish the definitions in a folder, each again when it changes, until `stop`; what became of each file now.
+        """Publish the definitions in a folder, and publish each again when it changes, until `stop`.
 
-        A file that is broken, or gone, changes nothing: the last good version stays, and the log says so. What was
-        published before is left as it stands, with its route.
+        Returns the result for each file of the first scan. An invalid or deleted file is logged, and its last valid
+        version stays in use. Content that was already published is left as it is, with its route.
 
         Raises:
             InputError: there is no such folder.
-            MissingExtra: nothing that watches folders is installed.
+            MissingExtra: the `workflows` extra, which watches folders, is not installed.
         """
         return await self._folders.watch(folder)
 
@@ -497,11 +526,11 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         self._parts.log.error("a trigger could not be declared", trigger=name, reason=str(error))
 
     def count(self, name: str) -> None:
-        """Count the tasks of this handler as actions."""
+        """Include the tasks of this handler in `counted` and `executor.stats`."""
         self._counting.add(name)
 
     def counted(self) -> dict[str, int]:
-        """``{"ok", "fail"}``: actions that ended since this process started."""
+        """Return how many actions succeeded and failed since this process started, as ``{"ok", "fail"}``."""
         return dict(self._stats)
 
     def _count_closed(self, closed: list[Closed]) -> None:

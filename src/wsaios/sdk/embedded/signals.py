@@ -1,4 +1,4 @@
-"""SIGTERM and SIGINT for a process with schedulers in it: a loop has one handler for a signal, and they share it."""
+"""SIGTERM and SIGINT handling. An event loop allows one handler per signal, so all its schedulers share one."""
 
 import asyncio
 import os
@@ -13,21 +13,21 @@ _LISTENERS: Final[dict[tuple[asyncio.AbstractEventLoop, signal.Signals], list["S
 
 
 class Signals:
-    """One who listens: the first signal asks it to stop, a second SIGINT ends the process at once."""
+    """A signal listener: the first signal requests a stop, and a second SIGINT exits the process at once."""
 
     def __init__(self, ask: Callable[[], None], within: Iterable["Signals"] = ()) -> None:
-        """It leaves a signal to those that it is `within`, as long as one of them listens."""
+        """Call `on_stop` at the first signal, unless an enclosing listener in `within` is still listening."""
         self._ask = ask
         self.within = [each for each in within if each.listens()]
         self._keys: list[tuple[asyncio.AbstractEventLoop, signal.Signals]] = []
         self.heard = False
 
     def listens(self) -> bool:
-        """Whether any signal reaches it on the running loop, which is another one in a process that was forked."""
+        """Return whether this listener is registered on the running loop, which is a different one after a fork."""
         return any(loop is asyncio.get_running_loop() for loop, _ in self._keys)
 
     def listen(self, *numbers: signal.Signals) -> None:
-        """Begin, where this is the main thread; a SIGTERM that the program handles itself stays with it."""
+        """Register for these signals, on the main thread only. A program's own SIGTERM handler is not replaced."""
         if threading.current_thread() is not threading.main_thread():
             return
         loop = asyncio.get_running_loop()
@@ -42,7 +42,7 @@ class Signals:
                 self._keys.append(key)
 
     def close(self) -> None:
-        """Listen no more; the last one gives the signals back."""
+        """Unregister; the last listener of a signal restores its previous handler."""
         keys, self._keys = self._keys, []
         for key in keys:
             _LISTENERS[key].remove(self)
@@ -54,7 +54,7 @@ class Signals:
                 give_back(number)
 
     def hear(self, number: signal.Signals) -> None:
-        """A signal has come."""
+        """Handle a signal."""
         if any(each.listens() for each in self.within):
             return
         if not self.heard:
@@ -65,7 +65,7 @@ class Signals:
 
 
 def end_by_sigterm() -> None:
-    """End the process as that signal does where nobody listens."""
+    """Terminate the process through the default action of SIGTERM."""
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     os.kill(os.getpid(), signal.SIGTERM)
 

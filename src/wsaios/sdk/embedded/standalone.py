@@ -1,4 +1,4 @@
-"""The executor on its own: a scheduler in memory, without a file."""
+"""A standalone executor, backed by an in-memory scheduler."""
 
 from wsaios.planning.calls import whole
 from wsaios.sdk.embedded.actions import Actions
@@ -8,8 +8,8 @@ IN_MEMORY = "sqlite:///:memory:"
 
 
 class TaskExecutor(Actions):
-    """Runs actions in this process and keeps nothing afterwards; `workers` threads for plain functions."""
+    """Runs actions in this process and stores nothing on disk. Plain functions run in `workers` threads."""
 
     def __init__(self, workers: int = 3) -> None:
-        """Raises InvalidInput when `workers` is not a number from 1."""
+        """Raise InvalidInput unless `workers` is an integer from 1 to 1000."""
         super().__init__(Scheduler(IN_MEMORY, lanes={"thread": whole("workers", workers, 1, 1000)}))

@@ -1,4 +1,4 @@
-"""A scheduler beside a live one on the same ledger: it hands work in, and takes over when the other one is gone."""
+"""Standby mode on PostgreSQL: forward operations to the ledger's owner, and take over when the owner is gone."""
 
 import asyncio
 import time
@@ -27,19 +27,19 @@ _ONCE: Final = frozenset({"submit_many"})
 
 
 class Standby:
-    """Owns a ledger on a server whenever no other one does, and watches the owner by its row while one is there.
+    """Polls the owner's lease on a PostgreSQL ledger, and acquires the ledger when it is free.
 
-    An owner that was replaced, because it stood still for longer than its lease, stands by like any other. One that is
-    `drained` would start nothing, and leaves the ledger to others.
+    An owner that was replaced, because it hung for longer than its lease, becomes a standby too. A `drained` standby
+    never takes over, since it would start no work.
     """
 
     def __init__(self, url: str, ownership: Ownership, log: Log, lease_s: float) -> None:
-        # The driver is an extra; whoever stands by has imported it.
+        # The driver is optional, and is already imported when a standby is created.
         from wsaios.ledger.postgres.connection import SharedConnection  # noqa: PLC0415  # see above
         from wsaios.ledger.postgres.ownership import claim_of  # noqa: PLC0415  # see above
 
         self.client = AsyncClient(url)
-        self.client._expect_owner()  # noqa: SLF001  # no verb for users: a client of their own gives up
+        self.client._expect_owner()  # noqa: SLF001  # internal: a user's client raises NoOwner instead
         self.waiting = self.taking_over = self.drained = False
         self._link = SharedConnection(url)
         self._claim = claim_of
@@ -54,7 +54,7 @@ class Standby:
         self._ended: asyncio.Future[BaseException] = asyncio.get_running_loop().create_future()
 
     async def begin(self) -> None:
-        """Own the ledger, or stand by. Raises what owning it does, but for LedgerOwned."""
+        """Acquire the ledger, or go on standby if it is owned. Other errors of `Ownership.take` propagate."""
         try:
             await self._ownership.take()
         except LedgerOwned:
@@ -63,11 +63,11 @@ class Standby:
         self._task = asyncio.get_running_loop().create_task(self._keep(), name="wsaios-standby")
 
     async def over(self) -> BaseException:
-        """Return when it has ended for good, with the reason."""
+        """Wait until the scheduler has stopped permanently, and return the cause."""
         return await asyncio.shield(self._ended)
 
     async def close(self) -> None:
-        """Own nothing more, and let go of the server; a takeover that has begun goes on to its end."""
+        """Stop polling and close the connections. A takeover in progress completes first."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -78,7 +78,7 @@ class Standby:
         while True:
             if self.waiting:
                 await self._watch()
-            # Nobody is told of the end before this goes on: whoever is then asks at once whether it is on standby.
+            # This task must wake before any caller sees the failure, because callers check `waiting` at once.
             ended = await self._ownership.over()
             if not isinstance(ended, Fenced):
                 self._ended.set_result(ended)
@@ -86,8 +86,8 @@ class Standby:
             self.waiting, self._latest_us = True, None
             try:
                 await _whole(self._ownership.lose())
-            except Exception as error:  # noqa: BLE001  # whatever was left behind, it must be ready to take over
-                self._log.error("not all that ran here was ended", reason=f"{type(error).__name__}: {error}")
+            except Exception as error:  # noqa: BLE001  # it must be able to take over even if cleanup failed
+                self._log.error("cleanup failed after losing the ledger", reason=f"{type(error).__name__}: {error}")
 
     async def _watch(self) -> None:
         self._looked_s = time.monotonic()
@@ -96,17 +96,17 @@ class Standby:
             try:
                 free = await self._free()
                 if free or time.monotonic() >= self._next_s:
-                    # Whatever keeps it from knowing, it must take over.
+                    # A failure to load the facts must not prevent a takeover.
                     await asyncio.gather(self._follow(), return_exceptions=True)
                 if free and not self.drained:
                     await self._take_over()
                     return
             except LedgerOwned:
-                # Another one was faster.
+                # Another standby acquired the ledger first.
                 pass
             except LedgerUnavailable:
                 pause_s = _AWAY_S
-            except Exception as error:  # noqa: BLE001  # nobody else would try again
+            except Exception as error:  # noqa: BLE001  # only this loop retries
                 reason = str(error) if isinstance(error, WsaiosError) else f"{type(error).__name__}: {error}"
                 self._log.error("a scheduler on standby cannot take over", reason=reason, again_in_s=_TROUBLE_S)
                 pause_s = _TROUBLE_S
@@ -121,25 +121,28 @@ class Standby:
         self.waiting = False
 
     async def _free(self) -> bool:
-        """Whether nobody owns the ledger; of one that an owner must still make or migrate, only trying tells."""
+        """Return whether the ledger has no owner; also True if it must first be created or migrated by an owner."""
         try:
             claim = await self._link.ask(self._claim)
         except LedgerUnavailable as error:
-            # One that was there and is gone may be about to be restored.
+            # A ledger that existed and has vanished may be about to be restored.
             if not error.unmade or (self._seen and not error.schema):
                 raise
             await asyncio.sleep(_AWAY_S)
             return True
         self._seen = True
         spared = self._spares(lapsed=claim.lapsed)
-        # After a restart of the server the way to the lock waits for that lease.
+        # After a server restart, acquiring the lock already waits for one lease period.
         if spared and (await self._link.rows("server_was_away", lease_us=int(self._lease_s * 1e6)))[0][0]:
             spared = False
         await self._announce()
         return claim.free and not spared
 
     def _spares(self, *, lapsed: bool) -> bool:
-        """What kept this one from looking may have kept the owner from renewing its lease: it gets one more, once."""
+        """Return whether to give an owner whose lease has expired one more lease period.
+
+        This is granted once after a gap in polling, whose cause may also have kept the owner from renewing.
+        """
         now_s = time.monotonic()
         if now_s - self._looked_s > _GAP_S and not self._lapsed:
             self._spared_until_s = now_s + self._lease_s
@@ -147,14 +150,15 @@ class Standby:
         return lapsed and now_s < self._spared_until_s
 
     async def _announce(self) -> None:
-        """Have clients that find no owner wait for this one; said at every look, for the session may be a new one.
+        """Announce this standby, so that clients that find no owner wait for it.
 
-        It is not taken back at a takeover: a client may have found no owner just before.
+        This is repeated at every poll, because the database session may be new. It is not withdrawn at a takeover,
+        because a client may have found no owner just before.
         """
         await self._link.rows("standby_announce", willing=not self.drained)
 
     async def _follow(self) -> None:
-        """What `state` and the like know here is what the owner has written, about a second ago."""
+        """Load the owner's latest facts, so that `state` and the other components lag by about a second."""
         self._ownership.tidy()
         began_s, latest_us, changed = time.monotonic(), self._latest_us, []
         if latest_us is None:
@@ -169,12 +173,12 @@ class Standby:
             )
             self._latest_us = max([latest_us, *(at_us for *_, at_us in changed)])
         self._ownership.compare()
-        # However many there are, it is busy with them for a small part of the time.
+        # With many facts, poll less often, so that loading them takes a small share of the time.
         self._next_s = time.monotonic() + max(_FOLLOW_S, 20 * (time.monotonic() - began_s))
 
 
 async def _whole(work: Awaitable[None]) -> None:
-    """Go on to the end, also when cancelled."""
+    """Await `work` to completion even if the caller is cancelled, then propagate the cancellation."""
     going = asyncio.ensure_future(work)
     try:
         await asyncio.shield(going)
@@ -188,15 +192,16 @@ class CanStandBy(Protocol):
 
     @property
     def standby(self) -> Standby | None:
-        """What it does meanwhile; None: it never does."""
+        """The standby controller, or None if this scheduler never goes on standby."""
 
 
 def or_handed_in(
     verb: Callable[Concatenate[S, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[S, P], Coroutine[Any, Any, T]]:
-    """A verb that goes to the owner, as from any client, while this scheduler is on standby.
+    """Decorate a `Scheduler` method so that, on standby, the `AsyncClient` method of the same name runs instead.
 
-    Also when it comes to that in the middle of it and nothing has been done; but rows that were read are gone.
+    A call is also forwarded if ownership is lost during it and it had no effect. Methods in `_NOT_REPEATABLE` are not,
+    because they have already consumed their input.
     """
     name = verb.__name__
 
@@ -214,7 +219,7 @@ def or_handed_in(
         try:
             return await verb(self, *arguments, **options)
         except (Fenced, NotRunning):
-            # This may be the very moment in which it ended.
+            # Ownership may have just been lost; let the standby task update `waiting`.
             await asyncio.sleep(0)
             if not standby.waiting:
                 raise
@@ -225,7 +230,7 @@ def or_handed_in(
 
 
 async def or_heard_of(standby: Standby, tasks: Batch | list[Task], ends: AsyncIterator[int]) -> AsyncIterator[int]:
-    """The ids that `ends` brings; from when this scheduler is on standby the others, as any client hears of them."""
+    """Yield finished task numbers from `ends` and, once on standby, the remaining ones through the client."""
     places = IdSet(ranges_of(tasks))
     if not standby.waiting:
         try:
@@ -233,7 +238,7 @@ async def or_heard_of(standby: Standby, tasks: Batch | list[Task], ends: AsyncIt
                 places.mark(number)
                 yield number
         except (Fenced, NotRunning):
-            # As for verbs.
+            # Ownership may have just been lost; let the standby task update `waiting`.
             await asyncio.sleep(0)
             if not standby.waiting:
                 raise

@@ -1,4 +1,4 @@
-"""The start of a scheduler, and what is asked of it while that is under way."""
+"""Order a scheduler's start with the stop and drain calls that arrive during it."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -10,12 +10,12 @@ Verb = Callable[[], Awaitable[None]]
 
 
 def no_second_start(state: str) -> NotPossible:
-    """What to raise at who starts a scheduler that is stopped, or about to be."""
+    """Return the error for starting a scheduler that is stopped or about to be."""
     return NotPossible("start", "this scheduler", state, "make a new Scheduler on the same ledger")
 
 
 class Startup:
-    """A start goes on to its end when who awaits it is cancelled, and so does what is to follow it."""
+    """Runs a start, and any stop or drain queued behind it, to completion even if the caller is cancelled."""
 
     def __init__(self, lifecycle: Lifecycle) -> None:
         self._lifecycle = lifecycle
@@ -23,27 +23,30 @@ class Startup:
         self._following: dict[asyncio.Future[None], bool] = {}
 
     def under_way(self) -> bool:
-        """Whether a start has begun and not ended."""
+        """Return whether a start is in progress."""
         return self._starting is not None and not self._starting.done()
 
     def check(self) -> None:
-        """Refuse a start that a stop would undo at once.
+        """Reject a start that a queued stop would undo at once.
 
         Raises:
-            NotPossible: a stop is to follow an earlier start.
+            NotPossible: a stop is queued behind an earlier start.
         """
         if any(stops and not following.done() for following, stops in self._following.items()):
             raise no_second_start("about to be stopped")
 
     async def run(self, start: Verb) -> None:
-        """Start, or wait for the start that is under way. Raises as `check`."""
+        """Run `start`, or wait for the start in progress. Raises NotPossible as `check` does."""
         self.check()
         if self._starting is None or self._starting.done():
             self._starting = asyncio.ensure_future(start())
         await asyncio.shield(self._starting)
 
     async def then(self, end: Verb, *, stops: bool, waits: bool = True) -> None:
-        """Stop or drain once no start is under way; no more work begins meanwhile. Unless it `waits`, only begin to."""
+        """Run `end`, a stop or drain, once no start is in progress; no new work begins meanwhile.
+
+        With ``waits=False``, schedule it and return.
+        """
         if self._starting is None or (waits and self._starting.done()):
             await end()
             return
@@ -56,6 +59,6 @@ class Startup:
 
     async def _after(self, starting: asyncio.Future[None], end: Verb) -> None:
         await asyncio.wait((starting,))
-        # One that failed may be tried again.
+        # A failed start may be retried, so it must not leave the scheduler drained.
         self._lifecycle.drained = not starting.cancelled() and starting.exception() is None
         await end()

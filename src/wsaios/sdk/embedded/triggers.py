@@ -1,4 +1,4 @@
-"""The verbs by which a program declares its triggers, and emits events."""
+"""The `Scheduler` methods that declare triggers in code."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
@@ -14,10 +14,10 @@ from wsaios.sdk.triggers import Declarations, F
 
 
 class TriggerDeclarations(ABC):
-    """What starts by itself. Mixed into `Scheduler`.
+    """Provides `cron`, `at`, `on_event` and `on_change` for `Scheduler`.
 
-    A trigger that is declared in code is declared again at each start, and is the same one by its name: it goes on
-    from where it stood, with whatever changed. One that the code no longer declares stays until `triggers.remove`.
+    A trigger in code is declared again at every start. It is identified by its name, so it keeps its progress and picks
+    up any changes. A trigger that the code no longer declares stays until `triggers.remove`.
     """
 
     home: LoopBinding
@@ -42,26 +42,31 @@ class TriggerDeclarations(ABC):
         tz: str = "UTC",
         **options: Any,
     ) -> Any:
-        """Start a handler at the times of a cron expression: five fields, six with seconds before them, or ``@daily``.
+        """Run a handler on a cron schedule: five fields, six with leading seconds, or an alias such as ``@daily``.
 
-        Times are those of the wall clock in `tz`. Where it is put forward, a fixed time that it skips is made up for
-        at that moment; where it is put back, a fixed time comes once, and what recurs within the hour goes on. Without
-        `handler` it decorates a function, which is registered.
+        Without `handler` or `workflow`, this is a decorator that also registers the function.
 
-        With ``workflow="name"`` it begins a run of that published workflow, in a version that new runs get then, with
-        `input` by name; one that is not published yet starts nothing until it is.
+        Times are wall-clock times in `tz`. When the clock moves forward, a skipped fixed time fires at the moment of
+        the change. When it moves back, a fixed time fires once, and schedules that recur within the hour continue.
 
-        Options: `name` (that of the handler or workflow, unless given); `overlap`, what happens while what it started
-        last has not ended: ``"skip"`` (unless given), ``"queue"``, ``"cancel_running"``, ``"allow"``; `catch_up`, which
-        of the times that passed while no scheduler ran are made up for: ``"one"`` (the last, unless given),
-        ``"none"``, ``"all"`` up to `catch_up_limit` (100); `rows` for a batch in place of `arguments`; and those of
-        `submit` that name no time and no task, with `deadline_after_s` and `expires_after_s`; of a run `priority`,
-        `tenant` and `callback`. Arguments, rows and input may hold ``${ … }`` with a CEL expression over `trigger`
-        (`name`, `at`, `at_us`, `key`).
+        Options:
+
+        - `name`: defaults to the name of the handler or workflow.
+        - `overlap`: what to do while the work of the last firing is unfinished: ``"skip"`` (default), ``"queue"``,
+          ``"cancel_running"`` or ``"allow"``.
+        - `catch_up`: which times to fire that passed while no scheduler was running: ``"one"`` (the last; default),
+          ``"none"``, or ``"all"`` up to `catch_up_limit` (default 100).
+        - `rows`: submit a batch instead of one task with `arguments`.
+        - `deadline_after_s`, `expires_after_s`, and the options of `submit` that name neither a time nor a task.
+        - `workflow`: run this published workflow instead of a handler, with `input`, `priority`, `tenant` and
+          `callback`. Each firing uses the version that new runs get at that time. Nothing starts until the workflow is
+          published.
+
+        Arguments, rows and input may contain ``${ … }`` CEL expressions over `trigger` (`name`, `at`, `at_us`, `key`).
 
         Raises:
-            InvalidInput: names what cannot be used, and why.
-            MissingExtra: it has expressions, and nothing to read them with is installed.
+            InvalidInput: names the invalid argument and the cause.
+            MissingExtra: the trigger has expressions, and the CEL library is not installed.
         """
         return self._declare(declare.cron(expression, tz, options), handler, arguments, options)
 
@@ -74,9 +79,9 @@ class TriggerDeclarations(ABC):
     def at(
         self, time: datetime | float, handler: str | None = None, arguments: Arguments = None, /, **options: Any
     ) -> Any:
-        """Start a handler once, at a time or as soon after it as a scheduler runs; otherwise as `cron`.
+        """Run a handler once, at `time` or as soon after it as a scheduler is running. Options are as for `cron`.
 
-        For a task that somebody waits for, ``submit(…, run_at=…)`` is simpler: it gives back the task.
+        To wait for the result, use ``submit(…, run_at=…)`` instead, which returns the task.
         """
         return self._declare(declare.time(time), handler, arguments, options)
 
@@ -91,10 +96,10 @@ class TriggerDeclarations(ABC):
     def on_event(
         self, event: str, handler: str | None = None, arguments: Arguments = None, /, *, where: str = "", **options: Any
     ) -> Any:
-        """Start a handler at each event of that name for which the CEL expression `where` is true; else as `cron`.
+        """Run a handler for each event of this name for which the CEL expression `where` is true.
 
-        `overlap` is ``"allow"`` unless given. Without arguments or input the event's data is handed on, by name.
-        Expressions may name `event` (`name`, `id`, `data`).
+        Options are as for `cron`, but `overlap` defaults to ``"allow"``. Without `arguments` or `input`, the event's
+        data is passed as keyword arguments. Expressions can use `event` (`name`, `id`, `data`).
         """
         return self._declare(declare.event(event, where), handler, arguments, options)
 
@@ -109,10 +114,11 @@ class TriggerDeclarations(ABC):
     def on_change(
         self, key: str, handler: str | None = None, arguments: Arguments = None, /, *, where: str = "", **options: Any
     ) -> Any:
-        """Start a handler when the value of a state key is another one; otherwise as `on_event`.
+        """Run a handler when the value of a state key changes. Options are as for `on_event`.
 
-        `key` is exact, or ``prefix*`` for each single value below it. Several changes in one commit are one. Without
-        arguments or input it gets those of `key`, `old` and `new` that it takes. Expressions may name `change`.
+        `key` is an exact key, or ``prefix*`` to watch each key with that prefix. Several changes in one commit count as
+        one. Without `arguments` or `input`, the handler receives those of `key`, `old` and `new` that it accepts.
+        Expressions can use `change`.
         """
         return self._declare(declare.change(key, where), handler, arguments, options)
 

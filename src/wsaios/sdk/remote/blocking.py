@@ -1,4 +1,4 @@
-"""Faces without await: each verb runs the asynchronous one on a loop in a thread of its own."""
+"""Blocking wrappers that run the async API on an event loop in a background thread."""
 
 import asyncio
 import os
@@ -21,7 +21,7 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 class _Life:
-    """The loop and thread of one process."""
+    """The background loop and thread of one process."""
 
     def __init__(self) -> None:
         self.gate = threading.Lock()
@@ -30,19 +30,19 @@ class _Life:
 
 
 class LoopThread:
-    """An event loop in a thread, begun with the first call in each process: no thread goes along into a fork."""
+    """A background event loop, started on first use in each process, because threads do not survive a fork."""
 
     def __init__(self) -> None:
         self._lives = {os.getpid(): _Life()}
         self._over = False
-        # Not with the first call: a process that is forked during an import waits for its end for ever.
+        # Import uvloop now, not on first use: a process forked during an import would wait for it forever.
         self._new_loop = loop_factory() or asyncio.new_event_loop
 
     def run(self, awaitable: Awaitable[R]) -> R:
-        """Wait for it; an interrupt of this thread cancels it.
+        """Block until the awaitable completes and return its result; an interrupt of this thread cancels it.
 
         Raises:
-            InvalidInput: the loop was stopped, before or meanwhile.
+            InvalidInput: the loop was stopped before or during the call.
         """
         try:
             call = self._begun(awaitable)
@@ -59,23 +59,23 @@ class LoopThread:
             raise
 
     def iterate(self, items: AsyncGenerator[R, None]) -> Iterator[R]:
-        """The items, each waited for when it is asked for.
+        """Iterate over an async generator, blocking for each item.
 
         Raises:
-            InvalidInput: it goes on in a process that was forked meanwhile.
+            InvalidInput: the iteration is continued in a forked process.
         """
         end, life = object(), self._life
         try:
             while (item := self.run(_next(items, end))) is not end:
                 yield item
                 if life is not self._life:
-                    raise InvalidInput("iterator", "it belongs to the process that forked this one; begin it anew here")
+                    raise InvalidInput("iterator", "it belongs to the process that forked this one; create a new one")
         finally:
             if not self._over and life is self._life:
                 self.run(items.aclose())
 
     def stop(self, last: Callable[[], Awaitable[None]]) -> None:
-        """Await `last` on the loop, then end it; safe to call twice."""
+        """Await `last` on the loop, then stop the loop. Safe to call twice."""
         life = self._life
         with life.gate:
             over, self._over = self._over, True
@@ -102,12 +102,12 @@ class LoopThread:
                 life.loop = self._new_loop()
                 life.thread = threading.Thread(target=_serve, args=(life.loop,), name="wsaios-client", daemon=True)
                 life.thread.start()
-            # Still under the gate: a loop that is stopped has begun whatever it was given, and ends it.
+            # Schedule under the lock, so that a loop being stopped still starts this call and then cancels it.
             return _Call(awaitable, life.loop)
 
 
 class _Call(Generic[R]):
-    """One thing to be awaited on the loop for a thread that waits; a future of `concurrent` costs twice as much."""
+    """An awaitable that runs on the loop while a thread blocks on it; `concurrent.futures` costs twice as much."""
 
     def __init__(self, awaitable: Awaitable[R], loop: asyncio.AbstractEventLoop) -> None:
         self._awaitable = awaitable
@@ -118,22 +118,22 @@ class _Call(Generic[R]):
         loop.call_soon_threadsafe(self._begin)
 
     def wait(self) -> R:
-        """What it gives or raises, when it is over."""
+        """Block until the awaitable completes, and return its result or raise its error."""
         self._over.acquire()
         try:
             return self._task.result()
         except asyncio.CancelledError as error:
-            # Out of a loop it must not pass for something that only an interrupt of the program is.
+            # asyncio's CancelledError is a BaseException, which blocking code would mistake for an interrupt.
             raise CancelledError from error
 
     def cancel(self) -> None:
-        """End it, if it has not ended."""
-        # A loop that is closed has ended it.
+        """Cancel the awaitable if it has not completed."""
+        # If the loop is closed, it has already cancelled the task.
         with suppress(RuntimeError):
             self._loop.call_soon_threadsafe(self._cancel)
 
     def _cancel(self) -> None:
-        # On the loop, where it has begun before.
+        # This runs on the loop after `_begin`, so the task exists.
         self._task.cancel()
 
     def _begin(self) -> None:
@@ -147,7 +147,7 @@ class _Call(Generic[R]):
 
 
 class Blocking(Generic[T_co]):
-    """A face over an asynchronous object."""
+    """Base class for blocking wrappers around an async object."""
 
     def __init__(self, inner: T_co, home: LoopThread | None = None) -> None:
         self._inner = inner
@@ -158,7 +158,7 @@ class Blocking(Generic[T_co]):
 
 
 def blocking(verb: Callable[Concatenate[T, P], Awaitable[R]]) -> Callable[Concatenate[Blocking[T], P], R]:
-    """The verb of a face that runs this one of the object inside, with the same signature and docstring."""
+    """Return a blocking version of an async method of the wrapped object, with the same signature and docstring."""
 
     @wraps(verb)
     def call(self: Blocking[T], /, *arguments: P.args, **options: P.kwargs) -> R:
@@ -168,21 +168,21 @@ def blocking(verb: Callable[Concatenate[T, P], Awaitable[R]]) -> Callable[Concat
 
 
 class BlockingTask(Blocking[Task]):
-    """A `Task` whose verbs return when they are done."""
+    """A `Task` whose methods block instead of being awaited."""
 
     @property
     def inner(self) -> Task:
-        """The task itself."""
+        """The wrapped async handle."""
         return self._inner
 
     @property
     def id(self) -> str:
-        """The id that all verbs take."""
+        """The task id, accepted by every method and command that takes a task."""
         return self._inner.id
 
     @property
     def number(self) -> int:
-        """The number inside the id."""
+        """The number encoded in the id."""
         return self._inner.number
 
     result = blocking(Task.result)
@@ -202,16 +202,16 @@ class BlockingTask(Blocking[Task]):
 
 
 class BlockingBatch(Blocking[Batch]):
-    """A `Batch` whose verbs return when they are done."""
+    """A `Batch` whose methods block instead of being awaited."""
 
     @property
     def inner(self) -> Batch:
-        """The batch itself."""
+        """The wrapped async handle."""
         return self._inner
 
     @property
     def id(self) -> str:
-        """The id that all verbs take."""
+        """The batch id, accepted by every method and command that takes a batch."""
         return self._inner.id
 
     def __len__(self) -> int:
@@ -232,16 +232,16 @@ class BlockingBatch(Blocking[Batch]):
 
 
 class BlockingRun(Blocking[Run]):
-    """A `Run` whose verbs return when they are done."""
+    """A `Run` whose methods block instead of being awaited."""
 
     @property
     def inner(self) -> Run:
-        """The run itself."""
+        """The wrapped async handle."""
         return self._inner
 
     @property
     def id(self) -> str:
-        """The id that all verbs take."""
+        """The run id, accepted by every method and command that takes a run."""
         return self._inner.id
 
     result = blocking(Run.result)
@@ -284,7 +284,7 @@ async def _next(items: AsyncGenerator[R, None], end: Any) -> Any:
 
 
 class BlockingTriggers(Blocking[Triggers]):
-    """`Triggers` whose verbs return when they are done."""
+    """`Triggers` whose methods block instead of being awaited."""
 
     cron = blocking(Triggers.cron)
     at = blocking(Triggers.at)

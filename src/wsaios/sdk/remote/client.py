@@ -1,4 +1,4 @@
-"""Clients: the scheduler's verbs from another process."""
+"""`AsyncClient` and `Client`, which offer the scheduler's operations to other processes."""
 
 import asyncio
 import os
@@ -34,19 +34,23 @@ _MARGIN_BYTES: Final = 1 << 16
 
 
 class AsyncClient(Operations):
-    """A scheduler's ledger from another process: submit, wait, inspect, act.
+    """Submits, awaits, inspects and controls the work in a ledger from another process.
 
-    While an owner lives it is asked over its socket; otherwise reads look into the ledger, and writes hold it for one
-    commit. Use it as ``async with AsyncClient("sqlite:///work.db") as client:`` or close it with `aclose`. One client
-    serves any number of tasks of one event loop; in a process that was forked it has a connection of its own.
+    Use it as ``async with AsyncClient("sqlite:///work.db") as client:``, or close it with `aclose`. Any number of
+    asyncio tasks on one event loop can share a client; a forked process gets its own connection.
+
+    On SQLite, requests go to the running scheduler's socket. If no scheduler is running, reads query the ledger
+    directly, and writes own it for one commit. On PostgreSQL, requests go through the database.
+
+    Args:
+        ledger: the ledger address, as for `Scheduler`.
+        retry_s: how long a request waits for a scheduler that has gone away to come back.
+
+    Raises:
+        InvalidInput: another process cannot reach a ledger at this address.
     """
 
     def __init__(self, ledger: str | None = None, *, retry_s: float = RETRY_S) -> None:
-        """`ledger` as for `Scheduler`; `retry_s` is how long a question waits for an owner that went away to come back.
-
-        Raises:
-            InvalidInput: the address names no ledger that another process can reach.
-        """
         self.url = ledger_url(ledger)
         self._retry_s = retry_s
         self._lines = {os.getpid(): line_of(self.url, retry_s)}
@@ -67,42 +71,42 @@ class AsyncClient(Operations):
     def _line(self) -> Transport:
         process, loop = os.getpid(), asyncio.get_running_loop()
         if self._loops.setdefault(process, loop) is not loop:
-            hint = "make one in each asyncio.run(…), or use wsaios.Client, which serves every thread"
+            hint = "create one in each asyncio.run(…), or use wsaios.Client, which any thread can share"
             raise NotPossible("use", "this client", "in use on another event loop", hint)
         return self._line_of(process)
 
     def _line_of(self, process: int) -> Transport:
-        # Two processes on one connection, or under one name, would get each other's answers. The line of the process
-        # that forked this one is kept as it is: to end it here would disturb it there.
+        # Two processes that share a connection or a session name would receive each other's answers. The parent's
+        # transport is left untouched, because closing it here would break it in the parent.
         found = self._lines.get(process)
         return found if found is not None else self._lines.setdefault(process, line_of(self.url, self._retry_s))
 
     def _expect_owner(self) -> None:
-        """Whoever waits, waits on when no scheduler lives: one will come. Only for ledgers on a server."""
+        """Keep waiting when no scheduler is running, because one will take over. For PostgreSQL ledgers only."""
         line: Any = self._line_of(os.getpid())
         line.expects_owner = True
 
     async def aclose(self) -> None:
-        """End the connection; what was submitted stays."""
+        """Close the connection. Submitted work is not affected."""
         process = os.getpid()
         loop = self._loops.get(process)
         if loop is not None and loop.is_closed():
-            # What was open ended with that loop, as far as it can.
+            # The old transport belongs to the closed loop and cannot be closed from here.
             self._lines[process] = line_of(self.url, self._retry_s)
             del self._loops[process]
         await self._line.close()
         self._loops.pop(process, None)
 
     async def submit(self, handler: str, arguments: Mapping[str, object] | None = None, /, **options: Any) -> Task:
-        """Accept one task; it is durable when this returns. Options are those of `Scheduler.submit`.
+        """Submit one task, which is durable when this returns. Options are those of `Scheduler.submit`.
 
-        A connection that breaks before the answer does not double it: the same submission is sent again.
+        If the connection breaks before the answer, the submission is sent again without creating a duplicate.
 
         Raises:
-            InvalidInput, UnknownLane, IdempotencyConflict: nothing was accepted.
-            QueueFull: says when to try again.
-            Unacknowledged: no owner came back to say what became of it.
-            LedgerOwned: a scheduler works on this ledger that lets no clients in.
+            InvalidInput, UnknownLane, IdempotencyConflict: nothing was submitted.
+            QueueFull: the error says when to retry.
+            Unacknowledged: the scheduler did not come back, so the outcome is unknown.
+            LedgerOwned: the scheduler that owns this ledger does not accept clients.
         """
         data = self._calls.encode(arguments, None, keyed="idempotency_key" in options)
         question = requests.SubmitOne(checked_name("handler", handler), data, plain(options), self._token())
@@ -111,14 +115,15 @@ class AsyncClient(Operations):
     async def submit_many(
         self, handler: str, rows: Rows, /, *, keep: bool = False, name: str | None = None, **options: Any
     ) -> Batch:
-        """Accept a batch of any length from any iterable, as `Scheduler.submit_many`.
+        """Submit a batch of any length from any iterable; see `Scheduler.submit_many`.
 
-        While no owner lives rows are gathered in a temporary file first, so that the ledger is held only to write them.
+        If no scheduler is running, rows are first collected in a temporary file, so that the ledger is locked only
+        while they are written.
 
         Raises:
-            InvalidInput: names the row (from 1); nothing was accepted.
-            Interrupted: the owner went away meanwhile; nothing was accepted.
-            Unacknowledged: no owner came back to say what became of it.
+            InvalidInput: names the invalid row (counted from 1); nothing was submitted.
+            Interrupted: the scheduler went away during the upload; nothing was submitted.
+            Unacknowledged: the scheduler did not come back, so the outcome is unknown.
         """
         if not isinstance(rows, Iterable | AsyncIterable):
             raise InvalidInput("rows", f"must be an iterable of mappings, not {type(rows).__name__}")
@@ -136,21 +141,21 @@ class AsyncClient(Operations):
             raise
 
     async def outgoing(self, handler: str, *, keep: bool, name: str | None, options: Mapping[str, Any]) -> OpenUpload:
-        """A batch that is open for rows."""
+        """Open a batch upload to which encoded rows can be added. Prefer `submit_many`."""
         meta = {"name": name} if name else {}
         called = checked_name("handler", handler)
         opening = requests.BatchOpen(called, plain(options), keep, meta, f"client:{self._token()}")
         return await open_upload(self._line, opening)
 
     def encoded(self, row: Mapping[str, object]) -> bytes:
-        """A row as it is sent."""
+        """Encode a row for an upload opened with `outgoing`."""
         return self._calls.encode(row, None)
 
     async def as_completed(self, tasks: Batch | Iterable[Task]) -> AsyncIterator[Task]:
-        """Every one of them as it ends, whatever its end, each once; those that have ended before come first.
+        """Yield each task once, as it finishes in any state; tasks that have already finished come first.
 
         Raises:
-            NoOwner: no scheduler lives, and not all have ended.
+            NoOwner: some tasks are unfinished, and no scheduler is running.
         """
         async with aclosing(self.pages(tasks)) as pages:
             async for page in pages:
@@ -158,19 +163,19 @@ class AsyncClient(Operations):
                     yield task
 
     async def pages(self, tasks: Batch | Iterable[Task]) -> AsyncGenerator[list[Task], None]:
-        """The same, several at a time."""
+        """Yield finished tasks as `as_completed` does, but in lists of several at a time."""
         async with aclosing(self._line.follow(ranges_of(tasks))) as pages:
             async for page in pages:
                 yield [Task(self, number) for number, _ in page]
 
     async def result(self, task_id: str | Handle, *, timeout_s: float | None = None) -> Any:
-        """The result of a task, waiting for it; with a timeout it also waits for an owner that is not there yet.
+        """Wait for a task and return its result. With `timeout_s`, also wait for a scheduler to start.
 
         Raises:
-            TaskFailed: it ended otherwise; says how.
-            TimeoutError: not in time; the task goes on.
-            UnknownTask: there is none.
-            NoOwner: it has not ended, no scheduler lives, and no timeout was given.
+            TaskFailed: the task did not succeed; the error says how it finished.
+            TimeoutError: `timeout_s` passed; the task is not cancelled.
+            UnknownTask: there is no such task.
+            NoOwner: the task is unfinished, no scheduler is running, and `timeout_s` was not given.
         """
         data: bytes = await self._wait(requests.ResultOf(task_number(task_id)), timeout_s)
         return msgspec.json.decode(data)
@@ -180,10 +185,10 @@ class AsyncClient(Operations):
         definition: Definition,
         /,
         *,
-        input: Mapping[str, object] | None = None,  # noqa: A002  # the name that it has in a definition
+        input: Mapping[str, object] | None = None,  # noqa: A002  # the key in definition files
         **options: Any,
     ) -> Run:
-        """Begin a run, as `Scheduler.run_workflow`; handlers are those of the scheduler."""
+        """Start a workflow run, using the scheduler's handlers; see `Scheduler.run_workflow`."""
         called = name_in(definition)
         content = b"" if called else (await plan_from(definition)).content
         values = self._calls.encode(input, None, keyed="idempotency_key" in options)
@@ -191,7 +196,7 @@ class AsyncClient(Operations):
         return Run(self, await self._line.ask(question))
 
     async def publish(self, definition: Definition, /, *, note: str = "", who: str = "") -> int:
-        """Have new runs by the name of a workflow get this definition, as `Scheduler.publish`."""
+        """Publish a definition for new runs, and return its version number; see `Scheduler.publish`."""
         plan = await plan_from(definition)
         return await self._line.ask(requests.PublishOn(plan.content, note, who))
 
@@ -213,7 +218,7 @@ class AsyncClient(Operations):
         holder = live_owner(self.url) if UNOWNED in why.detail else None
         if holder is None:
             return why
-        owned = f"{holder.described()} owns this ledger, and gave no answer"
+        owned = f"{holder.described()} owns this ledger but is not responding"
         return msgspec.structs.replace(why, detail=why.detail.replace(UNOWNED, owned))
 
     async def _wait(self, request: requests.TimedWait, timeout_s: float | None, /) -> Any:
@@ -247,14 +252,13 @@ def _subject(request: requests.TimedWait) -> str:
 
 
 class Client(Blocking[AsyncClient]):
-    """An `AsyncClient` for programs without an event loop: the same verbs, each returns when it is done.
+    """A blocking `AsyncClient` for programs without an event loop, with the same arguments and operations.
 
-    Use it as ``with Client("sqlite:///work.db") as client:`` or end it with `close`. Threads may share one, and so may
-    processes that are forked.
+    Use it as ``with Client("sqlite:///work.db") as client:``, or close it with `close`. Threads and forked processes
+    can share one client.
     """
 
     def __init__(self, ledger: str | None = None, *, retry_s: float = RETRY_S) -> None:
-        """As `AsyncClient`."""
         super().__init__(AsyncClient(ledger, retry_s=retry_s))
         self.triggers = BlockingTriggers(self._inner.triggers, self._home)
 
@@ -267,11 +271,11 @@ class Client(Blocking[AsyncClient]):
         self.close()
 
     def close(self) -> None:
-        """End the connection and its thread; safe to call twice."""
+        """Close the connection and stop the background thread. Safe to call twice."""
         self._home.stop(self._inner.aclose)
 
     def submit(self, handler: str, arguments: Mapping[str, object] | None = None, /, **options: Any) -> BlockingTask:
-        """As `AsyncClient.submit`."""
+        """Submit one task, which is durable when this returns; see `AsyncClient.submit`."""
         return BlockingTask(self._wait(self._inner.submit(handler, arguments, **options)), self._home)
 
     def submit_many(
@@ -284,7 +288,7 @@ class Client(Blocking[AsyncClient]):
         name: str | None = None,
         **options: Any,
     ) -> BlockingBatch:
-        """As `AsyncClient.submit_many`; rows are read in the thread that calls."""
+        """Submit a batch, reading `rows` in the calling thread; see `AsyncClient.submit_many`."""
         inner = self._inner
         outgoing = self._wait(inner.outgoing(handler, keep=keep, name=name, options=options))
         try:
@@ -300,14 +304,14 @@ class Client(Blocking[AsyncClient]):
         definition: Definition,
         /,
         *,
-        input: Mapping[str, object] | None = None,  # noqa: A002  # the name that it has in a definition
+        input: Mapping[str, object] | None = None,  # noqa: A002  # the key in definition files
         **options: Any,
     ) -> BlockingRun:
-        """As `AsyncClient.run_workflow`."""
+        """Start a workflow run; see `Scheduler.run_workflow`."""
         return BlockingRun(self._wait(self._inner.run_workflow(definition, input=input, **options)), self._home)
 
     def as_completed(self, tasks: BlockingBatch | Iterable[BlockingTask]) -> Iterator[BlockingTask]:
-        """As `AsyncClient.as_completed`."""
+        """Yield each task once, as it finishes in any state; see `AsyncClient.as_completed`."""
         inner = tasks.inner if isinstance(tasks, BlockingBatch) else [task.inner for task in tasks]
         for page in self._home.iterate(self._inner.pages(inner)):
             for task in page:

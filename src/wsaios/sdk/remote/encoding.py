@@ -1,4 +1,4 @@
-"""What a call looks like before it leaves the process: rows in chunks of JSON, options as plain values."""
+"""Encode submissions for sending: rows as chunks of JSON, options as plain values."""
 
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Mapping
 from typing import Any, Final
@@ -12,7 +12,7 @@ Encode = Callable[[Mapping[str, object]], bytes]
 
 
 class RowChunker:
-    """Gathers rows until there are enough for a message."""
+    """Collects encoded rows until they fill one message."""
 
     def __init__(self, encode: Encode) -> None:
         self._encode = encode
@@ -21,10 +21,10 @@ class RowChunker:
         self._count = 0
 
     def add(self, row: Mapping[str, object]) -> bool:
-        """Take a row in; returns whether `take` should be called.
+        """Encode and add a row; return True when the chunk is full and `take` should be called.
 
         Raises:
-            InvalidInput: names the row (from 1).
+            InvalidInput: names the invalid row (counted from 1).
         """
         self._count += 1
         try:
@@ -36,13 +36,13 @@ class RowChunker:
         return len(self._rows) >= CHUNK_ROWS or self._size >= CHUNK_BYTES
 
     def take(self) -> list[bytes]:
-        """What has gathered."""
+        """Return the collected rows and start a new chunk."""
         rows, self._rows, self._size = self._rows, [], 0
         return rows
 
 
 def chunked(rows: Iterable[Mapping[str, object]], encode: Encode) -> Iterable[list[bytes]]:
-    """The rows in chunks, none of them empty."""
+    """Yield the encoded rows in non-empty chunks."""
     chunks = RowChunker(encode)
     for row in rows:
         if chunks.add(row):
@@ -52,7 +52,7 @@ def chunked(rows: Iterable[Mapping[str, object]], encode: Encode) -> Iterable[li
 
 
 async def chunked_async(rows: AsyncIterable[Mapping[str, object]], encode: Encode) -> AsyncIterator[list[bytes]]:
-    """The same for rows that come one by one."""
+    """Yield the encoded rows of an async iterable in non-empty chunks."""
     chunks = RowChunker(encode)
     async for row in rows:
         if chunks.add(row):
@@ -62,10 +62,10 @@ async def chunked_async(rows: AsyncIterable[Mapping[str, object]], encode: Encod
 
 
 def plain(options: Mapping[str, Any]) -> dict[str, Any]:
-    """The options as values that any process understands: handles become ids.
+    """Return the options in a form that another process can read: handles become ids, and None is dropped.
 
     Raises:
-        InvalidInput: a datetime without a time zone, or out of range.
+        InvalidInput: a datetime has no time zone or is out of range.
     """
     found = {name: value for name, value in options.items() if value is not None}
     for name, value in found.items():

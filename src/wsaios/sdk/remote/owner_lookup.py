@@ -1,4 +1,4 @@
-"""Who holds a ledger, seen from outside and without waiting for its lock."""
+"""Find the process that holds a ledger, without waiting for its lock."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -14,7 +14,7 @@ from wsaios.ledger.ownership import Holder
 
 
 def holder_of(lock: Path) -> Holder | None:
-    """The process that holds a ledger by its lock file, or None when none lives."""
+    """Return the running process that a SQLite ledger's lock file names, or None."""
     with suppress(OSError, msgspec.DecodeError):
         holder = msgspec.json.decode(lock.read_bytes(), type=Holder)
         return None if holder.gone() else holder
@@ -22,17 +22,17 @@ def holder_of(lock: Path) -> Holder | None:
 
 
 def remote_holder(url: str) -> Holder | None:
-    """The process that holds a ledger on a server, or None when none lives.
+    """Return the running process that holds a PostgreSQL ledger, or None.
 
     Raises:
-        LedgerUnavailable: the server cannot be asked.
+        LedgerUnavailable: the server cannot be queried.
     """
     holder: Holder | None = cast("Any", ledger_of(url, Settings())).holder()
     return holder
 
 
 def live_owner(ledger: str | None) -> Holder | None:
-    """The scheduler that lives on a ledger, whether it serves clients or not; None when there is none."""
+    """Return the running scheduler that owns a ledger, whether or not it accepts clients, or None."""
     url = ledger_url(ledger)
     place = locate(url)
     holder = remote_holder(url) if place.remote else holder_of(place.lock) if place.path is not None else None
@@ -40,10 +40,10 @@ def live_owner(ledger: str | None) -> Holder | None:
 
 
 def refuse_owned(ledger: str | None) -> None:
-    """Say before any work is done what opening the ledger would say after it.
+    """Fail early if a scheduler owns the ledger, before doing work that must precede opening it.
 
     Raises:
-        LedgerOwned: a live scheduler has it.
+        LedgerOwned: a running scheduler owns the ledger.
     """
     holder = live_owner(ledger)
     if holder is not None:

@@ -1,4 +1,4 @@
-"""Submitting inside a transaction of the user's own: the task exists when, and only when, that is committed."""
+"""Submit a task inside the caller's own PostgreSQL transaction, so that it exists only if that commits."""
 
 import sys
 from collections.abc import Coroutine, Generator, Mapping, Sequence
@@ -19,33 +19,33 @@ from wsaios.scheduler.service.submit import Limits
 from wsaios.sdk.remote.encoding import plain
 
 _TYPES: Final = ("text", "bytea", "bytea", "bytea", "text", "bigint", "bigint[]")
-_NOT_THERE: Final = {"3F000", "42883", "42P01"}  # no such schema, function, table
-_HALF: Final = "55000"  # what `refuse_half` of the schema raises
+_NOT_THERE: Final = {"3F000", "42883", "42P01"}  # undefined schema, function or table
+_HALF: Final = "55000"  # raised by the schema's `refuse_half` for an unfinished copy
 _LEDGER: Final = "the connection's database"
 _WANTED: Final = (
-    "must be a connection of asyncpg or psycopg that has your transaction (one out of a pool: what acquire() of "
-    "asyncpg's, or connection() of psycopg's gives; of SQLAlchemy: the driver_connection of its raw connection)"
+    "must be the asyncpg or psycopg connection that holds your transaction (with a pool: the result of asyncpg's "
+    "acquire() or psycopg's connection(); with SQLAlchemy: the driver_connection of its raw connection)"
 )
 _NONE_OPEN: Final = (
-    "no transaction is open on it, so no rollback would take the task back; begin one (SQLAlchemy on asyncpg does that "
+    "no transaction is open on it, so a rollback could not undo the task; begin one (SQLAlchemy on asyncpg does that "
     "with its first statement: flush or execute first), or submit with a wsaios.Client"
 )
 
 
 class Submitted(str):
-    """The id of a task that was submitted; to await it gives the same id."""
+    """The id of a submitted task. Awaiting it is allowed, and returns the same id."""
 
     __slots__ = ()
 
     def __await__(self) -> Generator[None, None, str]:
-        """Give the id at once."""
+        """Return the id without suspending."""
         yield from ()
         return str(self)
 
 
 @overload
 def submit_in(
-    connection: AbstractContextManager[Any],  # as only a blocking one is
+    connection: AbstractContextManager[Any],  # only blocking connections match this
     handler: str,
     arguments: Mapping[str, object] | None = None,
     /,
@@ -76,27 +76,31 @@ def submit_in(
     schema: str = SCHEMA,
     **options: Any,
 ) -> str | Coroutine[Any, Any, str]:
-    """Submit one task inside the transaction that is open on a connection to PostgreSQL; returns the task's id.
+    """Submit one task inside the open transaction of a PostgreSQL connection, and return the task id.
 
-    With a blocking connection the call itself submits, and needs no `await`; with an async one it must be awaited.
+    The task exists only once that transaction commits. With an async connection the call must be awaited; with a
+    blocking one it submits at once.
 
-    The task exists from the moment that transaction commits, and never if it does not. `connection` is one of asyncpg
-    (also out of its pool, but not the pool) or of psycopg, with or without async, whatever rows it makes; `schema` is
-    that of the ledger, which must be in the same database. Options are those of `Scheduler.submit`; a handler's own
-    defaults apply where none is given.
+    Args:
+        connection: an asyncpg or psycopg (blocking or async) connection with any row factory. It may come from a pool,
+        but cannot be the pool itself.
+        handler: the name of the handler to call.
+        arguments: its keyword arguments.
+        schema: the schema of the ledger, which must be in the same database.
+        **options: those of `Scheduler.submit`; the handler's defaults apply to the others.
 
     Raises:
-        InvalidInput, IdempotencyConflict, LedgerTooNew: nothing was submitted, and the transaction may go on. The first
-            also where none is open, and the connection would commit at once.
-        LedgerUnavailable: there is no ledger in that schema, or half a copy of one. The transaction has failed, as
-            after any error of the driver, which is raised as it is. Or the schema is older or was renamed, and no
-            scheduler of this version has started on it since; then the transaction may go on.
+        InvalidInput, IdempotencyConflict, LedgerTooNew: nothing was submitted, and the transaction can continue.
+        InvalidInput is also raised if no transaction is open and the connection would commit at once.
+        LedgerUnavailable: the schema holds no ledger, or an unfinished copy; the transaction has then failed, as after
+        any driver error (those are raised unchanged). Also raised if the schema is older or was renamed, and no
+        scheduler of this version has started on it since; the transaction can then continue.
     """
     submitting = _submit(connection, handler, arguments, schema, options)
     if _is_async(connection):
         return submitting
     try:
-        submitting.send(None)  # with no event loop to wait for, it ends here
+        submitting.send(None)  # on a blocking connection the coroutine never suspends
     except StopIteration as done:
         return Submitted(done.value)
     raise AssertionError
@@ -137,7 +141,7 @@ async def _submit(
     if missing is not None:
         hint = "under REPEATABLE READ or SERIALIZABLE it must have been submitted before this transaction began"
         raise InvalidInput("depends_on", f"{UnknownTask(encode(missing))}; {hint}")
-    # Where psycopg does not know the encoding it gives bytes.
+    # psycopg returns bytes when it does not know the encoding.
     if known is not None and (known.decode() if isinstance(known, bytes) else known) != task.digest:
         raise IdempotencyConflict(task.idempotency_key, encode(number))
     return encode(number)
@@ -145,7 +149,7 @@ async def _submit(
 
 @cache
 def _version() -> int:
-    """The schema that this version writes."""
+    """Return the schema version that this release writes."""
     return len(migrations("postgres"))
 
 
@@ -157,8 +161,11 @@ def _is_async(connection: Any) -> bool:
 
 
 async def _one_row(connection: Any, schema: str, given: Sequence[object]) -> Any:
-    """The row, whatever rows and cursors the connection makes for its owner; only a version where nothing was tried."""
-    # A connection is of a driver that is loaded; one that is not may not even be installed.
+    """Run the submit query and return its row, ignoring the connection's own row and cursor factories.
+
+    If the query did not attempt the submission, only the version column is set.
+    """
+    # The connection's driver is already imported; the other one may not be installed.
     asyncpg, psycopg = sys.modules.get("asyncpg"), sys.modules.get("psycopg")
     if asyncpg is not None and isinstance(connection, asyncpg.Connection):
         if not connection.is_in_transaction():
@@ -182,12 +189,14 @@ async def _one_row(connection: Any, schema: str, given: Sequence[object]) -> Any
 def _query(schema: str, values: list[str]) -> str:
     channel, *leaving = values
     return (
-        "SELECT found.version, tried.* "  # noqa: S608  # the schema is checked
+        "SELECT found.version, tried.* "  # noqa: S608  # the schema name is validated
         f'FROM (SELECT coalesce(max(version), 0) AS version FROM "{schema}".migration) AS found '
         "LEFT JOIN LATERAL (SELECT told.id, told.known, told.missing "
-        # The id is NULL; it is made of the setting, so that this is there before the row (0008_bell.sql).
+        # The id argument is NULL, but is derived from the setting, to force set_config to run before the row is
+        # inserted (see 0008_bell.sql).
         f"FROM (SELECT set_config('wsaios.bell_{schema}', {channel}, true) AS bell FROM pg_catalog.pg_proc "
-        # Without a row here nothing is left: not for another version, nor in the schema of the function's old name.
+        # Without a row here nothing is submitted. That guards against another schema version, and against a renamed
+        # schema whose function still points to the old name.
         f"""WHERE found.version = {_version()} AND oid = '"{schema}".intake_leave'::regproc """
         f"AND proconfig @> ARRAY['search_path=' || quote_ident('{schema}') || ', pg_temp']) AS here, "
         f'"{schema}".intake_leave(nullif(bell, bell)::bigint, {", ".join(leaving)}) AS told) AS tried ON true'
