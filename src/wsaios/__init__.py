@@ -66,7 +66,7 @@ __all__ = [
     "submit_in",
 ]
 
-_PLACES = {
+_EXPORTS = {
     "__version__": "wsaios.kernel.version",
     "AsyncClient": "wsaios.sdk.remote.client",
     "Batch": "wsaios.sdk.handles",
@@ -113,11 +113,11 @@ def __getattr__(name: str) -> Any:
 
     if name in _MODULES:
         return import_module(_MODULES[name])
-    place = _PLACES.get(name)
-    if place is None:
+    module = _EXPORTS.get(name)
+    if module is None:
         msg = f"module 'wsaios' has no attribute {name!r}"
         raise AttributeError(msg)
-    return getattr(import_module(place), name)
+    return getattr(import_module(module), name)
 
 
 def __dir__() -> list[str]:

@@ -19,7 +19,7 @@ from wsaios.sdk.workflows import Workflow, plan_in, read_plan
 
 Definition = str | Path | Workflow | WorkflowPlan | Mapping[str, Any]
 """A file path, a `Workflow`, a validated plan, a dict in the JSON format, or the name of a published workflow."""
-AGAIN_S = 1.0
+RETRY_INTERVAL_S = 1.0
 SUFFIXES = (".yaml", ".yml", ".json")
 
 
@@ -67,12 +67,12 @@ async def plan_from(definition: Definition) -> WorkflowPlan:
     return await asyncio.to_thread(read_plan, definition)
 
 
-def make_ready(scheduler: HasHandlers, known: Collection[str], plan: WorkflowPlan) -> None:
+def register_plan_handlers(scheduler: HasHandlers, known: Collection[str], plan: WorkflowPlan) -> None:
     """Register every handler that a plan calls; see `register_handlers`."""
-    make_known(scheduler, known, (each for step in plan.steps for each in (handler_of(step), *step.then)))
+    register_handlers(scheduler, known, (each for step in plan.steps for each in (handler_of(step), *step.then)))
 
 
-def make_known(scheduler: HasHandlers, known: Collection[str], names: Iterable[str]) -> None:
+def register_handlers(scheduler: HasHandlers, known: Collection[str], names: Iterable[str]) -> None:
     """Register the handlers in `names` that are not yet `known`.
 
     MODULE:FUNCTION is imported, and a model is loaded.
@@ -128,30 +128,30 @@ class HandlerResolver:
     runs may start and every attempt is logged.
     """
 
-    def __init__(self, recall: Callable[[set[str]], Awaitable[set[str]]]) -> None:
+    def __init__(self, restore: Callable[[set[str]], Awaitable[set[str]]]) -> None:
         """Use `restore` to register the handlers of a set of versions; it returns the versions that failed."""
-        self._recall = recall
+        self._restore = restore
         self._known: set[str] = set()
         self._failed: dict[str, bool] = {}
         self._tasks: set[asyncio.Future[None]] = set()
         self._closed = False
 
-    async def now(self, versions: Iterable[str]) -> None:
+    async def resolve(self, versions: Iterable[str]) -> None:
         """Register the handlers of those versions that are not resolved yet."""
         failed = fresh = set(versions) - self._known
         self._known |= fresh
         try:
-            failed = await self._recall(fresh)
+            failed = await self._restore(fresh)
         finally:
             if failed:
                 self._failed.update(dict.fromkeys(failed, False))
-                asyncio.get_running_loop().call_later(AGAIN_S, self._let_go, failed)
+                asyncio.get_running_loop().call_later(RETRY_INTERVAL_S, self._allow_retry, failed)
 
     def begun(self, versions: Iterable[str]) -> None:
         """Note that runs of these versions have started, and resolve new versions in the background."""
         self._failed.update((version, True) for version in versions if version in self._failed)
         if not self._closed and not self._known.issuperset(versions):
-            task = asyncio.ensure_future(self.now(versions))
+            task = asyncio.ensure_future(self.resolve(versions))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
@@ -160,14 +160,14 @@ class HandlerResolver:
         self._closed = True
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    def _let_go(self, failed: set[str]) -> None:
+    def _allow_retry(self, failed: set[str]) -> None:
         self._known -= failed
         wanted = [version for version in failed if self._failed.pop(version)]
         if wanted:
             self.begun(wanted)
 
 
-async def recall_triggers(triggers: TriggerService, log: Log) -> None:
+async def restore_trigger_handlers(triggers: TriggerService, log: Log) -> None:
     """Register the handlers that the ledger's triggers start.
 
     A missing handler is logged. Its tasks wait for it, and `why` reports that.
@@ -179,7 +179,7 @@ async def recall_triggers(triggers: TriggerService, log: Log) -> None:
             log.warning("the target of a trigger is not available", trigger=view.name, reason=str(error))
 
 
-async def recall_handlers(
+async def restore_run_handlers(
     scheduler: HasHandlers, known: Collection[str], workflows: WorkflowService, log: Log, versions: Iterable[str]
 ) -> set[str]:
     """Register the handlers of these workflow versions, and return the versions for which any is missing.
@@ -189,7 +189,7 @@ async def recall_handlers(
     failed: set[str] = set()
     for version in sorted(versions):
         try:
-            make_ready(scheduler, known, await workflows.plan(version))
+            register_plan_handlers(scheduler, known, await workflows.plan(version))
         except WsaiosError as error:
             failed.add(version)
             log.warning("an unfinished run needs a missing handler", version=version, reason=str(error))

@@ -12,8 +12,8 @@ from typing import Any, Final
 from wsaios.kernel.errors import InvalidInput, UnknownHandler
 
 _FORM: Final = "is not of the form module:function, such as work:embed for the function embed in work.py"
-_NAMED_AT_MOST: Final = 20
-_OWN: Final = (__file__, "<frozen importlib", importlib.__file__)
+_MAX_LISTED: Final = 20
+_IMPORT_FILES: Final = (__file__, "<frozen importlib", importlib.__file__)
 
 
 def import_function(text: str, folder: Path, option: str = "--handler") -> Callable[..., Any]:
@@ -35,7 +35,7 @@ def import_function(text: str, folder: Path, option: str = "--handler") -> Calla
     found: Any = _module(name, text, folder)
     for part in attribute.split("."):
         if not hasattr(found, part):
-            raise UnknownHandler(text, _missing(found, name, attribute, folder))
+            raise UnknownHandler(text, _describe_missing(found, name, attribute, folder))
         found = getattr(found, part)
     if not callable(found):
         raise UnknownHandler(text, f"{attribute} in {name} is {type(found).__name__}, which cannot be called")
@@ -55,23 +55,23 @@ def _module(name: str, text: str, folder: Path) -> ModuleType:
             )
             reason = f"there is no module {error.name!r} in {folder} or among the installed packages{hint}"
             raise UnknownHandler(text, reason) from error
-        raise UnknownHandler(text, _told(name, error)) from error
+        raise UnknownHandler(text, _describe_failure(name, error)) from error
     except (Exception, SystemExit) as error:
-        raise UnknownHandler(text, _told(name, error)) from error
+        raise UnknownHandler(text, _describe_failure(name, error)) from error
 
 
-def _missing(module: object, name: str, attribute: str, folder: Path) -> str:
+def _describe_missing(module: object, name: str, attribute: str, folder: Path) -> str:
     functions = sorted(
         each for each, value in vars(module).items() if not each.startswith("_") and inspect.isroutine(value)
     )
-    more = f" and {len(functions) - _NAMED_AT_MOST} more" if len(functions) > _NAMED_AT_MOST else ""
-    there = f"; its functions are {', '.join(functions[:_NAMED_AT_MOST])}{more}" if functions else ""
-    place = getattr(module, "__file__", None) or "built into Python"
-    elsewhere = "" if place.startswith(f"{folder}/") else f" ({place})"
-    return f"module {name!r}{elsewhere} has no {attribute!r}{there}"
+    more = f" and {len(functions) - _MAX_LISTED} more" if len(functions) > _MAX_LISTED else ""
+    available = f"; its functions are {', '.join(functions[:_MAX_LISTED])}{more}" if functions else ""
+    location = getattr(module, "__file__", None) or "built into Python"
+    elsewhere = "" if location.startswith(f"{folder}/") else f" ({location})"
+    return f"module {name!r}{elsewhere} has no {attribute!r}{available}"
 
 
-def _told(name: str, error: BaseException) -> str:
+def _describe_failure(name: str, error: BaseException) -> str:
     """Describe a failed import, showing only the user's traceback frames."""
     frames = list(_frames(error))
     lines = traceback.format_list(frames) + traceback.format_exception_only(error)
@@ -80,5 +80,5 @@ def _told(name: str, error: BaseException) -> str:
 
 def _frames(error: BaseException) -> Iterator[traceback.FrameSummary]:
     for frame in traceback.extract_tb(error.__traceback__):
-        if not frame.filename.startswith(_OWN):
+        if not frame.filename.startswith(_IMPORT_FILES):
             yield frame

@@ -87,14 +87,14 @@ class Batch:
 
     def __getitem__(self, index: int) -> Task:
         """Return the task of row `index` (0-based; a negative index counts from the end)."""
-        place = index + self.length if index < 0 else index
-        if not 0 <= place < self.length:
+        offset = index + self.length if index < 0 else index
+        if not 0 <= offset < self.length:
             msg = f"row {index} of a batch of {self.length}"
             raise IndexError(msg)
         for part in self.ranges:
-            if place < part.length:
-                return Task(self._operations, part.at(place))
-            place -= part.length
+            if offset < part.length:
+                return Task(self._operations, part.at(offset))
+            offset -= part.length
         raise IndexError(index)
 
     async def status(self) -> BatchView:

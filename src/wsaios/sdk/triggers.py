@@ -19,7 +19,7 @@ from wsaios.planning.triggers.declare import Arguments
 from wsaios.planning.triggers.validate import armed
 
 F = TypeVar("F", bound=Callable[..., Any])
-MOST_TIMES: Final = 1000
+MAX_TIMES: Final = 1000
 
 
 class AskTriggers(Protocol):
@@ -44,7 +44,7 @@ class Triggers:
     """
 
     def __init__(self, question: AskTriggers) -> None:
-        self._ask = question
+        self._send = question
 
     async def cron(
         self,
@@ -85,11 +85,11 @@ class Triggers:
             UnknownWorkflow: its workflow is not published.
         """
         armed(spec, LANGUAGES)
-        return await self._ask(requests.DeclareTrigger(spec))
+        return await self._send(requests.DeclareTrigger(spec))
 
     async def list(self) -> list[TriggerView]:
         """Return all triggers in the order of their declaration."""
-        return await self._ask(requests.ListTriggers())
+        return await self._send(requests.ListTriggers())
 
     async def get(self, name: str) -> TriggerView:
         """Return the trigger with this name.
@@ -99,7 +99,7 @@ class Triggers:
         """
         if not name:
             raise InvalidInput("name", "must name a trigger")
-        (found,) = await self._ask(requests.ListTriggers(name))
+        (found,) = await self._send(requests.ListTriggers(name))
         return found
 
     async def pause(self, name: str) -> TriggerView:
@@ -127,7 +127,7 @@ class Triggers:
         return next_times(await self.get(name), count)
 
     async def _act(self, verb: TriggerVerb, name: str) -> TriggerView:
-        return await self._ask(requests.TriggerAct(verb, name))
+        return await self._send(requests.TriggerAct(verb, name))
 
 
 class Declarations:
@@ -175,10 +175,10 @@ class Declarations:
 
     def _send(self, spec: TriggerSpec) -> "asyncio.Future[Any]":
         sent = self._post(spec)
-        sent.add_done_callback(lambda done: self._told(spec, done))
+        sent.add_done_callback(lambda done: self._on_sent(spec, done))
         return sent
 
-    def _told(self, spec: TriggerSpec, done: Any) -> None:
+    def _on_sent(self, spec: TriggerSpec, done: Any) -> None:
         error = None if done.cancelled() else done.exception()
         if isinstance(error, Unacknowledged) and self._live:
             with suppress(NotRunning):
@@ -201,7 +201,7 @@ def next_of(when: OnCron, count: int) -> list[datetime]:
     Raises:
         InvalidInput: the expression or its time zone is invalid.
     """
-    whole("count", count, 1, MOST_TIMES)
+    whole("count", count, 1, MAX_TIMES)
     cron, found = Cron(when.expression, zone_of(when.tz, LANGUAGES.zones)), list[datetime]()
     at: int | None = int(time.time() * 1e6)
     while at is not None and len(found) < count:

@@ -61,11 +61,11 @@ class Workflow:
         input: Mapping[str, Any] | None = None,  # noqa: A002  # the key in definition files
         output: Any = None,
     ) -> None:
-        parts = {"name": name, "description": description, "input": input and dict(input), "output": output}
-        self._parts = {key: value for key, value in parts.items() if value not in (None, "")}
+        header = {"name": name, "description": description, "input": input and dict(input), "output": output}
+        self._header = {key: value for key, value in header.items() if value not in (None, "")}
         self._steps: list[dict[str, Any]] = []
-        self._places: list[tuple[str, int]] = []
-        self._place = _caller()
+        self._step_locations: list[tuple[str, int]] = []
+        self._location = _caller()
 
     def step(
         self,
@@ -86,7 +86,7 @@ class Workflow:
         given = {"id": id, "handler": handler, "http": http, "model": model, "args": args, **options}
         step = {key: value for key, value in given.items() if value is not None}
         self._steps.append(step | ({"depends_on": names} if names else {}))
-        self._places.append(_caller())
+        self._step_locations.append(_caller())
         return id
 
     def to_dict(self) -> dict[str, Any]:
@@ -95,7 +95,7 @@ class Workflow:
         Raises:
             InvalidInput: it contains a value that is not JSON.
         """
-        value = checked({**self._parts, "steps": self._steps}, "workflow")
+        value = checked({**self._header, "steps": self._steps}, "workflow")
         assert isinstance(value, dict)  # noqa: S101  # the input was a dict
         return value
 
@@ -118,13 +118,13 @@ class Workflow:
             plan = None
             findings.append(Finding((), "type", str(error)))
         if plan is None:
-            name = str(self._parts["name"])
+            name = str(self._header["name"])
             raise InvalidDefinition(f"workflow {name!r}", tuple(self._flaw(finding) for finding in findings))
         return plan
 
     def _flaw(self, found: Finding) -> Flaw:
         inside = len(found.path) >= _STEP and found.path[0] == "steps"
-        source, line = self._places[int(found.path[1])] if inside else self._place
+        source, line = self._step_locations[int(found.path[1])] if inside else self._location
         return Flaw(source, line, 0, found.kind, found.message, found.name, found.suggestion)
 
     @classmethod
@@ -137,10 +137,10 @@ class Workflow:
         """
         definition = msgspec.json.decode(read_plan(path).content)
         steps = definition.pop("steps")
-        made = cls(definition.pop("name"), **definition)
+        workflow = cls(definition.pop("name"), **definition)
         for step in steps:
-            made.step(step.pop("id"), **step)
-        return made
+            workflow.step(step.pop("id"), **step)
+        return workflow
 
 
 def read_plan(path: str | Path, handlers: Collection[str] | None = None, find: Find | None = None) -> WorkflowPlan:
@@ -197,5 +197,5 @@ def check_arguments(plan: WorkflowPlan, find: Find) -> None:
 
 def _flaw(found: Finding) -> Flaw:
     """Convert a finding to a flaw located by its key path, such as ``steps[0].args``."""
-    place = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in found.path).lstrip(".")
-    return Flaw(place or "definition", 0, 0, found.kind, found.message, found.name, found.suggestion)
+    location = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in found.path).lstrip(".")
+    return Flaw(location or "definition", 0, 0, found.kind, found.message, found.name, found.suggestion)

@@ -19,10 +19,10 @@ def ledger_from(folder: Path, given: str | None) -> str:
         InvalidInput: `given` is not a valid ledger address.
     """
     url = ledger_url(given)
-    place = locate(url)
-    if place.path is None or place.path == Path(os.path.realpath(folder / place.name)):
+    location = locate(url)
+    if location.path is None or location.path == Path(os.path.realpath(folder / location.name)):
         return url
-    return str(folder / place.name)
+    return str(folder / location.name)
 
 
 def lanes_from(folder: Path) -> tuple[LaneSpec, ...]:

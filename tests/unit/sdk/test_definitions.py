@@ -9,7 +9,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.service.workflows import WorkflowService
 from wsaios.sdk import definitions
-from wsaios.sdk.definitions import HandlerResolver, recall_handlers
+from wsaios.sdk.definitions import HandlerResolver, restore_run_handlers
 from wsaios.sdk.workflows import Workflow
 
 
@@ -46,7 +46,7 @@ class Shelf:
 async def test_a_version_that_fails_is_named_and_keeps_no_other_from_being_known() -> None:
     ready_index = Shelf()
     versions = ["absent", "dump", "loads", "nothing"]
-    failed = await recall_handlers(ready_index, (), cast("WorkflowService", ready_index), ready_index, versions)
+    failed = await restore_run_handlers(ready_index, (), cast("WorkflowService", ready_index), ready_index, versions)
     assert (failed, ready_index.handlers) == ({"absent", "dump", "nothing"}, ["json:loads"])
     kinds = [(kind, version) for kind, version, _ in ready_index.told]
     assert kinds == [("warning", "absent"), ("error", "dump"), ("warning", "nothing")]
@@ -54,7 +54,7 @@ async def test_a_version_that_fails_is_named_and_keeps_no_other_from_being_known
 
 
 async def test_what_failed_is_tried_again_with_the_next_run_and_not_with_each(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(definitions, "AGAIN_S", 0.05)
+    monkeypatch.setattr(definitions, "RETRY_INTERVAL_S", 0.05)
     tried: list[set[str]] = []
     good = {"fine"}
 
@@ -62,17 +62,17 @@ async def test_what_failed_is_tried_again_with_the_next_run_and_not_with_each(mo
         tried.append(versions)
         return versions - good
 
-    recalls = HandlerResolver(recall)
-    await recalls.now(["fine", "late"])
+    resolver = HandlerResolver(recall)
+    await resolver.resolve(["fine", "late"])
     for _ in range(9):
-        recalls.begun(["fine", "late"])
+        resolver.begun(["fine", "late"])
     await asyncio.sleep(0)
     assert tried == [{"fine", "late"}]
     good.add("late")
     while len(tried) < 2:  # noqa: ASYNC110  # nobody is told of a try
         await asyncio.sleep(0.01)
-    recalls.begun(["fine", "late"])
-    await recalls.close()
+    resolver.begun(["fine", "late"])
+    await resolver.close()
     await asyncio.sleep(0.1)
     assert tried == [{"fine", "late"}, {"late"}]
 
@@ -80,20 +80,20 @@ async def test_what_failed_is_tried_again_with_the_next_run_and_not_with_each(mo
 async def test_what_no_run_asks_for_again_is_left_alone_and_so_is_all_behind_the_end(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(definitions, "AGAIN_S", 0.01)
+    monkeypatch.setattr(definitions, "RETRY_INTERVAL_S", 0.01)
     tried: list[set[str]] = []
 
     async def recall(versions: set[str]) -> set[str]:
         tried.append(versions)
         return versions
 
-    recalls = HandlerResolver(recall)
-    await recalls.now(["late"])
+    resolver = HandlerResolver(recall)
+    await resolver.resolve(["late"])
     await asyncio.sleep(0.05)
     assert len(tried) == 1
-    recalls.begun(["late"])
+    resolver.begun(["late"])
     await asyncio.sleep(0)
-    recalls.begun(["late"])
-    await recalls.close()
+    resolver.begun(["late"])
+    await resolver.close()
     await asyncio.sleep(0.05)
     assert len(tried) == 2

@@ -20,8 +20,8 @@ def copy(source: str, target: str, listener: CopyListener, failpoint: Failpoint 
         InvalidInput: an address is invalid, both name the same ledger, or one names a file of the other.
         LedgerOwned, NotPossible, Fenced, LedgerBroken, LedgerTooNew, LedgerUnavailable: see `ledger.copying`.
     """
-    ends = _side(ledger_url(source), nothing), _side(ledger_url(target), failpoint)
-    if _place(source) == _place(target):
+    ends = _endpoint(ledger_url(source), nothing), _endpoint(ledger_url(target), failpoint)
+    if _identity(source) == _identity(target):
         raise InvalidInput("TO", f"{ends[1].name} is FROM itself; name another ledger")
     first, second = locate(source).path, locate(target).path
     if first is not None and second is not None and files_of(first) & files_of(second):
@@ -29,12 +29,12 @@ def copy(source: str, target: str, listener: CopyListener, failpoint: Failpoint 
     return copied(*ends, listener, failpoint)
 
 
-def _side(url: str, failpoint: Failpoint) -> CopyEndpoint:
-    place = locate(url)
-    if not place.remote:
-        if place.path is None:
+def _endpoint(url: str, failpoint: Failpoint) -> CopyEndpoint:
+    location = locate(url)
+    if not location.remote:
+        if location.path is None:
             raise InvalidInput("ledger", "an in-memory ledger is private to its process; name a file")
-        return SqliteCopyEndpoint(place, WHO, failpoint)
+        return SqliteCopyEndpoint(location, WHO, failpoint)
     try:
         # The driver is optional, and takes 0.1 s to import.
         from wsaios.ledger.postgres.copy import PostgresCopyEndpoint  # noqa: PLC0415  # see above
@@ -43,9 +43,9 @@ def _side(url: str, failpoint: Failpoint) -> CopyEndpoint:
     return PostgresCopyEndpoint(url, WHO, failpoint)
 
 
-def _place(url: str) -> object:
-    place = locate(url)
-    if not place.remote:
-        return place.path
+def _identity(url: str) -> object:
+    location = locate(url)
+    if not location.remote:
+        return location.path
     address = address_of(url)
     return address.dsn, address.schema

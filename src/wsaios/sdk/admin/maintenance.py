@@ -18,7 +18,7 @@ from wsaios.planning.calls import seconds
 from wsaios.ports.ledger import Reads
 from wsaios.scheduler.runtime.prune import retention_of
 
-LONGEST_DAYS: Final = 36_500.0
+MAX_DAYS: Final = 36_500.0
 _DAY_S: Final = 86_400
 _ROWS: Final = 1000
 _HOLD_S: Final = 1.0
@@ -36,11 +36,11 @@ def backup(ledger: str | None, file: str, advance: Callable[[int, int], None]) -
         LedgerBroken, LedgerUnavailable: the ledger cannot be read.
     """
     url = ledger_url(ledger)
-    place = locate(url)
-    if place.remote:
-        raise NotPossible("back up", place.name, "a PostgreSQL ledger", f"run: {dump_command(url, file)}")
-    require_file(place)
-    return copy_of_file(place, file, advance)
+    location = locate(url)
+    if location.remote:
+        raise NotPossible("back up", location.name, "a PostgreSQL ledger", f"run: {dump_command(url, file)}")
+    require_file(location)
+    return copy_of_file(location, file, advance)
 
 
 def prune(ledger: str | None, older_than_days: float | None) -> int:
@@ -57,20 +57,20 @@ def prune(ledger: str | None, older_than_days: float | None) -> int:
     """
     age_s = None
     if older_than_days is not None:
-        age_s = seconds("--older-than-days", older_than_days, 0, LONGEST_DAYS, what="number of days") * _DAY_S
+        age_s = seconds("--older-than-days", older_than_days, 0, MAX_DAYS, what="number of days") * _DAY_S
     url = ledger_url(ledger)
-    place = locate(url)
-    if not place.remote:
-        require_file(place)
+    location = locate(url)
+    if not location.remote:
+        require_file(location)
     clock, removed, more = SystemClock(), 0, True
     while more:
         try:
-            gone, more = _prune_a_while(url, clock, age_s)
+            deleted, more = _prune_briefly(url, clock, age_s)
         except LedgerOwned as error:
             hint = "a scheduler prunes finished work itself, after Settings(retention_s=…); stop it to prune now"
             done = f"; {removed} rows were removed before it started" if removed else ""
-            raise NotPossible("prune", place.name, f"owned by {error.owner}", hint + done) from error
-        removed += gone
+            raise NotPossible("prune", location.name, f"owned by {error.owner}", hint + done) from error
+        removed += deleted
         if more:
             time.sleep(_PAUSE_S)
     return removed
@@ -85,9 +85,9 @@ def reading_of(ledger: str | None) -> Iterator[Reads]:
         LedgerBroken, LedgerTooNew, LedgerUnavailable: the ledger cannot be read.
     """
     url = ledger_url(ledger)
-    place = locate(url)
-    if not place.remote:
-        require_file(place)
+    location = locate(url)
+    if not location.remote:
+        require_file(location)
     store = ledger_of(url, Settings(only_client=True))
     try:
         yield store.reads()
@@ -95,55 +95,55 @@ def reading_of(ledger: str | None) -> Iterator[Reads]:
         store.close()
 
 
-def _prune_a_while(url: str, clock: SystemClock, age_s: float | None) -> tuple[int, bool]:
+def _prune_briefly(url: str, clock: SystemClock, age_s: float | None) -> tuple[int, bool]:
     """Hold the ledger briefly and prune in small steps; return the rows deleted and whether more may remain."""
     store = ledger_of(url, Settings(only_client=True))
     try:
         # Read first, to fail on a missing or older ledger: opening would create or migrate it.
         store.reads()
         opening = store.open(clock.now_us(), "ledger prune")
-        place = locate(url)
-        if place.remote:
-            _refuse_left(url, place.name)
+        location = locate(url)
+        if location.remote:
+            _refuse_pending_intake(url, location.name)
         clock.not_before(opening.clock_us)
         retention_us = int((retention_of(opening.facts) if age_s is None else age_s) * 1e6)
-        removed, gone, until_s = 0, _ROWS, time.monotonic() + _HOLD_S
-        while gone >= _ROWS:
-            gone = store.prune(clock.now_us() - retention_us, _ROWS)
-            removed += gone
+        removed, deleted, until_s = 0, _ROWS, time.monotonic() + _HOLD_S
+        while deleted >= _ROWS:
+            deleted = store.prune(clock.now_us() - retention_us, _ROWS)
+            removed += deleted
             if time.monotonic() >= until_s:
                 break
-        return removed, gone >= _ROWS
+        return removed, deleted >= _ROWS
     finally:
         store.close()
 
 
-def _refuse_left(url: str, name: str) -> None:
+def _refuse_pending_intake(url: str, name: str) -> None:
     """Refuse to prune while tasks are in the intake, because their dependencies must not be deleted."""
     from wsaios.ledger.postgres.connection import SharedConnection  # noqa: PLC0415  # optional driver
 
     async def ask() -> int:
-        link = SharedConnection(url)
+        connection = SharedConnection(url)
         try:
-            ((left,),) = await link.rows("intake_total")
+            ((pending,),) = await connection.rows("intake_total")
         finally:
-            await link.close()
-        return int(left)
+            await connection.close()
+        return int(pending)
 
-    left = asyncio.run(ask())
-    if left:
+    pending = asyncio.run(ask())
+    if pending:
         hint = "start a scheduler on it, which admits them and prunes finished work itself"
-        raise NotPossible("prune", name, f"a ledger with {amount(left, 'task')} still in the intake", hint)
+        raise NotPossible("prune", name, f"a ledger with {amount(pending, 'task')} still in the intake", hint)
 
 
-def require_file(place: Location) -> None:
+def require_file(location: Location) -> None:
     """Check that the file of a SQLite ledger exists.
 
     Raises:
         InvalidInput: the ledger is in memory.
         LedgerUnavailable: the file does not exist.
     """
-    if place.path is None:
+    if location.path is None:
         raise InvalidInput("ledger", "an in-memory ledger is private to its process; name a file")
-    if not place.path.exists():
-        raise LedgerUnavailable.missing(place.name)
+    if not location.path.exists():
+        raise LedgerUnavailable.missing(location.name)

@@ -12,75 +12,77 @@ from wsaios.kernel.task import Batch
 from wsaios.kernel.views import rate_words
 from wsaios.sdk.batch.plan import BatchPlan
 
-_NAMED: Final = 10
+_MAX_LISTED: Final = 10
 _WAITING: Final = (State.PENDING, State.READY, State.PAUSED)
-_PASSING: Final = frozenset({"slot", "order", "nothing"})
+_TRANSIENT: Final = frozenset({"slot", "order", "nothing"})
 
 
-async def refuse_paused(parts: Wiring, url: str, plan: BatchPlan, batch: Batch) -> None:
+async def refuse_paused(wiring: Wiring, url: str, plan: BatchPlan, batch: Batch) -> None:
     """Refuse to run paused work, which could not be resumed because a batch run accepts no clients.
 
     Raises:
         NotPossible: the batch, a row, its lane or the whole ledger is paused; the error says how to resume.
     """
-    core, name = parts.loop.core, encode(batch.id, "batch")
-    places = {"all:*": "all", **{f"lane:{spec.lane}": f"lane:{spec.lane}" for spec in plan.specs}}
-    places[f"batch:{batch.id}"] = name
-    for key in places.keys() & (core.table.paused if core is not None else set()):
-        call = f"Client({url!r}).resume({places[key]!r})"
-        command = f"wsaios batch resume {name}" if places[key] == name else call
+    core, name = wiring.loop.core, encode(batch.id, "batch")
+    targets = {"all:*": "all", **{f"lane:{spec.lane}": f"lane:{spec.lane}" for spec in plan.specs}}
+    targets[f"batch:{batch.id}"] = name
+    for key in targets.keys() & (core.table.paused if core is not None else set()):
+        call = f"Client({url!r}).resume({targets[key]!r})"
+        command = f"wsaios batch resume {name}" if targets[key] == name else call
         raise NotPossible("run", name, "paused", f"resume it first with `{command}`, or use another --ledger")
-    rows = await _rows(parts, batch, (State.PAUSED,), _NAMED)
+    rows = await _rows(wiring, batch, (State.PAUSED,), _MAX_LISTED)
     if rows:
-        more = "; more may be paused: `wsaios task list --state paused`" if len(rows) == _NAMED else ""
+        more = "; more may be paused: `wsaios task list --state paused`" if len(rows) == _MAX_LISTED else ""
         hint = f"resume them first with `wsaios task resume {' '.join(rows)}`{more}"
         raise NotPossible("run", name, "blocked by paused rows", hint)
 
 
-async def limits_told(parts: Wiring, plan: BatchPlan, batch: Batch) -> list[str]:
+async def describe_limits(wiring: Wiring, plan: BatchPlan, batch: Batch) -> list[str]:
     """Describe the stored limits that apply to the rows, and the options of this run that they override."""
-    known = {view.limit.on: view.limit for view in await parts.service.settings.limit(())}
+    known = {view.limit.on: view.limit for view in await wiring.service.settings.limit(())}
     own = {f"handler:{spec.name}": spec.limit for spec in plan.specs if spec.limit is not None}
     names = [f"{kind}:{name}" for spec in plan.specs for kind, name in (("handler", spec.name), ("lane", spec.lane))]
-    told = []
+    notes = []
     for on in dict.fromkeys([*names, f"tenant:{batch.tenant}"]):
         each = f"{on.partition(':')[0]}:{EACH}"
-        limit, said = known.get(on) or known.get(each), own.get(on, Limit(on))
-        if limit is not None and (bounds := ", ".join(_bounds(limit, said))):
-            options = " and ".join(_overruled(limit, said))
+        limit, declared = known.get(on) or known.get(each), own.get(on, Limit(on))
+        if limit is not None and (bounds := ", ".join(_bounds(limit, declared))):
+            options = " and ".join(_overridden(limit, declared))
             overrides = f"; this overrides {options}" if options else ""
-            told.append(f"this ledger limits {on} to {bounds}{overrides} (`wsaios limit remove {limit.on}` removes it)")
-    return told
+            notes.append(
+                f"this ledger limits {on} to {bounds}{overrides} (`wsaios limit remove {limit.on}` removes it)"
+            )
+    return notes
 
 
-async def why_still(parts: Wiring, batch: Batch) -> str:
+async def explain_stall(wiring: Wiring, batch: Batch) -> str:
     """Explain why no row has finished recently; return "" if rows are running and merely slow."""
-    core = parts.loop.core
+    core = wiring.loop.core
     if core is None:
         return ""
     shards = core.table.shards
     rows = [task for task in core.table.tasks.values() if shards[task.shard].batch == batch.id]
     # When many rows await a retry, only those that are due soonest are in memory.
-    again = [task for task in rows if task.state == State.RETRYING]
-    if again:
-        soonest = min(again, key=lambda task: task.due_us or 0)
+    retrying = [task for task in rows if task.state == State.RETRYING]
+    if retrying:
+        soonest = min(retrying, key=lambda task: task.due_us or 0)
         reason, *_ = (soonest.body.reason or "").splitlines() or [""]
         return f"rows are waiting for a retry; the next one: {reason:.200}"
-    waiting = [] if any(task.state == State.RUNNING for task in rows) else await _rows(parts, batch, _WAITING, 1)
+    waiting = [] if any(task.state == State.RUNNING for task in rows) else await _rows(wiring, batch, _WAITING, 1)
     if not waiting:
         return ""
-    why = await parts.service.inspector.why(decode(waiting[0]))
-    if why.waits_for in _PASSING:
+    why = await wiring.service.inspector.why(decode(waiting[0]))
+    if why.waits_for in _TRANSIENT:
         return ""
     return f"nothing is running: {why.id} is {why.state}: {why.detail}; to change that, stop this run first"
 
 
-async def _rows(parts: Wiring, batch: Batch, states: tuple[State, ...], most: int) -> list[str]:
+async def _rows(wiring: Wiring, batch: Batch, states: tuple[State, ...], most: int) -> list[str]:
     """Return the ids of the first `most` rows of a batch that are in one of `states`."""
     found: list[str] = []
     for part in (IdRange(*each) for each in batch.ranges):
         if len(found) < most:
-            listed = await parts.service.inspector.tasks(states, part.first - 1, most - len(found))
+            listed = await wiring.service.inspector.tasks(states, part.first - 1, most - len(found))
             found += [each.id for each in listed if decode(each.id) <= part.last]
     return found
 
@@ -97,7 +99,7 @@ def _bounds(limit: Limit, own: Limit) -> Iterator[str]:
         yield "an adaptive number at a time"
 
 
-def _overruled(limit: Limit, own: Limit) -> Iterator[str]:
+def _overridden(limit: Limit, own: Limit) -> Iterator[str]:
     if any(limit.rates.get(unit) != rate for unit, rate in own.rates.items()):
         yield "--rate"
     if any(limit.running.get(unit) != most for unit, most in own.running.items()):

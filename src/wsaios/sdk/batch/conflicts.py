@@ -12,8 +12,8 @@ from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import errors_beside
 
 _HINT: Final = "name another --out, or add --fresh to start over and replace it"
-_WHOLE: Final = "sealed"
-_TOLD: Final = (
+_SEALED: Final = "sealed"
+_META_LABELS: Final = (
     ("digest", "the content of the input"),
     ("map", "--map"),
     ("id", "--id"),
@@ -36,11 +36,11 @@ def refuse_foreign(plan: BatchPlan, batches: Iterable[BatchView]) -> None:
         return
     mine = {str(plan.paths.results), str(plan.paths.errors)}
     for batch in batches:
-        shared = mine & _files(batch) if batch.state == _WHOLE else None
+        shared = mine & _files(batch) if batch.state == _SEALED else None
         if shared:
             if batch.meta.get("key") != plan.key:
                 name = plan.request.out if str(plan.paths.results) in shared else plan.paths.errors
-                raise InvalidInput("--out", f"{name} belongs to {_other(batch, plan)}; {_HINT}")
+                raise InvalidInput("--out", f"{name} belongs to {_describe_other(batch, plan)}; {_HINT}")
             return
 
 
@@ -69,14 +69,14 @@ def refuse_unknown(plan: BatchPlan, existing: Iterable[Path]) -> None:
             raise InvalidInput("--out", f"{reason}; {_HINT}")
 
 
-def given_up(plan: BatchPlan, batches: Iterable[BatchView], current: str) -> list[str]:
+def replaced_batches(plan: BatchPlan, batches: Iterable[BatchView], current: str) -> list[str]:
     """Return the ids of the unfinished batches that `current` replaces: those with the same key or output file."""
     mine = {"key": plan.key, "out": str(plan.paths.results)}
     return [
         batch.id
         for batch in batches
         if batch.id != current
-        and batch.state == _WHOLE
+        and batch.state == _SEALED
         and not batch.finished
         and any(batch.meta.get(name) == value for name, value in mine.items())
     ]
@@ -92,9 +92,9 @@ def _files(batch: BatchView) -> set[str]:
     return {out, str(errors_beside(Path(out)))} if isinstance(out, str) and out else set()
 
 
-def _other(writer: BatchView, plan: BatchPlan) -> str:
+def _describe_other(writer: BatchView, plan: BatchPlan) -> str:
     mine, theirs = plan.meta(), writer.meta
-    differences = [told for name, told in _TOLD if theirs.get(name) != mine[name]]
+    differences = [label for name, label in _META_LABELS if theirs.get(name) != mine[name]]
     source = Path(str(theirs.get("input", "another file")))
     where = f"{writer.id} of {source.name if source.parent == plan.file.path.parent else source}"
     return f"{where}, which differs in {', '.join(differences) or 'its version'}"

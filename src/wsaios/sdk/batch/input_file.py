@@ -84,7 +84,7 @@ class Unchanged:
     def __iter__(self) -> Iterator[bytes]:
         return iter(self._content)
 
-    def prove(self) -> None:
+    def verify(self) -> None:
         """Read the rest of the file and compare its digest.
 
         Raises:

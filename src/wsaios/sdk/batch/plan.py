@@ -112,7 +112,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         chunks = self.file.unchanged(self.checked.digest)
         for entry in entries(chunks, self.intake):
             yield entry.arguments
-        chunks.prove()
+        chunks.verify()
 
     def row_ids(self) -> Iterator[RowId]:
         """Yield the id of every row, in order.
@@ -128,7 +128,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         rows = read_rows(chunks, source=self.file.source, kind=self.intake.kind)
         for _, row in zip(range(self.checked.rows), rows, strict=False):
             yield row_id(row, column, source=self.file.source)
-        chunks.prove()
+        chunks.verify()
 
 
 def prepare(request: BatchRequest, folder: Path, on_size: Callable[[int], None], on_bytes: OnBytes) -> BatchPlan:
@@ -160,11 +160,12 @@ def prepare(request: BatchRequest, folder: Path, on_size: Callable[[int], None],
         raise InvalidInput("--overflow", f"must be one of {', '.join(OVERFLOWS)}, not {request.overflow!r:.80}")
     whole("--buffer", request.buffer, 1, MOST_WAITING)
     stages_of(request.callee, request.way or (), "--then")
-    behind = [_behind(each, handlers, folder) for each in request.then]
+    then_handlers = [_then_handler(each, handlers, folder) for each in request.then]
     tries = retries({"max_attempts": request.max_attempts} if request.max_attempts is not None else {})
     lanes = lanes_of(Settings())
     specs = tuple(
-        spec_of(each, check_lane(each, lanes), rows, MAX_WAIT_S, tries) for each, rows in ((handler, size), *behind)
+        spec_of(each, check_lane(each, lanes), rows, MAX_WAIT_S, tries)
+        for each, rows in ((handler, size), *then_handlers)
     )
     specs = (msgspec.structs.replace(specs[0], limit=_limit(request)), *specs[1:])
     intake = RowSelection(file.source, kind, columns, request.id_column, request.limit, required, accepted)
@@ -196,7 +197,7 @@ def _limit(request: BatchRequest) -> Limit | None:
     return of_handler(request.callee, request.running, rates, request.learn)
 
 
-def _behind(stage: str, handlers: Handlers, folder: Path) -> tuple[Handler, int]:
+def _then_handler(stage: str, handlers: Handlers, folder: Path) -> tuple[Handler, int]:
     """Register a ``--then`` handler, and return it with its batch size."""
     if not stage.startswith(MODEL):
         return handlers.add(stage, import_function(stage, folder, "--then")), 1

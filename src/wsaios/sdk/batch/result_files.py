@@ -61,9 +61,9 @@ class ResultFiles:
     `stages` are the handlers that a row passes through. If there are several, an error names the one that failed.
     """
 
-    def __init__(self, paths: Paths, way: Sequence[str], results: BinaryIO, errors: BinaryIO) -> None:
+    def __init__(self, paths: Paths, stages: Sequence[str], results: BinaryIO, errors: BinaryIO) -> None:
         self._paths = paths
-        self._way = way
+        self._stages = stages
         self._results = results
         self._errors = errors
         self._failed = False
@@ -77,8 +77,8 @@ class ResultFiles:
         kind = failure.kind if failure is not None else word.capitalize()
         message = failure.message if failure is not None else outcome.body.reason or word
         error = {"id": row_id, "row": number, "type": kind, "message": message}
-        if len(self._way) > 1:
-            error["handler"] = self._way[-1 - len(outcome.body.then)]
+        if len(self._stages) > 1:
+            error["handler"] = self._stages[-1 - len(outcome.body.then)]
         self._errors.write(_encode(error) + b"\n")
         self._failed = True
 
@@ -90,9 +90,9 @@ class ResultFiles:
 
     def differ(self) -> bool:
         """Return whether the existing output files differ from the temporary ones."""
-        return not (_equal(self._paths.results, aside(self._paths.results)) and self._errors_equal())
+        return not (_equal(self._paths.results, temp_path(self._paths.results)) and self._errors_equal())
 
-    def place(self, failpoint: Failpoint) -> None:
+    def install(self, failpoint: Failpoint) -> None:
         """Move both files into place, errors first, so that results never exist without their errors."""
         if self._failed:
             _replace(self._paths.errors, failpoint)
@@ -107,12 +107,12 @@ class ResultFiles:
 
     def _errors_equal(self) -> bool:
         if self._failed:
-            return _equal(self._paths.errors, aside(self._paths.errors))
+            return _equal(self._paths.errors, temp_path(self._paths.errors))
         return not self._paths.errors.exists()
 
 
 @contextmanager
-def result_files(paths: Paths, way: Sequence[str], but: str = "") -> Iterator[ResultFiles]:
+def result_files(paths: Paths, stages: Sequence[str], rerun_suffix: str = "") -> Iterator[ResultFiles]:
     """Open the temporary output files, and delete on exit those that were not installed.
 
     `rerun_suffix` is appended to the "run the same command again" hint of an error.
@@ -122,18 +122,18 @@ def result_files(paths: Paths, way: Sequence[str], but: str = "") -> Iterator[Re
     """
     try:
         with (
-            aside(paths.results).open("wb", buffering=_BUFFER_BYTES) as results,
-            aside(paths.errors).open("wb", buffering=_BUFFER_BYTES) as errors,
+            temp_path(paths.results).open("wb", buffering=_BUFFER_BYTES) as results,
+            temp_path(paths.errors).open("wb", buffering=_BUFFER_BYTES) as errors,
         ):
-            yield ResultFiles(paths, way, results, errors)
+            yield ResultFiles(paths, stages, results, errors)
     except OSError as error:
-        hint = f"nothing is lost, run the same command again{but}"
+        hint = f"nothing is lost, run the same command again{rerun_suffix}"
         reason = f"{paths.results} cannot be written: {error.strerror or error}; {hint}"
         raise InvalidInput("--out", reason) from error
     finally:
         for path in (paths.results, paths.errors):
             with suppress(OSError):
-                aside(path).unlink(missing_ok=True)
+                temp_path(path).unlink(missing_ok=True)
 
 
 def errors_beside(results: Path) -> Path:
@@ -141,14 +141,14 @@ def errors_beside(results: Path) -> Path:
     return results.with_name(f"{results.stem}.errors{results.suffix}")
 
 
-def aside(path: Path) -> Path:
+def temp_path(path: Path) -> Path:
     """Return the hidden temporary file, in the same folder, that is renamed to `path` when complete."""
     return path.with_name(f".{path.name}.tmp")
 
 
 def _replace(path: Path, failpoint: Failpoint) -> None:
     failpoint("batch.before_rename")
-    aside(path).replace(path)
+    temp_path(path).replace(path)
     failpoint("batch.after_rename")
 
 

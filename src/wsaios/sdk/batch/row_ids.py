@@ -26,5 +26,5 @@ def ids_of(meta: Mapping[str, Any], rows: Collection[int]) -> dict[int, RowId]:
             found[row.number] = row_id(row, column, source=source)
         if row.number >= last:
             break
-    chunks.prove()
+    chunks.verify()
     return found

@@ -9,7 +9,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
 from wsaios.sdk.batch.plan import BatchPlan
 
-_ENDS: Final = (State.SUCCEEDED, State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST)
+_TERMINAL_STATES: Final = (State.SUCCEEDED, State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST)
 
 
 class Summary(msgspec.Struct, frozen=True):
@@ -53,12 +53,12 @@ class Summary(msgspec.Struct, frozen=True):
 
 
 def summary_of(
-    plan: BatchPlan, batch: Batch | None, before: int, *, whole: bool, seconds: float, ledger: str
+    plan: BatchPlan, batch: Batch | None, before: int, *, completed: bool, seconds: float, ledger: str
 ) -> Summary:
     """Summarize a run; `before` rows had finished when it started, and `completed` means it was not stopped."""
     ended = {} if batch is None else batch.ended
     done, succeeded = sum(ended.values()), ended.get(State.SUCCEEDED, 0)
-    finished = whole and batch is not None and done >= batch.rows
+    finished = completed and batch is not None and done >= batch.rows
     return Summary(
         id=None if batch is None else encode(batch.id, "batch"),
         finished=finished,
@@ -69,5 +69,5 @@ def summary_of(
         first_out=str(plan.paths.results if batch is None else batch.meta["out"]),
         errors=str(plan.paths.errors) if finished and done > succeeded else None,
         ledger=ledger,
-        **{state.word: ended.get(state, 0) for state in _ENDS},
+        **{state.word: ended.get(state, 0) for state in _TERMINAL_STATES},
     )

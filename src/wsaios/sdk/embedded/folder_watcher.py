@@ -25,9 +25,9 @@ from wsaios.sdk.identifiers import user
 from wsaios.sdk.workflows import read_plan
 
 _STEP_MS: Final = 100
-_AGAIN_S: Final = 1.0
+_RETRY_S: Final = 1.0
 # How often to check that the path still refers to the watched folder. A check is a single stat call.
-_SAME_S: Final = 2.0
+_INODE_CHECK_S: Final = 2.0
 
 
 class Publisher(Protocol):
@@ -71,46 +71,46 @@ class Folder:
     survives a restart.
     """
 
-    def __init__(self, folder: str | Path, verbs: Publisher) -> None:
+    def __init__(self, folder: str | Path, publisher: Publisher) -> None:
         """Check that the folder exists.
 
         Raises:
             InputError: there is no such folder.
         """
         self._folder = Path(folder)
-        self._verbs = verbs
+        self._publisher = publisher
         self._seen: dict[str, bytes] = {}
-        self._good: dict[str, tuple[str, int]] = {}
+        self._last_valid: dict[str, tuple[str, int]] = {}
         # The latest version seen in this folder for each workflow name, even if its file was deleted.
         self._versions: dict[str, str] = {}
-        self._told: dict[str, str] = {}
-        self._doubtful = False
+        self._reported: dict[str, str] = {}
+        self._rescan = False
         self._watch = _Watch(self._folder)
         self._flaw = ""
         if not self._folder.is_dir():
             raise InputError(str(folder), "", "there is no such folder")
 
-    async def look(self) -> list[WatchedFile]:
+    async def scan(self) -> list[WatchedFile]:
         """Publish the files that are new or changed since the last scan, and return the result for each.
 
         If the folder cannot be read, nothing changes, and the error is reported once under the folder's path.
         """
         try:
-            there = await asyncio.to_thread(self._read)
+            present = await asyncio.to_thread(self._read)
         except OSError as error:
             # The folder may be in the middle of being replaced, so scan again soon.
-            self._doubtful = True
-            return self._itself(f"it cannot be read; retrying, and published versions stay in use: {error}")
-        found = self._itself(self._watch.flaw)
-        found += self._leave([file for file in self._seen if file not in there])
-        self._doubtful = False
-        for file, seen in there.items():
+            self._rescan = True
+            return self._report_folder(f"it cannot be read; retrying, and published versions stay in use: {error}")
+        found = self._report_folder(self._watch.flaw)
+        found += self._forget_deleted([file for file in self._seen if file not in present])
+        self._rescan = False
+        for file, seen in present.items():
             if self._seen.get(file) != seen:
                 self._seen[file] = seen
-                made = await self._taken(file)
-                if not made.flaw or self._told.get(file) != made.flaw:
-                    found.append(made)
-                self._told[file] = made.flaw
+                result = await self._publish_file(file)
+                if not result.flaw or self._reported.get(file) != result.flaw:
+                    found.append(result)
+                self._reported[file] = result.flaw
         return found
 
     async def follow(self) -> AsyncGenerator[list[WatchedFile], None]:
@@ -123,8 +123,8 @@ class Folder:
             # Start watching before the first scan, so that no change is missed between the two.
             await self._watch.open()
             while True:
-                yield await self.look()
-                await self._watch.wait(again=self._doubtful)
+                yield await self.scan()
+                await self._watch.wait(retry_soon=self._rescan)
         finally:
             await self._watch.close()
 
@@ -132,56 +132,56 @@ class Folder:
         """Return the content hash of each definition file, by file name."""
         found = {}
         for path in sorted(self._folder.iterdir()):
-            if _defines(path.name) and path.is_file():
+            if _is_definition(path.name) and path.is_file():
                 found[path.name] = _digest(path)
         return found
 
-    def _itself(self, flaw: str) -> list[WatchedFile]:
+    def _report_folder(self, flaw: str) -> list[WatchedFile]:
         """Report a problem with the folder itself, unless it was also the last one reported."""
-        told, self._flaw = self._flaw, flaw
-        return [WatchedFile(str(self._folder), flaw=flaw)] if flaw and flaw != told else []
+        reported, self._flaw = self._flaw, flaw
+        return [WatchedFile(str(self._folder), flaw=flaw)] if flaw and flaw != reported else []
 
-    def _leave(self, gone: Iterable[str]) -> list[WatchedFile]:
+    def _forget_deleted(self, gone: Iterable[str]) -> list[WatchedFile]:
         """Forget deleted files, and retry rejected ones, which may have conflicted with their workflow names."""
         found = []
         for file in gone:
             del self._seen[file]
-            self._told.pop(file, None)
-            found.append(WatchedFile(file, *self._good.pop(file, ("", 0)), flaw="it was removed"))
+            self._reported.pop(file, None)
+            found.append(WatchedFile(file, *self._last_valid.pop(file, ("", 0)), flaw="it was removed"))
         if found:
-            self._seen = {file: seen for file, seen in self._seen.items() if file in self._good}
+            self._seen = {file: seen for file, seen in self._seen.items() if file in self._last_valid}
         return found
 
-    async def _taken(self, file: str) -> WatchedFile:
+    async def _publish_file(self, file: str) -> WatchedFile:
         try:
             plan = await asyncio.to_thread(read_plan, self._folder / file)
-            return await self._published(file, plan)
+            return await self._publish_plan(file, plan)
         except MissingExtra:
             raise
         except WsaiosError as error:
             flaw = str(error)
             if isinstance(error, UnknownHandler) or not isinstance(error, CallerError):
                 # The file itself may be fine, so retry it in the next scan.
-                self._doubtful = True
+                self._rescan = True
                 del self._seen[file]
-        return WatchedFile(file, *self._good.get(file, ("", 0)), flaw=flaw)
+        return WatchedFile(file, *self._last_valid.get(file, ("", 0)), flaw=flaw)
 
-    async def _published(self, file: str, plan: WorkflowPlan) -> WatchedFile:
-        for other, (name, _) in self._good.items():
+    async def _publish_plan(self, file: str, plan: WorkflowPlan) -> WatchedFile:
+        for other, (name, _) in self._last_valid.items():
             if name == plan.name and other != file:
                 raise InvalidInput("name", f"{name!r} is already defined in {other}")
         changed = self._versions.get(plan.name, plan.version) != plan.version
         number = 0 if changed else await self._number(plan)
         fresh = not number
         if fresh:
-            number = await self._verbs.publish(plan, note=f"from {file}", who=user())
-        self._good[file], self._versions[plan.name] = (plan.name, number), plan.version
+            number = await self._publisher.publish(plan, note=f"from {file}", who=user())
+        self._last_valid[file], self._versions[plan.name] = (plan.name, number), plan.version
         return WatchedFile(file, plan.name, number, fresh)
 
     async def _number(self, plan: WorkflowPlan) -> int:
         """Return the version number under which this plan is already published, or 0."""
         try:
-            versions = (await self._verbs.published(plan.name)).versions
+            versions = (await self._publisher.published(plan.name)).versions
         except UnknownWorkflow:
             return 0
         except LedgerUnavailable as error:
@@ -217,7 +217,7 @@ class _Watch:
         self._changes = _changes(self._folder.absolute())
         self._change = asyncio.ensure_future(anext(self._changes))
         await asyncio.sleep(0)
-        self._take()
+        self._consume_change()
 
     async def close(self) -> None:
         """Stop watching."""
@@ -229,21 +229,21 @@ class _Watch:
         if changes is not None:
             await changes.aclose()
 
-    async def wait(self, *, again: bool) -> None:
-        """Wait until a scan may find a change; with `again`, wait no longer than the retry interval."""
+    async def wait(self, *, retry_soon: bool) -> None:
+        """Wait until a scan may find a change; with `retry_soon`, wait no longer than the retry interval."""
         while True:
             if self._change is None:
-                await asyncio.sleep(_AGAIN_S)
+                await asyncio.sleep(_RETRY_S)
             else:
-                await asyncio.wait((self._change,), timeout=_AGAIN_S if again else _SAME_S)
-            changed = self._take()
+                await asyncio.wait((self._change,), timeout=_RETRY_S if retry_soon else _INODE_CHECK_S)
+            changed = self._consume_change()
             if self._change is None or await asyncio.to_thread(_inode, self._folder) != self._inode:
                 await self.open()
                 return
-            if changed or again:
+            if changed or retry_soon:
                 return
 
-    def _take(self) -> bool:
+    def _consume_change(self) -> bool:
         """Return whether a change was reported, and watch for the next one unless the folder was deleted."""
         if self._change is None or not self._change.done():
             return False
@@ -251,7 +251,7 @@ class _Watch:
         try:
             gone = any(Path(path) == self._folder.absolute() for _, path in change.result())
         except (OSError, RuntimeError) as error:
-            self.flaw = f"it cannot be watched, and is polled every {_AGAIN_S:g} s: {error}"
+            self.flaw = f"it cannot be watched, and is polled every {_RETRY_S:g} s: {error}"
             return False
         if not gone and self._changes is not None:
             self._change = asyncio.ensure_future(anext(self._changes))
@@ -261,17 +261,17 @@ class _Watch:
 class FolderWatcher:
     """Watches folders on behalf of a scheduler until it stops, and logs the problems in them."""
 
-    def __init__(self, verbs: Publisher, log: Log) -> None:
-        self._verbs = verbs
+    def __init__(self, publisher: Publisher, log: Log) -> None:
+        self._publisher = publisher
         self._log = log
         self._tasks: list[asyncio.Task[None]] = []
 
     async def watch(self, folder: str | Path) -> list[WatchedFile]:
         """Publish the folder's files, keep watching it in the background, and return the result for each file."""
-        follows = Folder(folder, self._verbs).follow()
-        found = await anext(follows)
-        self._tell(found)
-        self._tasks.append(asyncio.get_running_loop().create_task(self._follow(follows), name="wsaios-folder"))
+        scans = Folder(folder, self._publisher).follow()
+        found = await anext(scans)
+        self._log_flaws(found)
+        self._tasks.append(asyncio.get_running_loop().create_task(self._follow(scans), name="wsaios-folder"))
         return found
 
     async def close(self) -> None:
@@ -281,21 +281,21 @@ class FolderWatcher:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _follow(self, follows: AsyncGenerator[list[WatchedFile], None]) -> None:
+    async def _follow(self, scans: AsyncGenerator[list[WatchedFile], None]) -> None:
         try:
-            async with aclosing(follows):
-                async for found in follows:
-                    self._tell(found)
+            async with aclosing(scans):
+                async for found in scans:
+                    self._log_flaws(found)
         except Exception as error:  # noqa: BLE001  # a background task must log any failure
             self._log.error("stopped watching a folder", reason=f"{type(error).__name__}: {error}")
 
-    def _tell(self, found: list[WatchedFile]) -> None:
+    def _log_flaws(self, found: list[WatchedFile]) -> None:
         for each in found:
             if each.flaw:
                 self._log.warning("a definition was not published", file=each.file, reason=str(each))
 
 
-def _defines(name: str) -> bool:
+def _is_definition(name: str) -> bool:
     return name.endswith(SUFFIXES) and not name.startswith(".")
 
 
@@ -316,12 +316,12 @@ def _inode(path: Path) -> tuple[int, int] | None:
     return found.st_dev, found.st_ino
 
 
-def _concerns(path: Path) -> bool:
+def _is_relevant(path: Path) -> bool:
     """Return whether a change to this path may affect definitions.
 
     Some systems swap whole folders behind a symlink whose name starts with two dots.
     """
-    return _defines(path.name) or path.name.startswith("..")
+    return _is_definition(path.name) or path.name.startswith("..")
 
 
 def _changes(folder: Path) -> AsyncGenerator[Any, None]:
@@ -330,7 +330,7 @@ def _changes(folder: Path) -> AsyncGenerator[Any, None]:
     except ImportError as error:
         raise MissingExtra("watchfiles, which watches folders,", "workflows") from error
 
-    def concerns(change: Change, path: str) -> bool:
-        return _concerns(Path(path)) or (change is Change.deleted and Path(path) == folder)
+    def is_watched(change: Change, path: str) -> bool:
+        return _is_relevant(Path(path)) or (change is Change.deleted and Path(path) == folder)
 
-    return awatch(folder, watch_filter=concerns, step=_STEP_MS, recursive=False)
+    return awatch(folder, watch_filter=is_watched, step=_STEP_MS, recursive=False)

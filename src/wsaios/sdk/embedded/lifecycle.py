@@ -28,13 +28,13 @@ class LifecycleMixin(ABC):
     home: LoopBinding
     standby: Standby | None
     _parts: Wiring
-    _starts: Startup
+    _startup: Startup
 
     def __init__(self) -> None:
         self._runs: set[asyncio.Event] = set()
         self._signals: Signals | None = None
-        self._inside: asyncio.Task[Any] | None = None
-        self._stopped_from_within = False
+        self._block_task: asyncio.Task[Any] | None = None
+        self._stopped_by_handler = False
 
     @abstractmethod
     async def start(self) -> None:
@@ -45,7 +45,7 @@ class LifecycleMixin(ABC):
         """Stop the scheduler."""
 
     @abstractmethod
-    async def _over(self) -> BaseException:
+    async def _wait_stopped(self) -> BaseException:
         """Wait until the scheduler has stopped by itself and will not restart, and return the cause."""
 
     async def run(self) -> None:
@@ -59,26 +59,29 @@ class LifecycleMixin(ABC):
             deleted and another scheduler acquired the ledger. Restart the process.
             LedgerOwned, NotPossible: see `start`.
         """
-        if self._stopped_from_within:
+        if self._stopped_by_handler:
             # A handler called stop() before this call began.
             await self.stop()
             return
-        self._starts.check()
-        told = asyncio.Event()
-        signals = Signals(told.set)
+        self._startup.check()
+        stop_requested = asyncio.Event()
+        signals = Signals(stop_requested.set)
         signals.listen(signal.SIGTERM, signal.SIGINT)
-        self._runs.add(told)
-        serving, asked = asyncio.ensure_future(self._serve(told)), asyncio.ensure_future(told.wait())
+        self._runs.add(stop_requested)
+        serving, stopping = (
+            asyncio.ensure_future(self._serve(stop_requested)),
+            asyncio.ensure_future(stop_requested.wait()),
+        )
         try:
-            await asyncio.wait((serving, asked), return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait((serving, stopping), return_when=asyncio.FIRST_COMPLETED)
             if serving.done():
                 serving.result()
         finally:
-            self._runs.discard(told)
+            self._runs.discard(stop_requested)
             serving.cancel()
-            asked.cancel()
+            stopping.cancel()
             try:
-                await self._leave()
+                await self._shut_down()
             finally:
                 signals.close()
 
@@ -88,8 +91,8 @@ class LifecycleMixin(ABC):
         Inside another such block, or inside a handler, the outer scheduler handles the signal. Calling `stop` does not
         leave the block.
         """
-        self._starts.check()
-        self._inside = asyncio.current_task()
+        self._startup.check()
+        self._block_task = asyncio.current_task()
         self._signals = signals = Signals(self._end_block, _BLOCKS.get())
         if not _in_a_handler():
             signals.listen(signal.SIGTERM)
@@ -97,7 +100,7 @@ class LifecycleMixin(ABC):
         try:
             await self.start()
         except asyncio.CancelledError:
-            await self._leave_block()
+            await self._exit_block()
             raise
         except BaseException:
             signals.close()
@@ -108,41 +111,41 @@ class LifecycleMixin(ABC):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Stop the scheduler. After a SIGTERM, stop all schedulers on this loop, then exit by that signal."""
-        await self._leave_block()
+        await self._exit_block()
 
-    async def _serve(self, told: asyncio.Event) -> None:
-        if not told.is_set():
+    async def _serve(self, stop_requested: asyncio.Event) -> None:
+        if not stop_requested.is_set():
             await self.start()
-            raise await self._over()
+            raise await self._wait_stopped()
 
     def _end_runs(self) -> None:
-        for told in self._runs:
-            told.set()
+        for stop_requested in self._runs:
+            stop_requested.set()
 
     def _end_block(self) -> None:
-        if self._inside is not None:
-            self._inside.cancel()
+        if self._block_task is not None:
+            self._block_task.cancel()
 
-    async def _leave(self) -> None:
+    async def _shut_down(self) -> None:
         """Stop the scheduler. If a start or takeover is blocked, time out and let the stop finish in the background."""
-        if self._starts.under_way() or (self.standby is not None and self.standby.taking_over):
+        if self._startup.in_progress() or (self.standby is not None and self.standby.taking_over):
             with suppress(TimeoutError):
                 await asyncio.wait_for(self.stop(), self._parts.settings.grace_s + 1)
         else:
             await self.stop()
 
-    async def _leave_block(self) -> None:
+    async def _exit_block(self) -> None:
         # From here on, a SIGTERM must not interrupt the stop.
-        signals, self._signals, self._inside = self._signals, None, None
+        signals, self._signals, self._block_task = self._signals, None, None
         try:
-            await self._leave()
-            if signals is not None and signals.heard:
-                others = [each for each in list(STARTED) if each.home.here()]
-                await asyncio.gather(*map(LifecycleMixin._leave, others), return_exceptions=True)
+            await self._shut_down()
+            if signals is not None and signals.received:
+                others = [each for each in list(STARTED) if each.home.is_current()]
+                await asyncio.gather(*map(LifecycleMixin._shut_down, others), return_exceptions=True)
         finally:
             if signals is not None:
                 signals.close()
-                if signals.heard:
+                if signals.received:
                     end_by_sigterm()
 
 

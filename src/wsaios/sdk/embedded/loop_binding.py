@@ -12,7 +12,7 @@ from wsaios.kernel.errors import NotPossible
 T = TypeVar("T")
 P = ParamSpec("P")
 S = TypeVar("S", bound="HasLoopBinding")
-_AT_ONCE: Final = 1000
+_FETCH_SIZE: Final = 1000
 
 
 class LoopBinding:
@@ -23,7 +23,7 @@ class LoopBinding:
         self._thread = 0
         self._process = 0
 
-    def settle(self) -> None:
+    def bind(self) -> None:
         """Bind to the running loop and the current thread."""
         self._loop, self._thread = asyncio.get_running_loop(), threading.get_ident()
         self._process = os.getpid()
@@ -42,7 +42,7 @@ class LoopBinding:
             hint = "start, use and stop a scheduler inside one asyncio.run(…)"
             raise NotPossible("use", "this scheduler", "on an event loop that is closed", hint)
 
-    def leave(self) -> None:
+    def unbind(self) -> None:
         """Release the binding."""
         self._loop = None
 
@@ -59,14 +59,14 @@ class LoopBinding:
 
         return asyncio.run_coroutine_threadsafe(call(), loop).result()
 
-    def here(self) -> bool:
+    def is_current(self) -> bool:
         """Return whether the caller is running on the bound loop."""
         try:
             return asyncio.get_running_loop() is self._loop
         except RuntimeError:
             return False
 
-    def elsewhere(self) -> asyncio.AbstractEventLoop | None:
+    def other_loop(self) -> asyncio.AbstractEventLoop | None:
         """Return the bound loop if it is not the running one, otherwise None.
 
         Raises:
@@ -85,35 +85,35 @@ class HasLoopBinding(Protocol):
         """The object's loop binding."""
 
 
-def at_home(
-    verb: Callable[Concatenate[S, P], Coroutine[Any, Any, T]],
+def on_scheduler_loop(
+    method: Callable[Concatenate[S, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[S, P], Coroutine[Any, Any, T]]:
     """Decorate an async method so that it runs on the scheduler's loop, whichever loop or thread awaits it."""
 
-    @functools.wraps(verb)
+    @functools.wraps(method)
     def call(self: S, /, *arguments: P.args, **options: P.kwargs) -> Coroutine[Any, Any, T]:
         # Nearly all calls come from the scheduler's loop; spare them the cost of a wrapper coroutine.
-        if self.home.here():
-            return verb(self, *arguments, **options)
-        return there(self, *arguments, **options)
+        if self.home.is_current():
+            return method(self, *arguments, **options)
+        return call_on_loop(self, *arguments, **options)
 
-    async def there(self: S, /, *arguments: P.args, **options: P.kwargs) -> T:
-        loop = self.home.elsewhere()
+    async def call_on_loop(self: S, /, *arguments: P.args, **options: P.kwargs) -> T:
+        loop = self.home.other_loop()
         if loop is None:
-            return await verb(self, *arguments, **options)
-        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(verb(self, *arguments, **options), loop))
+            return await method(self, *arguments, **options)
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(method(self, *arguments, **options), loop))
 
     return call
 
 
-async def fetched(items: AsyncIterator[T], loop: asyncio.AbstractEventLoop) -> AsyncIterator[T]:
+async def iterate_on_loop(items: AsyncIterator[T], loop: asyncio.AbstractEventLoop) -> AsyncIterator[T]:
     """Iterate over `items`, which must run on another `loop`, fetching ready items in batches; None ends it."""
     ahead: asyncio.Future[T | None] | None = None
 
-    async def following() -> list[T | None]:
+    async def next_batch() -> list[T | None]:
         nonlocal ahead
         found: list[T | None] = []
-        while len(found) < _AT_ONCE:
+        while len(found) < _FETCH_SIZE:
             ahead = ahead or asyncio.ensure_future(anext(items, None))
             if found:
                 await asyncio.sleep(0)
@@ -128,7 +128,7 @@ async def fetched(items: AsyncIterator[T], loop: asyncio.AbstractEventLoop) -> A
 
     try:
         while True:
-            for item in await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(following(), loop)):
+            for item in await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(next_batch(), loop)):
                 if item is None:
                     return
                 yield item
@@ -140,16 +140,16 @@ async def fetched(items: AsyncIterator[T], loop: asyncio.AbstractEventLoop) -> A
 class LoopBoundProxy(Generic[T]):
     """A proxy that calls an object's methods on the thread of the bound loop."""
 
-    def __init__(self, home: LoopBinding, real: T) -> None:
-        self._home = home
-        self._real = real
+    def __init__(self, binding: LoopBinding, target: T) -> None:
+        self._binding = binding
+        self._target = target
 
     def __getattr__(self, name: str) -> Any:
-        found = getattr(self._real, name)
+        found = getattr(self._target, name)
         if not callable(found):
             return found
 
         def call(*arguments: Any, **options: Any) -> Any:
-            return self._home.run(found, *arguments, **options)
+            return self._binding.run(found, *arguments, **options)
 
         return call

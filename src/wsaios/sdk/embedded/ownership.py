@@ -6,23 +6,23 @@ from typing import Final
 
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.scheduler.runtime.prune import retention_of
-from wsaios.sdk.definitions import HandlerResolver, recall_triggers
+from wsaios.sdk.definitions import HandlerResolver, restore_trigger_handlers
 from wsaios.sdk.triggers import Declarations
 from wsaios.transport.connect import door_of
 
-_LOOKS: Final = 3
+_WARN_AFTER_POLLS: Final = 3
 
 
 class Ownership:
     """Starts and stops everything that runs only while this scheduler owns the ledger."""
 
-    def __init__(self, url: str, parts: Wiring, recalls: HandlerResolver, declarations: Declarations) -> None:
+    def __init__(self, url: str, wiring: Wiring, resolver: HandlerResolver, declarations: Declarations) -> None:
         self._url = url
-        self._parts = parts
-        self._recalls = recalls
+        self._wiring = wiring
+        self._resolver = resolver
         self._declarations = declarations
-        self._door = door_of(url, parts)
-        self._kept_s, self._looks = math.inf, 0
+        self._server = door_of(url, wiring)
+        self._owner_retention_s, self._shorter_polls = math.inf, 0
 
     async def take(self) -> None:
         """Acquire the ledger and start running work; may be called again after `lose`.
@@ -31,52 +31,52 @@ class Ownership:
             LedgerOwned: another scheduler owns the ledger.
             LedgerTooNew, LedgerBroken, LedgerUnavailable: the ledger cannot be opened.
         """
-        opening = await self._parts.start(self._parts.settings.who, self._declarations.specs())
+        opening = await self._wiring.start(self._wiring.settings.who, self._declarations.specs())
         try:
-            await self._recalls.now({run.version for run in opening.runs})
+            await self._resolver.resolve({run.version for run in opening.runs})
             await self._declarations.begin()
-            await recall_triggers(self._parts.service.triggers, self._parts.log)
-            await self._door.open()
+            await restore_trigger_handlers(self._wiring.service.triggers, self._wiring.log)
+            await self._server.open()
         except BaseException:
             self._declarations.end()
-            await self._parts.stop()
+            await self._wiring.stop()
             raise
 
-    async def over(self) -> BaseException:
+    async def wait_stopped(self) -> BaseException:
         """Wait until the scheduler loop has stopped by itself, and return the cause."""
-        return await self._parts.loop.over()
+        return await self._wiring.loop.over()
 
     async def lose(self) -> None:
         """Stop local work after another scheduler took the ledger, and prepare to acquire it again."""
         # Uncommitted changes to facts are lost, as in a crash.
-        self._parts.changes.clear()
+        self._wiring.changes.clear()
         await self.end()
-        self._door = door_of(self._url, self._parts)
+        self._server = door_of(self._url, self._wiring)
 
-    def tidy(self) -> None:
+    def coalesce_changes(self) -> None:
         """Coalesce local changes to facts; a standby commits none, so they would grow without bound."""
-        self._parts.changes.squeeze()
+        self._wiring.changes.squeeze()
 
     def follow(self, facts: Sequence[tuple[str, str, object]], changed_us: Mapping[tuple[str, str], int]) -> None:
         """Load the facts of the current owner. If a fact was changed both here and there, the later change wins."""
-        self._parts.changes.give_way(changed_us)
-        self._parts.load(facts)
-        self._kept_s = retention_of(facts)
+        self._wiring.changes.give_way(changed_us)
+        self._wiring.load(facts)
+        self._owner_retention_s = retention_of(facts)
 
-    def compare(self) -> None:
+    def check_retention(self) -> None:
         """Warn once if the owner's retention is shorter than this scheduler's.
 
         The warning needs three consecutive polls, because a new owner may not have stored its retention yet.
         """
-        shorter = self._kept_s < (self._parts.settings.retention_s or 0)
-        self._looks = self._looks + 1 if shorter else 0
-        if self._looks == _LOOKS:
+        shorter = self._owner_retention_s < (self._wiring.settings.retention_s or 0)
+        self._shorter_polls = self._shorter_polls + 1 if shorter else 0
+        if self._shorter_polls == _WARN_AFTER_POLLS:
             message = "the owner of this ledger has a shorter retention than this standby"
             hint = "let this scheduler take over, or give both the same retention"
-            self._parts.log.warning(message, retention_s=self._kept_s, reason=hint)
+            self._wiring.log.warning(message, retention_s=self._owner_retention_s, reason=hint)
 
     async def end(self) -> None:
         """Shut down and release the ledger. Safe to call twice."""
         self._declarations.end()
-        await self._parts.stop(self._door.shut)
-        await self._door.close()
+        await self._wiring.stop(self._server.shut)
+        await self._server.close()

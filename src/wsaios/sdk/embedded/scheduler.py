@@ -42,20 +42,20 @@ from wsaios.sdk.definitions import (
     Definition,
     HandlerResolver,
     check_lanes,
-    make_known,
-    make_ready,
     name_in,
     plan_from,
-    recall_handlers,
+    register_handlers,
+    register_plan_handlers,
+    restore_run_handlers,
 )
 from wsaios.sdk.embedded.actions import Actions
 from wsaios.sdk.embedded.folder_watcher import FolderWatcher, WatchedFile
 from wsaios.sdk.embedded.lanes import lanes_of
 from wsaios.sdk.embedded.lifecycle import STARTED, LifecycleMixin
-from wsaios.sdk.embedded.loop_binding import LoopBinding, LoopBoundProxy, at_home, fetched
+from wsaios.sdk.embedded.loop_binding import LoopBinding, LoopBoundProxy, iterate_on_loop, on_scheduler_loop
 from wsaios.sdk.embedded.ownership import Ownership
-from wsaios.sdk.embedded.standby import Standby, or_handed_in, or_heard_of
-from wsaios.sdk.embedded.startup import Startup, no_second_start
+from wsaios.sdk.embedded.standby import Standby, follow_on_standby, forward_on_standby
+from wsaios.sdk.embedded.startup import Startup, restart_error
 from wsaios.sdk.embedded.triggers import TriggerDeclarations
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
@@ -64,7 +64,7 @@ from wsaios.sdk.triggers import Declarations, Triggers
 from wsaios.sdk.workflows import check_arguments
 
 F = TypeVar("F", bound=Callable[..., Any])
-_MOMENT_S: Final = 1.0
+_HANDLER_WAIT_S: Final = 1.0
 """If a handler runs this long after a task that it created called stop or drain, assume that it awaits that call."""
 _HANDLER_OPTIONS: Final = (*TRIES, *ASKS, *CALL_DEFAULTS, "preemptible", "running", "rates", "learn")
 
@@ -102,8 +102,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
     ) -> None:
         super().__init__()
         self.url = ledger_url(ledger)
-        beside = [lanes, limits, policy, fair_share]
-        if settings is not None and (grace_s != GRACE_S or any(each is not None for each in beside)):
+        others = [lanes, limits, policy, fair_share]
+        if settings is not None and (grace_s != GRACE_S or any(each is not None for each in others)):
             raise InvalidInput("settings", "cannot be combined with any argument but the ledger; put the others in it")
         chosen = settings or Settings(
             lanes=lanes_of(lanes or {}),
@@ -120,7 +120,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         self._dispatcher = Dispatcher(self._service)
         self._declarations = Declarations(self._service.triggers.declare, self._declaration_failed)
         self.triggers = Triggers(self._send_to_triggers)
-        self._stands_by = chosen.serves and locate(self.url).remote
+        self._can_stand_by = chosen.serves and locate(self.url).remote
         self._started = False
         self._stopping: asyncio.Future[None] | None = None
         self.home = LoopBinding()
@@ -134,13 +134,13 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         if self._parts.callback_keys:
             self.add_handler(CALLBACK_HANDLER, self._callback, lane=CALLBACK_LANE, **CALLED_BACK)
         self._service.workflows.ready = self._ready
-        self._service.triggers.importing = lambda name: make_known(self, self._specs, (name,))
-        recall = partial(recall_handlers, self, self._specs, self._service.workflows, self._parts.log)
-        self._recalls = HandlerResolver(recall)
-        self._starts = Startup(self._parts.lifecycle)
-        self._ownership = Ownership(self.url, self._parts, self._recalls, self._declarations)
+        self._service.triggers.importing = lambda name: register_handlers(self, self._specs, (name,))
+        recall = partial(restore_run_handlers, self, self._specs, self._service.workflows, self._parts.log)
+        self._resolver = HandlerResolver(recall)
+        self._startup = Startup(self._parts.lifecycle)
+        self._ownership = Ownership(self.url, self._parts, self._resolver, self._declarations)
         self._folders = FolderWatcher(self, self._parts.log)
-        self._parts.loop.watch.begun = self._recalls.begun
+        self._parts.loop.watch.begun = self._resolver.begun
         components = self._parts.components
         self.goals: GoalQueue = cast("Any", LoopBoundProxy(self.home, components.goals))
         self.state: StateStore = cast("Any", LoopBoundProxy(self.home, components.state))
@@ -249,7 +249,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             NotPossible: the scheduler is stopped or about to be, or its event loop is closed.
         """
         self.home.check()
-        await self._starts.run(self._start)
+        await self._startup.run(self._start)
 
     async def stop(self) -> None:
         """Start no new tasks, wait up to `grace_s` for running ones, requeue the rest, and release the ledger.
@@ -263,27 +263,27 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             NotPossible: the scheduler's event loop is closed; the ledger is released when this process exits.
         """
         if self._parts.engine.calling() is not None:
-            self._stopped_from_within = True
-            await self._stop_at_home(waits=False)
-            if await self._in_a_call(min(_MOMENT_S, self._parts.settings.grace_s / 2)):
+            self._stopped_by_handler = True
+            await self._stop_on_loop(waits=False)
+            if await self._awaited_by_handler(min(_HANDLER_WAIT_S, self._parts.settings.grace_s / 2)):
                 return
-        await self._stop_at_home(waits=True)
+        await self._stop_on_loop(waits=True)
 
-    async def _in_a_call(self, patience_s: float) -> bool:
+    async def _awaited_by_handler(self, timeout_s: float) -> bool:
         """Return whether a handler appears to be awaiting the caller; allow it `timeout_s` to finish."""
         call = self._parts.engine.calling()
         if call is None:
             return False
-        if call.task is not asyncio.current_task() and self.home.here():
-            until_s = time.monotonic() + patience_s
+        if call.task is not asyncio.current_task() and self.home.is_current():
+            until_s = time.monotonic() + timeout_s
             while not call.closed and time.monotonic() < until_s:  # noqa: ASYNC110  # not worth a future per call
                 await asyncio.sleep(0.005)
         return not call.closed
 
-    @at_home
-    async def _stop_at_home(self, *, waits: bool) -> None:
+    @on_scheduler_loop
+    async def _stop_on_loop(self, *, waits: bool) -> None:
         self._end_runs()
-        await self._starts.then(self._stop_once, stops=True, waits=waits)
+        await self._startup.then(self._stop_once, stops=True, waits=waits)
 
     async def _stop_once(self) -> None:
         if self._started:
@@ -302,14 +302,14 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             NotPossible: the call would wait for itself. It came from one of this scheduler's handlers, or from an
             asyncio task created by a handler that is still running a second later.
         """
-        if await self._in_a_call(_MOMENT_S):
+        if await self._awaited_by_handler(_HANDLER_WAIT_S):
             hint = "call stop(), or set an event that makes the main program drain it"
             raise NotPossible("drain", "this scheduler", "running the calling handler", hint)
-        await self._drain_at_home()
+        await self._drain_on_loop()
 
-    @at_home
-    async def _drain_at_home(self) -> None:
-        await self._starts.then(self._drain, stops=False)
+    @on_scheduler_loop
+    async def _drain_on_loop(self) -> None:
+        await self._startup.then(self._drain, stops=False)
 
     async def _drain(self) -> None:
         if self.standby is not None:
@@ -324,28 +324,28 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
                 raise ended
             return
         if self._stopping is not None:
-            raise no_second_start("stopped")
-        self.home.settle()
+            raise restart_error("stopped")
+        self.home.bind()
         STARTED.add(self)
         self._parts.loop.watch.listen(self._count_closed, waits=False)
         lease_s = self._parts.settings.lease_s
-        standby = Standby(self.url, self._ownership, self._parts.log, lease_s) if self._stands_by else None
+        standby = Standby(self.url, self._ownership, self._parts.log, lease_s) if self._can_stand_by else None
         try:
             await (self._ownership.take() if standby is None else standby.begin())
         except BaseException:
             # A retry may happen on another event loop.
-            self.home.leave()
+            self.home.unbind()
             raise
         self.standby, self._started = standby, True
 
     def _ready(self, plan: WorkflowPlan) -> None:
         """Check that a workflow can run here, and register the handlers that it calls."""
         check_lanes(plan, self._parts.lanes)
-        make_ready(self, self._specs, plan)
+        register_plan_handlers(self, self._specs, plan)
         check_arguments(plan, self._specs.get)
 
-    async def _over(self) -> BaseException:
-        return await (self._ownership if self.standby is None else self.standby).over()
+    async def _wait_stopped(self) -> BaseException:
+        return await (self._ownership if self.standby is None else self.standby).wait_stopped()
 
     async def _stop(self) -> None:
         # A takeover in progress will complete, and must not start any work.
@@ -353,19 +353,19 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         if self.standby is not None:
             await self.standby.close()
         await self._folders.close()
-        await self._recalls.close()
+        await self._resolver.close()
         await self._ownership.end()
         await self._api.close()
         await self._callback.close()
-        self.home.leave()
+        self.home.unbind()
 
     @property
     def on_standby(self) -> bool:
         """Whether another scheduler owns the ledger. If so, operations are forwarded to it and no tasks run here."""
         return self.standby is not None and self.standby.waiting
 
-    @at_home
-    @or_handed_in
+    @on_scheduler_loop
+    @forward_on_standby
     async def submit(self, handler: str, arguments: Mapping[str, object] | None = None, /, **options: Any) -> Task:
         """Submit one task, which is durable when this returns.
 
@@ -394,7 +394,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         """
         return Task(self, await self._service.submissions.submit(handler, arguments, options))
 
-    @at_home
+    @on_scheduler_loop
     async def submit_each(self, calls: Sequence[tuple[str, Mapping[str, object]]]) -> list[str]:
         """Submit one task per (handler, arguments) pair, atomically, and return the task ids."""
         if self.on_standby:
@@ -403,8 +403,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             )
         return [encode(number) for number in await self._service.submissions.submit_each(calls)]
 
-    @at_home
-    @or_handed_in
+    @on_scheduler_loop
+    @forward_on_standby
     async def submit_many(
         self, handler: str, rows: Rows, /, *, keep: bool = False, name: str | None = None, **options: Any
     ) -> Batch:
@@ -425,15 +425,15 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
 
     async def as_completed(self, tasks: Batch | Iterable[Task]) -> AsyncIterator[Task]:
         """Yield each task once, as it finishes in any state; tasks that have already finished come first."""
-        loop = self.home.elsewhere()
+        loop = self.home.other_loop()
         named = tasks if isinstance(tasks, Batch) else list(tasks)
-        ends = self._ended_of(named)
+        ends = self._finished_of(named)
         if self.standby is not None:
-            ends = or_heard_of(self.standby, named, ends)
-        async for number in ends if loop is None else fetched(ends, loop):
+            ends = follow_on_standby(self.standby, named, ends)
+        async for number in ends if loop is None else iterate_on_loop(ends, loop):
             yield Task(self, number)
 
-    async def _ended_of(self, tasks: Batch | list[Task]) -> AsyncIterator[int]:
+    async def _finished_of(self, tasks: Batch | list[Task]) -> AsyncIterator[int]:
         ends = self._service.waits.ended_of(ranges_of(tasks))
         while True:
             with standing_aside():
@@ -442,8 +442,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
                 return
             yield end[0]
 
-    @at_home
-    @or_handed_in
+    @on_scheduler_loop
+    @forward_on_standby
     async def result(self, task_id: str | Handle, *, timeout_s: float | None = None) -> Any:
         """Wait for a task and return its result. A coroutine handler releases its slot while it waits here.
 
@@ -455,8 +455,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         with standing_aside():
             return await self._service.waits.result(task_number(task_id), timeout_s)
 
-    @at_home
-    @or_handed_in
+    @on_scheduler_loop
+    @forward_on_standby
     async def run_workflow(
         self,
         definition: Definition,
@@ -480,8 +480,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             return Run(self, await workflows.start_named(called, input, options))
         return Run(self, await workflows.start(await plan_from(definition), input, options))
 
-    @at_home
-    @or_handed_in
+    @on_scheduler_loop
+    @forward_on_standby
     async def publish(self, definition: Definition, /, *, note: str = "", who: str = "") -> int:
         """Publish a definition, so that new runs started by its name use it. Existing runs keep their version.
 
@@ -492,7 +492,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         """
         return await self._service.workflows.versions.publish(await plan_from(definition), note, who)
 
-    @at_home
+    @on_scheduler_loop
     async def watch_workflows(self, folder: str | Path) -> list[WatchedFile]:
         """Publish the definitions in a folder, and publish each again when it changes, until `stop`.
 
@@ -505,18 +505,18 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         """
         return await self._folders.watch(folder)
 
-    @at_home
-    @or_handed_in
+    @on_scheduler_loop
+    @forward_on_standby
     async def _send(self, request: Request[A], /) -> A:
         return await self._dispatcher.ask(request)
 
-    @at_home
-    @or_handed_in
+    @on_scheduler_loop
+    @forward_on_standby
     async def _wait(self, request: TimedWait, timeout_s: float | None, /) -> Any:
         with standing_aside():
             return await self._dispatcher.wait(request, timeout_s)
 
-    @at_home
+    @on_scheduler_loop
     async def _send_to_triggers(self, request: Request[A], /) -> A:
         if isinstance(request, TriggerAct) and request.verb == "remove":
             self._declarations.discard(request.name)

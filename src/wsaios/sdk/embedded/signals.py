@@ -15,12 +15,12 @@ _LISTENERS: Final[dict[tuple[asyncio.AbstractEventLoop, signal.Signals], list["S
 class Signals:
     """A signal listener: the first signal requests a stop, and a second SIGINT exits the process at once."""
 
-    def __init__(self, ask: Callable[[], None], within: Iterable["Signals"] = ()) -> None:
+    def __init__(self, on_stop: Callable[[], None], within: Iterable["Signals"] = ()) -> None:
         """Call `on_stop` at the first signal, unless an enclosing listener in `within` is still listening."""
-        self._ask = ask
+        self._on_stop = on_stop
         self.within = [each for each in within if each.listens()]
         self._keys: list[tuple[asyncio.AbstractEventLoop, signal.Signals]] = []
-        self.heard = False
+        self.received = False
 
     def listens(self) -> bool:
         """Return whether this listener is registered on the running loop, which is a different one after a fork."""
@@ -35,7 +35,7 @@ class Signals:
             key, before = (loop, number), signal.getsignal(number)
             if key not in _LISTENERS and (number == signal.SIGINT or before == signal.SIG_DFL):
                 _LISTENERS[key] = []
-                loop.add_signal_handler(number, _tell, _LISTENERS[key], number)
+                loop.add_signal_handler(number, _dispatch, _LISTENERS[key], number)
                 keep(number, before)
             if key in _LISTENERS:
                 _LISTENERS[key].append(self)
@@ -53,13 +53,13 @@ class Signals:
                     loop.remove_signal_handler(number)
                 give_back(number)
 
-    def hear(self, number: signal.Signals) -> None:
+    def handle(self, number: signal.Signals) -> None:
         """Handle a signal."""
         if any(each.listens() for each in self.within):
             return
-        if not self.heard:
-            self.heard = True
-            self._ask()
+        if not self.received:
+            self.received = True
+            self._on_stop()
         elif number == signal.SIGINT:
             os._exit(130)
 
@@ -70,6 +70,6 @@ def end_by_sigterm() -> None:
     os.kill(os.getpid(), signal.SIGTERM)
 
 
-def _tell(listeners: list[Signals], number: signal.Signals) -> None:
+def _dispatch(listeners: list[Signals], number: signal.Signals) -> None:
     for each in listeners:
-        each.hear(number)
+        each.handle(number)

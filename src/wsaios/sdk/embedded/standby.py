@@ -18,12 +18,12 @@ from wsaios.sdk.remote.client import AsyncClient
 P = ParamSpec("P")
 T = TypeVar("T")
 S = TypeVar("S", bound="CanStandBy")
-LOOK_S: Final = 0.2
-_AWAY_S: Final = 1.0
-_GAP_S: Final = 2.0
-_FOLLOW_S: Final = 1.0
-_TROUBLE_S: Final = 5.0
-_ONCE: Final = frozenset({"submit_many"})
+POLL_S: Final = 0.2
+_UNAVAILABLE_RETRY_S: Final = 1.0
+_POLL_GAP_S: Final = 2.0
+_FACT_SYNC_S: Final = 1.0
+_ERROR_RETRY_S: Final = 5.0
+_NOT_REPEATABLE: Final = frozenset({"submit_many"})
 
 
 class Standby:
@@ -41,7 +41,7 @@ class Standby:
         self.client = AsyncClient(url)
         self.client._expect_owner()  # noqa: SLF001  # internal: a user's client raises NoOwner instead
         self.waiting = self.taking_over = self.drained = False
-        self._link = SharedConnection(url)
+        self._connection = SharedConnection(url)
         self._claim = claim_of
         self._ownership = ownership
         self._log = log
@@ -49,7 +49,7 @@ class Standby:
         self._next_s = 0.0
         self._seen = False
         self._lease_s = lease_s
-        self._looked_s, self._spared_until_s, self._lapsed = 0.0, 0.0, False
+        self._polled_s, self._grace_until_s, self._lapsed = 0.0, 0.0, False
         self._task: asyncio.Task[None] | None = None
         self._ended: asyncio.Future[BaseException] = asyncio.get_running_loop().create_future()
 
@@ -60,9 +60,9 @@ class Standby:
         except LedgerOwned:
             self.waiting = True
             await asyncio.gather(self._announce(), self._follow(), return_exceptions=True)
-        self._task = asyncio.get_running_loop().create_task(self._keep(), name="wsaios-standby")
+        self._task = asyncio.get_running_loop().create_task(self._supervise(), name="wsaios-standby")
 
-    async def over(self) -> BaseException:
+    async def wait_stopped(self) -> BaseException:
         """Wait until the scheduler has stopped permanently, and return the cause."""
         return await asyncio.shield(self._ended)
 
@@ -71,28 +71,28 @@ class Standby:
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
-        await self._link.close()
+        await self._connection.close()
         await self.client.aclose()
 
-    async def _keep(self) -> None:
+    async def _supervise(self) -> None:
         while True:
             if self.waiting:
                 await self._watch()
             # This task must wake before any caller sees the failure, because callers check `waiting` at once.
-            ended = await self._ownership.over()
+            ended = await self._ownership.wait_stopped()
             if not isinstance(ended, Fenced):
                 self._ended.set_result(ended)
                 return
             self.waiting, self._latest_us = True, None
             try:
-                await _whole(self._ownership.lose())
+                await _run_to_completion(self._ownership.lose())
             except Exception as error:  # noqa: BLE001  # it must be able to take over even if cleanup failed
                 self._log.error("cleanup failed after losing the ledger", reason=f"{type(error).__name__}: {error}")
 
     async def _watch(self) -> None:
-        self._looked_s = time.monotonic()
+        self._polled_s = time.monotonic()
         while True:
-            pause_s = LOOK_S
+            pause_s = POLL_S
             try:
                 free = await self._free()
                 if free or time.monotonic() >= self._next_s:
@@ -105,17 +105,17 @@ class Standby:
                 # Another standby acquired the ledger first.
                 pass
             except LedgerUnavailable:
-                pause_s = _AWAY_S
+                pause_s = _UNAVAILABLE_RETRY_S
             except Exception as error:  # noqa: BLE001  # only this loop retries
                 reason = str(error) if isinstance(error, WsaiosError) else f"{type(error).__name__}: {error}"
-                self._log.error("a scheduler on standby cannot take over", reason=reason, again_in_s=_TROUBLE_S)
-                pause_s = _TROUBLE_S
+                self._log.error("a scheduler on standby cannot take over", reason=reason, again_in_s=_ERROR_RETRY_S)
+                pause_s = _ERROR_RETRY_S
             await asyncio.sleep(pause_s)
 
     async def _take_over(self) -> None:
         self.taking_over = True
         try:
-            await _whole(self._ownership.take())
+            await _run_to_completion(self._ownership.take())
         finally:
             self.taking_over = False
         self.waiting = False
@@ -123,31 +123,31 @@ class Standby:
     async def _free(self) -> bool:
         """Return whether the ledger has no owner; also True if it must first be created or migrated by an owner."""
         try:
-            claim = await self._link.ask(self._claim)
+            claim = await self._connection.ask(self._claim)
         except LedgerUnavailable as error:
             # A ledger that existed and has vanished may be about to be restored.
             if not error.unmade or (self._seen and not error.schema):
                 raise
-            await asyncio.sleep(_AWAY_S)
+            await asyncio.sleep(_UNAVAILABLE_RETRY_S)
             return True
         self._seen = True
-        spared = self._spares(lapsed=claim.lapsed)
+        in_grace = self._grants_grace(lapsed=claim.lapsed)
         # After a server restart, acquiring the lock already waits for one lease period.
-        if spared and (await self._link.rows("server_was_away", lease_us=int(self._lease_s * 1e6)))[0][0]:
-            spared = False
+        if in_grace and (await self._connection.rows("server_was_away", lease_us=int(self._lease_s * 1e6)))[0][0]:
+            in_grace = False
         await self._announce()
-        return claim.free and not spared
+        return claim.free and not in_grace
 
-    def _spares(self, *, lapsed: bool) -> bool:
+    def _grants_grace(self, *, lapsed: bool) -> bool:
         """Return whether to give an owner whose lease has expired one more lease period.
 
         This is granted once after a gap in polling, whose cause may also have kept the owner from renewing.
         """
         now_s = time.monotonic()
-        if now_s - self._looked_s > _GAP_S and not self._lapsed:
-            self._spared_until_s = now_s + self._lease_s
-        self._looked_s, self._lapsed = now_s, lapsed
-        return lapsed and now_s < self._spared_until_s
+        if now_s - self._polled_s > _POLL_GAP_S and not self._lapsed:
+            self._grace_until_s = now_s + self._lease_s
+        self._polled_s, self._lapsed = now_s, lapsed
+        return lapsed and now_s < self._grace_until_s
 
     async def _announce(self) -> None:
         """Announce this standby, so that clients that find no owner wait for it.
@@ -155,35 +155,35 @@ class Standby:
         This is repeated at every poll, because the database session may be new. It is not withdrawn at a takeover,
         because a client may have found no owner just before.
         """
-        await self._link.rows("standby_announce", willing=not self.drained)
+        await self._connection.rows("standby_announce", willing=not self.drained)
 
     async def _follow(self) -> None:
         """Load the owner's latest facts, so that `state` and the other components lag by about a second."""
-        self._ownership.tidy()
+        self._ownership.coalesce_changes()
         began_s, latest_us, changed = time.monotonic(), self._latest_us, []
         if latest_us is None:
-            ((latest_us,),) = await self._link.rows("facts_latest")
+            ((latest_us,),) = await self._connection.rows("facts_latest")
         else:
-            changed = await self._link.rows("facts_changed", since_us=latest_us)
+            changed = await self._connection.rows("facts_changed", since_us=latest_us)
         if changed or self._latest_us is None:
-            facts = await self._link.rows("facts_all")
+            facts = await self._connection.rows("facts_all")
             self._ownership.follow(
                 [(component.decode(), key.decode(), msgspec.json.decode(text)) for component, key, text in facts],
                 {(component.decode(), key.decode()): at_us for component, key, at_us in changed},
             )
             self._latest_us = max([latest_us, *(at_us for *_, at_us in changed)])
-        self._ownership.compare()
+        self._ownership.check_retention()
         # With many facts, poll less often, so that loading them takes a small share of the time.
-        self._next_s = time.monotonic() + max(_FOLLOW_S, 20 * (time.monotonic() - began_s))
+        self._next_s = time.monotonic() + max(_FACT_SYNC_S, 20 * (time.monotonic() - began_s))
 
 
-async def _whole(work: Awaitable[None]) -> None:
+async def _run_to_completion(work: Awaitable[None]) -> None:
     """Await `work` to completion even if the caller is cancelled, then propagate the cancellation."""
-    going = asyncio.ensure_future(work)
+    future = asyncio.ensure_future(work)
     try:
-        await asyncio.shield(going)
+        await asyncio.shield(future)
     except asyncio.CancelledError:
-        await asyncio.gather(going, return_exceptions=True)
+        await asyncio.gather(future, return_exceptions=True)
         raise
 
 
@@ -195,47 +195,53 @@ class CanStandBy(Protocol):
         """The standby controller, or None if this scheduler never goes on standby."""
 
 
-def or_handed_in(
-    verb: Callable[Concatenate[S, P], Coroutine[Any, Any, T]],
+def forward_on_standby(
+    method: Callable[Concatenate[S, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[S, P], Coroutine[Any, Any, T]]:
     """Decorate a `Scheduler` method so that, on standby, the `AsyncClient` method of the same name runs instead.
 
     A call is also forwarded if ownership is lost during it and it had no effect. Methods in `_NOT_REPEATABLE` are not,
     because they have already consumed their input.
     """
-    name = verb.__name__
+    name = method.__name__
 
-    @wraps(verb)
+    @wraps(method)
     def call(self: S, /, *arguments: P.args, **options: P.kwargs) -> Coroutine[Any, Any, T]:
         standby = self.standby
         if standby is None:
-            return verb(self, *arguments, **options)
+            return method(self, *arguments, **options)
         if standby.waiting:
-            handed: Coroutine[Any, Any, T] = getattr(standby.client, name)(*arguments, **options)
-            return handed
-        return verb(self, *arguments, **options) if name in _ONCE else here(self, standby, *arguments, **options)
+            forwarded: Coroutine[Any, Any, T] = getattr(standby.client, name)(*arguments, **options)
+            return forwarded
+        return (
+            method(self, *arguments, **options)
+            if name in _NOT_REPEATABLE
+            else call_locally(self, standby, *arguments, **options)
+        )
 
-    async def here(self: S, standby: Standby, /, *arguments: P.args, **options: P.kwargs) -> T:
+    async def call_locally(self: S, standby: Standby, /, *arguments: P.args, **options: P.kwargs) -> T:
         try:
-            return await verb(self, *arguments, **options)
+            return await method(self, *arguments, **options)
         except (Fenced, NotRunning):
             # Ownership may have just been lost; let the standby task update `waiting`.
             await asyncio.sleep(0)
             if not standby.waiting:
                 raise
-        handed: T = await getattr(standby.client, name)(*arguments, **options)
-        return handed
+        forwarded: T = await getattr(standby.client, name)(*arguments, **options)
+        return forwarded
 
     return call
 
 
-async def or_heard_of(standby: Standby, tasks: Batch | list[Task], ends: AsyncIterator[int]) -> AsyncIterator[int]:
+async def follow_on_standby(
+    standby: Standby, tasks: Batch | list[Task], ends: AsyncIterator[int]
+) -> AsyncIterator[int]:
     """Yield finished task numbers from `ends` and, once on standby, the remaining ones through the client."""
-    places = IdSet(ranges_of(tasks))
+    yielded = IdSet(ranges_of(tasks))
     if not standby.waiting:
         try:
             async for number in ends:
-                places.mark(number)
+                yielded.mark(number)
                 yield number
         except (Fenced, NotRunning):
             # Ownership may have just been lost; let the standby task update `waiting`.
@@ -245,5 +251,5 @@ async def or_heard_of(standby: Standby, tasks: Batch | list[Task], ends: AsyncIt
         else:
             return
     async for task in standby.client.as_completed(tasks):
-        if places.mark(task.number):
+        if yielded.mark(task.number):
             yield task.number

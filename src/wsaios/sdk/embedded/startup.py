@@ -6,10 +6,10 @@ from collections.abc import Awaitable, Callable
 from wsaios.kernel.errors import NotPossible
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
 
-Verb = Callable[[], Awaitable[None]]
+AsyncAction = Callable[[], Awaitable[None]]
 
 
-def no_second_start(state: str) -> NotPossible:
+def restart_error(state: str) -> NotPossible:
     """Return the error for starting a scheduler that is stopped or about to be."""
     return NotPossible("start", "this scheduler", state, "make a new Scheduler on the same ledger")
 
@@ -20,9 +20,9 @@ class Startup:
     def __init__(self, lifecycle: Lifecycle) -> None:
         self._lifecycle = lifecycle
         self._starting: asyncio.Future[None] | None = None
-        self._following: dict[asyncio.Future[None], bool] = {}
+        self._queued: dict[asyncio.Future[None], bool] = {}
 
-    def under_way(self) -> bool:
+    def in_progress(self) -> bool:
         """Return whether a start is in progress."""
         return self._starting is not None and not self._starting.done()
 
@@ -32,17 +32,17 @@ class Startup:
         Raises:
             NotPossible: a stop is queued behind an earlier start.
         """
-        if any(stops and not following.done() for following, stops in self._following.items()):
-            raise no_second_start("about to be stopped")
+        if any(stops and not queued.done() for queued, stops in self._queued.items()):
+            raise restart_error("about to be stopped")
 
-    async def run(self, start: Verb) -> None:
+    async def run(self, start: AsyncAction) -> None:
         """Run `start`, or wait for the start in progress. Raises NotPossible as `check` does."""
         self.check()
         if self._starting is None or self._starting.done():
             self._starting = asyncio.ensure_future(start())
         await asyncio.shield(self._starting)
 
-    async def then(self, end: Verb, *, stops: bool, waits: bool = True) -> None:
+    async def then(self, end: AsyncAction, *, stops: bool, waits: bool = True) -> None:
         """Run `end`, a stop or drain, once no start is in progress; no new work begins meanwhile.
 
         With ``waits=False``, schedule it and return.
@@ -51,13 +51,13 @@ class Startup:
             await end()
             return
         self._lifecycle.hold()
-        following = asyncio.ensure_future(self._after(self._starting, end))
-        self._following[following] = stops
-        following.add_done_callback(self._following.pop)
+        queued = asyncio.ensure_future(self._after(self._starting, end))
+        self._queued[queued] = stops
+        queued.add_done_callback(self._queued.pop)
         if waits:
-            await asyncio.shield(following)
+            await asyncio.shield(queued)
 
-    async def _after(self, starting: asyncio.Future[None], end: Verb) -> None:
+    async def _after(self, starting: asyncio.Future[None], end: AsyncAction) -> None:
         await asyncio.wait((starting,))
         # A failed start may be retried, so it must not leave the scheduler drained.
         self._lifecycle.drained = not starting.cancelled() and starting.exception() is None

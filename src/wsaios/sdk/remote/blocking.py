@@ -20,11 +20,11 @@ T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
 
-class _Life:
+class _ProcessLoop:
     """The background loop and thread of one process."""
 
     def __init__(self) -> None:
-        self.gate = threading.Lock()
+        self.lock = threading.Lock()
         self.loop: asyncio.AbstractEventLoop | None = None
         self.thread: threading.Thread | None = None
 
@@ -33,8 +33,8 @@ class LoopThread:
     """A background event loop, started on first use in each process, because threads do not survive a fork."""
 
     def __init__(self) -> None:
-        self._lives = {os.getpid(): _Life()}
-        self._over = False
+        self._by_process = {os.getpid(): _ProcessLoop()}
+        self._stopped = False
         # Import uvloop now, not on first use: a process forked during an import would wait for it forever.
         self._new_loop = loop_factory() or asyncio.new_event_loop
 
@@ -45,7 +45,7 @@ class LoopThread:
             InvalidInput: the loop was stopped before or during the call.
         """
         try:
-            call = self._begun(awaitable)
+            call = self._schedule(awaitable)
         except InvalidInput:
             if isinstance(awaitable, Coroutine):
                 awaitable.close()
@@ -54,7 +54,7 @@ class LoopThread:
             return call.wait()
         except BaseException as error:
             call.cancel()
-            if self._over and isinstance(error, CancelledError):
+            if self._stopped and isinstance(error, CancelledError):
                 raise _closed() from error
             raise
 
@@ -64,23 +64,23 @@ class LoopThread:
         Raises:
             InvalidInput: the iteration is continued in a forked process.
         """
-        end, life = object(), self._life
+        end, current = object(), self._current
         try:
             while (item := self.run(_next(items, end))) is not end:
                 yield item
-                if life is not self._life:
+                if current is not self._current:
                     raise InvalidInput("iterator", "it belongs to the process that forked this one; create a new one")
         finally:
-            if not self._over and life is self._life:
+            if not self._stopped and current is self._current:
                 self.run(items.aclose())
 
     def stop(self, last: Callable[[], Awaitable[None]]) -> None:
         """Await `last` on the loop, then stop the loop. Safe to call twice."""
-        life = self._life
-        with life.gate:
-            over, self._over = self._over, True
-            loop, thread = life.loop, life.thread
-        if over or loop is None or thread is None:
+        current = self._current
+        with current.lock:
+            stopped, self._stopped = self._stopped, True
+            loop, thread = current.loop, current.thread
+        if stopped or loop is None or thread is None:
             return
         try:
             asyncio.run_coroutine_threadsafe(_awaited(last()), loop).result()
@@ -89,21 +89,23 @@ class LoopThread:
             thread.join()
 
     @property
-    def _life(self) -> _Life:
+    def _current(self) -> _ProcessLoop:
         process = os.getpid()
-        return self._lives.get(process) or self._lives.setdefault(process, _Life())
+        return self._by_process.get(process) or self._by_process.setdefault(process, _ProcessLoop())
 
-    def _begun(self, awaitable: Awaitable[R]) -> "_Call[R]":
-        life = self._life
-        with life.gate:
-            if self._over:
+    def _schedule(self, awaitable: Awaitable[R]) -> "_Call[R]":
+        current = self._current
+        with current.lock:
+            if self._stopped:
                 raise _closed()
-            if life.loop is None:
-                life.loop = self._new_loop()
-                life.thread = threading.Thread(target=_serve, args=(life.loop,), name="wsaios-client", daemon=True)
-                life.thread.start()
+            if current.loop is None:
+                current.loop = self._new_loop()
+                current.thread = threading.Thread(
+                    target=_serve, args=(current.loop,), name="wsaios-client", daemon=True
+                )
+                current.thread.start()
             # Schedule under the lock, so that a loop being stopped still starts this call and then cancels it.
-            return _Call(awaitable, life.loop)
+            return _Call(awaitable, current.loop)
 
 
 class _Call(Generic[R]):
@@ -113,13 +115,13 @@ class _Call(Generic[R]):
         self._awaitable = awaitable
         self._loop = loop
         self._task: asyncio.Task[R]
-        self._over = threading.Lock()
-        self._over.acquire()
+        self._done = threading.Lock()
+        self._done.acquire()
         loop.call_soon_threadsafe(self._begin)
 
     def wait(self) -> R:
         """Block until the awaitable completes, and return its result or raise its error."""
-        self._over.acquire()
+        self._done.acquire()
         try:
             return self._task.result()
         except asyncio.CancelledError as error:
@@ -143,26 +145,26 @@ class _Call(Generic[R]):
         self._task.add_done_callback(self._end)
 
     def _end(self, _: asyncio.Future[R]) -> None:
-        self._over.release()
+        self._done.release()
 
 
 class Blocking(Generic[T_co]):
     """Base class for blocking wrappers around an async object."""
 
-    def __init__(self, inner: T_co, home: LoopThread | None = None) -> None:
+    def __init__(self, inner: T_co, loop_thread: LoopThread | None = None) -> None:
         self._inner = inner
-        self._home = home or LoopThread()
+        self._loop_thread = loop_thread or LoopThread()
 
     def _wait(self, awaitable: Awaitable[R]) -> R:
-        return self._home.run(awaitable)
+        return self._loop_thread.run(awaitable)
 
 
-def blocking(verb: Callable[Concatenate[T, P], Awaitable[R]]) -> Callable[Concatenate[Blocking[T], P], R]:
+def blocking(method: Callable[Concatenate[T, P], Awaitable[R]]) -> Callable[Concatenate[Blocking[T], P], R]:
     """Return a blocking version of an async method of the wrapped object, with the same signature and docstring."""
 
-    @wraps(verb)
+    @wraps(method)
     def call(self: Blocking[T], /, *arguments: P.args, **options: P.kwargs) -> R:
-        return self._wait(verb(self._inner, *arguments, **options))
+        return self._wait(method(self._inner, *arguments, **options))
 
     return call
 
@@ -218,10 +220,10 @@ class BlockingBatch(Blocking[Batch]):
         return len(self._inner)
 
     def __iter__(self) -> Iterator[BlockingTask]:
-        return (BlockingTask(task, self._home) for task in self._inner)
+        return (BlockingTask(task, self._loop_thread) for task in self._inner)
 
     def __getitem__(self, index: int) -> BlockingTask:
-        return BlockingTask(self._inner[index], self._home)
+        return BlockingTask(self._inner[index], self._loop_thread)
 
     status = blocking(Batch.status)
     wait = blocking(Batch.wait)

@@ -53,7 +53,7 @@ class AsyncClient(Operations):
     def __init__(self, ledger: str | None = None, *, retry_s: float = RETRY_S) -> None:
         self.url = ledger_url(ledger)
         self._retry_s = retry_s
-        self._lines = {os.getpid(): line_of(self.url, retry_s)}
+        self._transports = {os.getpid(): line_of(self.url, retry_s)}
         self._loops: dict[int, asyncio.AbstractEventLoop] = {}
         self._tokens = count(1)
         self._calls = TaskBuilder(MAX_FRAME_BYTES - _MARGIN_BYTES)
@@ -68,23 +68,23 @@ class AsyncClient(Operations):
         await self.aclose()
 
     @property
-    def _line(self) -> Transport:
+    def _transport(self) -> Transport:
         process, loop = os.getpid(), asyncio.get_running_loop()
         if self._loops.setdefault(process, loop) is not loop:
             hint = "create one in each asyncio.run(…), or use wsaios.Client, which any thread can share"
             raise NotPossible("use", "this client", "in use on another event loop", hint)
-        return self._line_of(process)
+        return self._transport_of(process)
 
-    def _line_of(self, process: int) -> Transport:
+    def _transport_of(self, process: int) -> Transport:
         # Two processes that share a connection or a session name would receive each other's answers. The parent's
         # transport is left untouched, because closing it here would break it in the parent.
-        found = self._lines.get(process)
-        return found if found is not None else self._lines.setdefault(process, line_of(self.url, self._retry_s))
+        found = self._transports.get(process)
+        return found if found is not None else self._transports.setdefault(process, line_of(self.url, self._retry_s))
 
     def _expect_owner(self) -> None:
         """Keep waiting when no scheduler is running, because one will take over. For PostgreSQL ledgers only."""
-        line: Any = self._line_of(os.getpid())
-        line.expects_owner = True
+        transport: Any = self._transport_of(os.getpid())
+        transport.expects_owner = True
 
     async def aclose(self) -> None:
         """Close the connection. Submitted work is not affected."""
@@ -92,9 +92,9 @@ class AsyncClient(Operations):
         loop = self._loops.get(process)
         if loop is not None and loop.is_closed():
             # The old transport belongs to the closed loop and cannot be closed from here.
-            self._lines[process] = line_of(self.url, self._retry_s)
+            self._transports[process] = line_of(self.url, self._retry_s)
             del self._loops[process]
-        await self._line.close()
+        await self._transport.close()
         self._loops.pop(process, None)
 
     async def submit(self, handler: str, arguments: Mapping[str, object] | None = None, /, **options: Any) -> Task:
@@ -109,8 +109,8 @@ class AsyncClient(Operations):
             LedgerOwned: the scheduler that owns this ledger does not accept clients.
         """
         data = self._calls.encode(arguments, None, keyed="idempotency_key" in options)
-        question = requests.SubmitOne(checked_name("handler", handler), data, plain(options), self._token())
-        return Task(self, await self._line.ask(question))
+        request = requests.SubmitOne(checked_name("handler", handler), data, plain(options), self._token())
+        return Task(self, await self._transport.ask(request))
 
     async def submit_many(
         self, handler: str, rows: Rows, /, *, keep: bool = False, name: str | None = None, **options: Any
@@ -145,7 +145,7 @@ class AsyncClient(Operations):
         meta = {"name": name} if name else {}
         called = checked_name("handler", handler)
         opening = requests.BatchOpen(called, plain(options), keep, meta, f"client:{self._token()}")
-        return await open_upload(self._line, opening)
+        return await open_upload(self._transport, opening)
 
     def encoded(self, row: Mapping[str, object]) -> bytes:
         """Encode a row for an upload opened with `outgoing`."""
@@ -164,7 +164,7 @@ class AsyncClient(Operations):
 
     async def pages(self, tasks: Batch | Iterable[Task]) -> AsyncGenerator[list[Task], None]:
         """Yield finished tasks as `as_completed` does, but in lists of several at a time."""
-        async with aclosing(self._line.follow(ranges_of(tasks))) as pages:
+        async with aclosing(self._transport.follow(ranges_of(tasks))) as pages:
             async for page in pages:
                 yield [Task(self, number) for number, _ in page]
 
@@ -192,25 +192,25 @@ class AsyncClient(Operations):
         called = name_in(definition)
         content = b"" if called else (await plan_from(definition)).content
         values = self._calls.encode(input, None, keyed="idempotency_key" in options)
-        question = requests.RunStart(content, values, plain(options), self._token(), name=called)
-        return Run(self, await self._line.ask(question))
+        request = requests.RunStart(content, values, plain(options), self._token(), name=called)
+        return Run(self, await self._transport.ask(request))
 
     async def publish(self, definition: Definition, /, *, note: str = "", who: str = "") -> int:
         """Publish a definition for new runs, and return its version number; see `Scheduler.publish`."""
         plan = await plan_from(definition)
-        return await self._line.ask(requests.PublishOn(plan.content, note, who))
+        return await self._transport.ask(requests.PublishOn(plan.content, note, who))
 
     async def asked(self, question: requests.Request[requests.A], /) -> requests.A:
         """Send a request unchanged and return its answer. Prefer the named methods."""
-        return await self._line.ask(question)
+        return await self._transport.ask(question)
 
     async def _send(self, request: requests.Request[requests.A], /) -> requests.A:
         if isinstance(request, requests.Flush):
-            await self._line.flush()
+            await self._transport.flush()
             return cast("requests.A", None)
         if request.deduplicated:
             request = msgspec.structs.replace(request, token=self._token())
-        answer = await self._line.ask(request)
+        answer = await self._transport.ask(request)
         return cast("requests.A", self._with_silent_owner(answer)) if isinstance(answer, Why) else answer
 
     def _with_silent_owner(self, why: Why) -> Why:
@@ -222,26 +222,26 @@ class AsyncClient(Operations):
         return msgspec.structs.replace(why, detail=why.detail.replace(UNOWNED, owned))
 
     async def _wait(self, request: requests.TimedWait, timeout_s: float | None, /) -> Any:
-        line: Transport = self._line
+        transport: Transport = self._transport
         waiting: requests.Request[Any] = request
         if timeout_s is None:
-            return await line.ask(waiting)
+            return await transport.ask(waiting)
 
         async def last_check() -> Any:
-            return await line.ask(waiting) if await self._finished(request) else None
+            return await transport.ask(waiting) if await self._finished(request) else None
 
-        return await in_time(timeout_s, lambda: line.ask(waiting, patient=True), last_check, _subject(request))
+        return await in_time(timeout_s, lambda: transport.ask(waiting, patient=True), last_check, _subject(request))
 
     async def _finished(self, request: requests.TimedWait) -> bool:
         """Return whether the work that the request waits for has finished."""
         if isinstance(request, requests.ResultOf):
-            return (await self._line.ask(requests.StatusOf(request.task))).ended_at is not None
+            return (await self._transport.ask(requests.StatusOf(request.task))).ended_at is not None
         if isinstance(request, requests.BatchEnd):
-            return (await self._line.ask(requests.BatchStatusOf(request.batch))).finished
-        return (await self._line.ask(requests.RunStatus(request.run))).ended
+            return (await self._transport.ask(requests.BatchStatusOf(request.batch))).finished
+        return (await self._transport.ask(requests.RunStatus(request.run))).ended
 
     def _token(self) -> str:
-        return f"{self._line.session}-{next(self._tokens)}"
+        return f"{self._transport.session}-{next(self._tokens)}"
 
 
 def _subject(request: requests.TimedWait) -> str:
@@ -260,7 +260,7 @@ class Client(Blocking[AsyncClient]):
 
     def __init__(self, ledger: str | None = None, *, retry_s: float = RETRY_S) -> None:
         super().__init__(AsyncClient(ledger, retry_s=retry_s))
-        self.triggers = BlockingTriggers(self._inner.triggers, self._home)
+        self.triggers = BlockingTriggers(self._inner.triggers, self._loop_thread)
 
     def __enter__(self) -> Self:
         return self
@@ -272,11 +272,11 @@ class Client(Blocking[AsyncClient]):
 
     def close(self) -> None:
         """Close the connection and stop the background thread. Safe to call twice."""
-        self._home.stop(self._inner.aclose)
+        self._loop_thread.stop(self._inner.aclose)
 
     def submit(self, handler: str, arguments: Mapping[str, object] | None = None, /, **options: Any) -> BlockingTask:
         """Submit one task, which is durable when this returns; see `AsyncClient.submit`."""
-        return BlockingTask(self._wait(self._inner.submit(handler, arguments, **options)), self._home)
+        return BlockingTask(self._wait(self._inner.submit(handler, arguments, **options)), self._loop_thread)
 
     def submit_many(
         self,
@@ -294,7 +294,7 @@ class Client(Blocking[AsyncClient]):
         try:
             for chunk in chunked(rows, inner.encoded):
                 self._wait(outgoing.add(chunk))
-            return BlockingBatch(Batch(inner, self._wait(outgoing.seal())), self._home)
+            return BlockingBatch(Batch(inner, self._wait(outgoing.seal())), self._loop_thread)
         except BaseException:
             self._wait(outgoing.abort())
             raise
@@ -308,14 +308,14 @@ class Client(Blocking[AsyncClient]):
         **options: Any,
     ) -> BlockingRun:
         """Start a workflow run; see `Scheduler.run_workflow`."""
-        return BlockingRun(self._wait(self._inner.run_workflow(definition, input=input, **options)), self._home)
+        return BlockingRun(self._wait(self._inner.run_workflow(definition, input=input, **options)), self._loop_thread)
 
     def as_completed(self, tasks: BlockingBatch | Iterable[BlockingTask]) -> Iterator[BlockingTask]:
         """Yield each task once, as it finishes in any state; see `AsyncClient.as_completed`."""
         inner = tasks.inner if isinstance(tasks, BlockingBatch) else [task.inner for task in tasks]
-        for page in self._home.iterate(self._inner.pages(inner)):
+        for page in self._loop_thread.iterate(self._inner.pages(inner)):
             for task in page:
-                yield BlockingTask(task, self._home)
+                yield BlockingTask(task, self._loop_thread)
 
     result = blocking(AsyncClient.result)
     status = blocking(AsyncClient.status)

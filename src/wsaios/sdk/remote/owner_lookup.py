@@ -34,8 +34,8 @@ def remote_holder(url: str) -> Holder | None:
 def live_owner(ledger: str | None) -> Holder | None:
     """Return the running scheduler that owns a ledger, whether or not it accepts clients, or None."""
     url = ledger_url(ledger)
-    place = locate(url)
-    holder = remote_holder(url) if place.remote else holder_of(place.lock) if place.path is not None else None
+    location = locate(url)
+    holder = remote_holder(url) if location.remote else holder_of(location.lock) if location.path is not None else None
     return holder if holder is not None and holder.kind == "owner" else None
 
 

@@ -19,14 +19,14 @@ from wsaios.scheduler.service.submit import Limits
 from wsaios.sdk.remote.encoding import plain
 
 _TYPES: Final = ("text", "bytea", "bytea", "bytea", "text", "bigint", "bigint[]")
-_NOT_THERE: Final = {"3F000", "42883", "42P01"}  # undefined schema, function or table
-_HALF: Final = "55000"  # raised by the schema's `refuse_half` for an unfinished copy
+_UNDEFINED: Final = {"3F000", "42883", "42P01"}  # undefined schema, function or table
+_UNFINISHED_COPY: Final = "55000"  # raised by the schema's `refuse_half` for an unfinished copy
 _LEDGER: Final = "the connection's database"
-_WANTED: Final = (
+_WRONG_CONNECTION: Final = (
     "must be the asyncpg or psycopg connection that holds your transaction (with a pool: the result of asyncpg's "
     "acquire() or psycopg's connection(); with SQLAlchemy: the driver_connection of its raw connection)"
 )
-_NONE_OPEN: Final = (
+_NO_TRANSACTION: Final = (
     "no transaction is open on it, so a rollback could not undo the task; begin one (SQLAlchemy on asyncpg does that "
     "with its first statement: flush or execute first), or submit with a wsaios.Client"
 )
@@ -125,10 +125,10 @@ async def _submit(
         version, number, known, missing = await _one_row(connection, schema, given)
     except Exception as error:
         state = getattr(error, "sqlstate", None)
-        if state == _HALF:
+        if state == _UNFINISHED_COPY:
             reason = f"schema {schema!r} is an unfinished copy; finish it first with wsaios ledger copy"
             raise LedgerUnavailable(_LEDGER, reason) from error
-        if state in _NOT_THERE:
+        if state in _UNDEFINED:
             reason = f"schema {schema!r} has no ledger that this version knows; start a scheduler of this version on it"
             raise LedgerUnavailable(_LEDGER, reason) from error
         raise
@@ -169,14 +169,14 @@ async def _one_row(connection: Any, schema: str, given: Sequence[object]) -> Any
     asyncpg, psycopg = sys.modules.get("asyncpg"), sys.modules.get("psycopg")
     if asyncpg is not None and isinstance(connection, asyncpg.Connection):
         if not connection.is_in_transaction():
-            raise InvalidInput("connection", _NONE_OPEN)
-        query = _query(schema, [f"${place}::{kind}" for place, kind in enumerate(_TYPES, 1)])
+            raise InvalidInput("connection", _NO_TRANSACTION)
+        query = _query(schema, [f"${index}::{kind}" for index, kind in enumerate(_TYPES, 1)])
         return await connection.fetchrow(query, *given, record_class=asyncpg.Record)
     if psycopg is None or not isinstance(connection, psycopg.Connection | psycopg.AsyncConnection):
         kind = type(connection)
-        raise InvalidInput("connection", f"{_WANTED}, not {kind.__module__}.{kind.__name__}")
+        raise InvalidInput("connection", f"{_WRONG_CONNECTION}, not {kind.__module__}.{kind.__name__}")
     if connection.autocommit and connection.info.transaction_status == psycopg.pq.TransactionStatus.IDLE:
-        raise InvalidInput("connection", _NONE_OPEN)
+        raise InvalidInput("connection", _NO_TRANSACTION)
     query = _query(schema, [f"%s::{kind}" for kind in _TYPES])
     if isinstance(connection, psycopg.AsyncConnection):
         async with psycopg.AsyncCursor(connection, row_factory=psycopg.rows.tuple_row) as cursor:
@@ -187,7 +187,7 @@ async def _one_row(connection: Any, schema: str, given: Sequence[object]) -> Any
 
 
 def _query(schema: str, values: list[str]) -> str:
-    channel, *leaving = values
+    channel, *arguments = values
     return (
         "SELECT found.version, tried.* "  # noqa: S608  # the schema name is validated
         f'FROM (SELECT coalesce(max(version), 0) AS version FROM "{schema}".migration) AS found '
@@ -199,5 +199,5 @@ def _query(schema: str, values: list[str]) -> str:
         # schema whose function still points to the old name.
         f"""WHERE found.version = {_version()} AND oid = '"{schema}".intake_leave'::regproc """
         f"AND proconfig @> ARRAY['search_path=' || quote_ident('{schema}') || ', pg_temp']) AS here, "
-        f'"{schema}".intake_leave(nullif(bell, bell)::bigint, {", ".join(leaving)}) AS told) AS tried ON true'
+        f'"{schema}".intake_leave(nullif(bell, bell)::bigint, {", ".join(arguments)}) AS told) AS tried ON true'
     )

@@ -78,7 +78,7 @@ def test_a_live_owner_is_named_and_prunes_by_itself(url: str) -> None:
     desk = _desk(url)
     desk.write(shards=[shard(1)])
     _ended(desk, range(1, 4), NOW_US)
-    with pytest.raises(NotPossible, match=r"owned by 'the suite' \(pid .* removes what is over by itself"):
+    with pytest.raises(NotPossible, match=r"owned by 'the suite' \(pid .* prunes finished work itself"):
         prune(url, 7)
     desk.write(shards=[shard(2)])
     assert len(desk.ask(EVERYTHING).outcomes) == 3
@@ -125,14 +125,14 @@ def test_an_owner_that_starts_meanwhile_gets_the_ledger(tmp_path: Path, monkeypa
     rows = len(owner.ask(EVERYTHING).outcomes)
     owner.ledger.close()
     (text,) = said
-    assert f"{2507 - rows} rows were removed before it came" in text
+    assert f"{2507 - rows} rows were removed before it started" in text
     assert rows < 2507
 
 
 def test_the_command_for_a_ledger_on_a_server_makes_a_copy(postgres: PostgresServer, tmp_path: Path) -> None:
     url = postgres.fresh()
     _filled(url)
-    with pytest.raises(NotPossible, match="on a server; run: pg_dump ") as caught:
+    with pytest.raises(NotPossible, match="a PostgreSQL ledger; run: pg_dump ") as caught:
         backup(url, str(tmp_path / "copy.dump"), lambda done, total: None)
     program, *words = shlex.split(str(caught.value).partition("run: ")[2])
     folder = programs()

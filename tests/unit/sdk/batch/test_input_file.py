@@ -27,7 +27,7 @@ def test_what_is_no_file_is_refused_by_the_name_it_was_given(tmp_path: Path, mon
     for name, reason in {
         "none.csv": "no such file",
         "folder.csv": "a folder",
-        "pipe.csv": "no regular file",
+        "pipe.csv": "not a regular file",
         "ring.csv": "symbolic links",
         "bad\0.csv": "null byte",
     }.items():
@@ -52,9 +52,9 @@ def test_a_file_is_proven_to_be_what_it_was_also_behind_what_was_read(tmp_path: 
     file = InputFile(str(path))
     first = file.unchanged(digest)
     assert next(iter(first)) == b"x" * CHUNK_BYTES
-    first.prove()
+    first.verify()
     path.write_bytes(b"x" * CHUNK_BYTES + b"y")
     second = file.unchanged(digest)
     assert next(iter(second)) == b"x" * CHUNK_BYTES
     with pytest.raises(InputError, match="changed while the batch ran"):
-        second.prove()
+        second.verify()

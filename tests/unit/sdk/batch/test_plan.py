@@ -63,9 +63,9 @@ def test_the_check_tells_how_far_it_is(bench: Bench) -> None:
 
 def test_the_input_is_never_written_over_by_results_or_errors(bench: Bench) -> None:
     bench.out = bench.source = bench.source.rename(bench.folder / "in.jsonl")
-    with pytest.raises(InvalidInput, match="would write over the input"):
+    with pytest.raises(InvalidInput, match="would overwrite the input"):
         bench.plan()
     bench.source = bench.source.rename(bench.folder / "r.errors.jsonl")
     bench.out = bench.folder / "r.jsonl"
-    with pytest.raises(InvalidInput, match="would write over the input"):
+    with pytest.raises(InvalidInput, match="would overwrite the input"):
         bench.plan()

@@ -12,7 +12,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Failure, Outcome
 from wsaios.ports.failpoints import nothing
-from wsaios.sdk.batch.result_files import Paths, ResultFiles, aside, result_files
+from wsaios.sdk.batch.result_files import Paths, ResultFiles, result_files, temp_path
 
 
 def outcome(state: State, failure: Failure | None = None, reason: str | None = None) -> Outcome:
@@ -41,7 +41,7 @@ def test_links_are_followed_so_that_they_stay(tmp_path: Path) -> None:
     paths = Paths.of(str(tmp_path / "r.jsonl"))
     with result_files(paths, ["work:say"]) as files:
         fill(files)
-        files.place(nothing)
+        files.install(nothing)
     assert (tmp_path / "r.jsonl").is_symlink()
     assert (tmp_path / "there" / "real.jsonl").read_bytes().count(b"\n") == 3
 
@@ -52,7 +52,7 @@ def test_nothing_is_in_its_place_before_it_is_put_there(tmp_path: Path) -> None:
         fill(files, failed=[2])
         assert paths.existing() == []
         assert files.differ()
-        files.place(nothing)
+        files.install(nothing)
         assert paths.existing() == [paths.results, paths.errors]
     assert [path.name for path in sorted(tmp_path.iterdir())] == ["r.errors.jsonl", "r.jsonl"]
     assert paths.results.read_text() == '{"id":"n1","result":{"a":1}}\n{"id":"n3","result":{"a":1}}\n'
@@ -65,7 +65,7 @@ def test_without_failed_rows_there_is_no_errors_file_and_an_old_one_goes(tmp_pat
     with result_files(paths, ["work:say"]) as files:
         fill(files)
         assert files.differ()
-        files.place(nothing)
+        files.install(nothing)
     assert paths.existing() == [paths.results]
 
 
@@ -76,7 +76,7 @@ def test_equal_files_do_not_differ(tmp_path: Path, failed: tuple[int, ...]) -> N
         with result_files(paths, ["work:say"]) as files:
             fill(files, failed)
             assert files.differ() is differs
-            files.place(nothing)
+            files.install(nothing)
     paths.results.write_bytes(paths.results.read_bytes().replace(b"n1", b"n9"))
     with result_files(paths, ["work:say"]) as files:
         fill(files, failed)
@@ -98,7 +98,7 @@ def test_rows_that_ended_otherwise_are_errors_too(
     with result_files(paths, ["work:say"]) as files:
         files.add(7, 7, outcome(state, reason=reason), b"")
         files.sync()
-        files.place(nothing)
+        files.install(nothing)
     assert json.loads(paths.errors.read_text()) == {"id": 7, "row": 7, "type": kind, "message": message}
 
 
@@ -106,7 +106,7 @@ def test_failpoints_stand_around_each_rename(tmp_path: Path) -> None:
     paths, seen = Paths.of(str(tmp_path / "r.jsonl")), list[tuple[str, list[str]]]()
     with result_files(paths, ["work:say"]) as files:
         fill(files, failed=[2])
-        files.place(lambda name: seen.append((name, [path.name for path in paths.existing()])))
+        files.install(lambda name: seen.append((name, [path.name for path in paths.existing()])))
     assert seen == [
         ("batch.before_rename", []),
         ("batch.after_rename", ["r.errors.jsonl"]),
@@ -119,7 +119,7 @@ def test_whatever_goes_wrong_nothing_is_left_aside(tmp_path: Path) -> None:
     paths = Paths.of(str(tmp_path / "r.jsonl"))
     with suppress(ZeroDivisionError), result_files(paths, ["work:say"]) as files:
         fill(files)
-        assert aside(paths.results).exists()
+        assert temp_path(paths.results).exists()
         raise ZeroDivisionError
     assert list(tmp_path.iterdir()) == []
 
@@ -135,9 +135,9 @@ def test_a_full_disk_is_told_with_what_to_do(tmp_path: Path) -> None:
 
 def test_a_leftover_of_a_killed_run_is_written_over(tmp_path: Path) -> None:
     paths = Paths.of(str(tmp_path / "r.jsonl"))
-    aside(paths.results).write_text("x" * 100_000)
+    temp_path(paths.results).write_text("x" * 100_000)
     with result_files(paths, ["work:say"]) as files:
         fill(files)
-        files.place(nothing)
+        files.install(nothing)
     assert paths.results.read_bytes().count(b"\n") == 3
-    assert not aside(paths.results).exists()
+    assert not temp_path(paths.results).exists()

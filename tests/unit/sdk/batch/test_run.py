@@ -34,10 +34,10 @@ async def test_a_finished_batch_is_only_compared(bench: Bench) -> None:
 async def test_where_nothing_ends_for_a_while_it_says_what_the_rows_wait_for(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(batch_run, "STILL_S", 0.1)
+    monkeypatch.setattr(batch_run, "STALL_S", 0.1)
     listener = Listener()
     assert (await bench.run(bench.plan("busy"), listener)).succeeded == 3
-    assert "rows wait to be tried again; the next one: the handler asked to be called again" in listener.notes[0]
+    assert "rows are waiting for a retry; the next one: the handler asked to be called again" in listener.notes[0]
 
 
 async def test_limits_of_the_ledger_are_told_with_the_options_that_they_go_before(bench: Bench) -> None:
@@ -48,20 +48,20 @@ async def test_limits_of_the_ledger_are_told_with_the_options_that_they_go_befor
     listener = Listener()
     assert (await bench.run(bench.plan(rate="100/s", running=5), listener)).succeeded == 3
     first, second = listener.notes
-    assert "limits handler:rows_of_test:shout to 500 requests in 60 min; that goes before --rate (" in first
+    assert "limits handler:rows_of_test:shout to 500 requests in 60 min; this overrides --rate (" in first
     assert "limits tenant:default to 7 tasks at a time (`wsaios limit remove tenant:*`" in second
 
 
 @pytest.fixture
 async def held_up(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> str:
     """What a run says that was stopped after one of its rows, because a limit let no other begin."""
-    monkeypatch.setattr(batch_run, "STILL_S", 0.1)
+    monkeypatch.setattr(batch_run, "STALL_S", 0.1)
     limit = Limit("handler:rows_of_test:shout", rates={"requests": Rate(1, 3600)})
     async with AsyncClient(bench.ledger) as client:
         await client.limit(limit)
         listener = Listener()
         run = BatchRun(bench.plan(), listener, ledger=bench.ledger)
-        listener.on_note = lambda text: run.stop() if "nothing runs" in text else None
+        listener.on_note = lambda text: run.stop() if "nothing is running" in text else None
         assert (await run.go()).succeeded == 1
         await client.limit(Limit(limit.on))
     return listener.notes[-1]
@@ -119,7 +119,7 @@ async def test_an_input_that_changes_while_it_is_taken_in_is_refused_and_nothing
 
 async def test_an_input_that_changes_while_it_runs_is_refused_and_nothing_is_lost(bench: Bench) -> None:
     plan = bench.plan()
-    with pytest.raises(InputError, match="put it back as it was"):
+    with pytest.raises(InputError, match="restore it and run again"):
         await bench.run(plan, Listener(run=lambda: bench.texts("a", "b", "d")))
     assert not bench.out.exists()
     bench.texts("a", "b", "c")
