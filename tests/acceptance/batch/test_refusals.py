@@ -114,7 +114,7 @@ CASES = {
     "an out in no folder": Case(("--out", "no folder"), ("in.csv", "--handler", "work:shout", "--out", "no/r.jsonl")),
     "an out that is a folder": Case(("--out", "folder"), ("in.csv", "--handler", "work:shout", "--out", ".")),
     "an out over the input": Case(
-        ("--out", "write over the input"),
+        ("--out", "overwrite the input"),
         ("in.jsonl", "--handler", "work:shout", "--out", "in.jsonl"),
         {"in.jsonl": '{"text": "a"}\n'},
     ),

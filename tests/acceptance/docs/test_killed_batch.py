@@ -57,7 +57,7 @@ def test_the_tutorials_batch_goes_on_after_kill_9_and_ends_as_if_undisturbed(tmp
     assert not (folder / "many.jsonl").exists(), told
     status, said = run(folder, "many.jsonl")
     assert status == 0, said
-    assert "going on with batch_" in said
+    assert "resuming batch_" in said
     assert " before\n" in said
     status, said = run(folder, "undisturbed.jsonl", "--ledger", "sqlite:///other.db")
     assert status == 0, said

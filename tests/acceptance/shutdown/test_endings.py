@@ -45,7 +45,7 @@ async def test_run_returns_when_somebody_else_stops_the_scheduler(url: str, wher
 @pytest.mark.parametrize("kind", ["coroutine", "gather", "thread", "batched", "handed_over"])
 async def test_a_handler_that_ends_its_scheduler_is_not_left_for_the_next_one(url: str, kind: str) -> None:
     async def coroutine() -> None:
-        with pytest.raises(NotPossible, match="running the handler that asks"):
+        with pytest.raises(NotPossible, match="running the calling handler"):
             await scheduler.drain()
         await scheduler.stop()
         loop.call_soon_threadsafe(returned.set)
@@ -102,7 +102,7 @@ async def test_a_task_that_a_handler_began_as_it_ended_waits_as_any_other(
         asyncio.run_coroutine_threadsafe(leave(), loop)
         return await slow(call)
 
-    monkeypatch.setattr("wsaios.sdk.embedded.scheduler._MOMENT_S", LIMIT_S)
+    monkeypatch.setattr("wsaios.sdk.embedded.scheduler._HANDLER_WAIT_S", LIMIT_S)
     loop, may_end = asyncio.get_running_loop(), asyncio.Event()
     left: asyncio.Future[tuple[bool, set[State]]] = loop.create_future()
     async with Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=LIMIT_S) as scheduler:

@@ -218,7 +218,7 @@ def test_what_could_never_fire_is_refused_where_it_is_written(bare: Scheduler) -
             declare()
     bare.cron("0 3 * * *", "h")
     bare.cron("0 3 * * *", "h")
-    with pytest.raises(InvalidInput, match="declares two triggers 'h'; give one of them another name"):
+    with pytest.raises(InvalidInput, match="declares two triggers named 'h'; rename one with name"):
         bare.cron("0 4 * * *", "h")
 
 

@@ -80,7 +80,7 @@ async def test_nothing_is_pruned_while_something_waits_that_may_depend_on_it(url
         parent = await scheduler.submit("echo")
         await parent.result(timeout_s=20)
     await client.submit("echo", {}, depends_on=parent.id)
-    with pytest.raises(NotPossible, match="a ledger with 1 task that nobody took in"):
+    with pytest.raises(NotPossible, match="a ledger with 1 task still in the intake"):
         await asyncio.to_thread(prune, url, 0)
 
 

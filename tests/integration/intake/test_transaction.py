@@ -177,7 +177,7 @@ async def test_a_connection_without_a_transaction_is_refused_for_no_rollback_wou
 
 def test_what_is_no_connection_is_refused_without_an_event_loop() -> None:
     odd: Any = object()
-    with pytest.raises(InvalidInput, match="must be a connection of asyncpg or psycopg"):
+    with pytest.raises(InvalidInput, match="must be the asyncpg or psycopg connection"):
         submit_in(odd, "echo", {})
 
 
@@ -210,7 +210,7 @@ async def test_what_nobody_can_do_is_said(postgres: PostgresServer, schema: str)
         await committed(connection, "echo", {}, schema='x"; DROP TABLE live')
     await connection.close()
     for odd in (None, 7, "postgresql://me@host/work"):
-        with pytest.raises(InvalidInput, match="must be a connection of asyncpg or psycopg"):
+        with pytest.raises(InvalidInput, match="must be the asyncpg or psycopg connection"):
             await submit_in(odd, "echo", {})
 
 
@@ -240,7 +240,9 @@ async def test_a_pool_is_refused_for_it_would_commit_elsewhere(
     postgres: PostgresServer, schema: str, owner: Owner
 ) -> None:
     async with asyncpg.create_pool(postgres.url(), min_size=1, max_size=2) as pool:
-        with pytest.raises(InvalidInput, match=r"out of a pool: what acquire\(\).*, not asyncpg.pool.Pool"):
+        with pytest.raises(
+            InvalidInput, match=r"with a pool: the result of asyncpg.s acquire\(\).*, not asyncpg.pool.Pool"
+        ):
             await submit_in(pool, "echo", {"value": 1}, schema=schema)
     assert await ask(postgres, f"x?schema={schema}", "SELECT * FROM intake") == []
 

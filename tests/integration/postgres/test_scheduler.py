@@ -228,7 +228,7 @@ async def test_a_standby_says_when_the_owner_keeps_work_for_less_than_it_would(
 ) -> None:
     url = postgres.fresh()
     async with asyncio.timeout(60), Scheduler(url), Scheduler(url, settings=Settings(retention_s=1e7)):
-        while "keeps finished work for less" not in (said := capsys.readouterr().err):  # noqa: ASYNC110  # only a log
+        while "has a shorter retention" not in (said := capsys.readouterr().err):  # noqa: ASYNC110  # only a log
             await asyncio.sleep(0.05)
     assert "retention_s=604800.0" in said
 

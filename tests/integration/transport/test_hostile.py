@@ -215,7 +215,7 @@ class Served:
         # The door is a part that the scheduler makes for itself; only its bounds are others here.
         parts = self.scheduler._parts  # noqa: SLF001
         self.service = parts.service
-        self.door = self.scheduler._ownership._door = SocketServer(ledger, parts.service, parts.log, rules)  # noqa: SLF001
+        self.door = self.scheduler._ownership._server = SocketServer(ledger, parts.service, parts.log, rules)  # noqa: SLF001
 
     async def __aenter__(self) -> None:
         await self.scheduler.start()

@@ -44,7 +44,7 @@ async def test_a_submitted_task_runs_in_the_owner_and_its_result_comes_back(owne
 
 async def test_an_asynchronous_client_serves_one_event_loop(owner: Owner, client: AsyncClient) -> None:
     assert await (await client.submit("echo", {"value": 1})).result(timeout_s=20) == 1
-    with pytest.raises(NotPossible, match=r"in use on another event loop; make one in each asyncio\.run"):
+    with pytest.raises(NotPossible, match=r"in use on another event loop; create one in each asyncio\.run"):
         await asyncio.to_thread(asyncio.run, client.submit("echo", {"value": 2}))
     assert len(await client.tasks()) == 1
 

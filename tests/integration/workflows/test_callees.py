@@ -43,11 +43,11 @@ async def test_a_file_that_could_not_run_leaves_the_last_good_version(site: Site
     folder = Folder(tmp_path, scheduler)
     for each in (flow(), flow(**wrong)):
         (tmp_path / "one.json").write_text(json.dumps(each), encoding="utf-8")
-        (told,) = await folder.look()
+        (told,) = await folder.scan()
     assert "typo" in told.flaw
     assert (await scheduler.published("one")).route == {1: 100}
     scheduler.add_handler("typo", lambda: None)
-    assert [each.number for each in await folder.look()] == [2] * ("handler" in wrong)
+    assert [each.number for each in await folder.scan()] == [2] * ("handler" in wrong)
 
 
 @pytest.mark.parametrize("own, priority", [({}, 75), ({"priority": 0}, 5)])

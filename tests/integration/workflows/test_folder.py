@@ -98,17 +98,17 @@ async def test_a_look_says_what_became_of_each_file_and_changes_nothing_for_a_br
     (tmp_path / "broken.yaml").write_text("name: [", encoding="utf-8")
     (tmp_path / ".hidden.yaml").write_text("name: [", encoding="utf-8")
     folder = Folder(tmp_path, scheduler)
-    broken, one, other = await folder.look()
+    broken, one, other = await folder.scan()
     assert (broken.file, broken.workflow, broken.number) == ("broken.yaml", "", 0)
     assert "broken.yaml" in broken.flaw
     assert one == WatchedFile("one.json", "one", 1, fresh=True)
     assert str(one) == "one.json: one v1 is published"
-    assert other.flaw == "name: 'one' is defined in one.json already"
-    assert await folder.look() == []
+    assert other.flaw == "name: 'one' is already defined in one.json"
+    assert await folder.scan() == []
     # What had the name is gone: it stays, and the other file may have it.
     (tmp_path / "one.json").unlink()
-    gone, *rest = await folder.look()
-    assert str(gone) == "one.json: it is gone\none v1 stays"
+    gone, *rest = await folder.scan()
+    assert str(gone) == "one.json: it was removed\none v1 stays"
     assert [(each.file, each.number, bool(each.flaw)) for each in rest] == [("other.json", 2, False)]
     assert await numbers(scheduler) == (2, {2: 100})
 
@@ -120,13 +120,13 @@ async def test_what_was_published_before_is_left_with_its_route_when_it_is_seen_
     folder = Folder(tmp_path, scheduler)
     for value in (1, 2):
         write(tmp_path, value)
-        await folder.look()
+        await folder.scan()
     await scheduler.route("one", {1: 90, 2: 10})
     again = Folder(tmp_path, scheduler)
-    assert await again.look() == [WatchedFile("one.json", "one", 2)]
+    assert await again.scan() == [WatchedFile("one.json", "one", 2)]
     assert await numbers(scheduler) == (2, {1: 90, 2: 10})
     write(tmp_path, 1)
-    assert await again.look() == [WatchedFile("one.json", "one", 1, fresh=True)]
+    assert await again.scan() == [WatchedFile("one.json", "one", 1, fresh=True)]
     assert await numbers(scheduler) == (2, {1: 100})
 
 
@@ -141,13 +141,13 @@ async def test_a_file_that_is_removed_and_comes_back_counts_as_changed_if_it_has
     folder = Folder(tmp_path, scheduler)
     for value in (1, 2):
         write(tmp_path, value)
-        await folder.look()
+        await folder.scan()
     await scheduler.route("one", {1: 90, 2: 10})
     for value, route in ((2, {1: 90, 2: 10}), (1, {1: 100})):
         (tmp_path / "one.json").unlink()
-        await folder.look()
+        await folder.scan()
         write(tmp_path, value)
-        await folder.look()
+        await folder.scan()
         assert await numbers(scheduler) == (2, route)
 
 
@@ -156,12 +156,12 @@ async def test_a_file_that_says_the_same_again_undoes_no_rollback(site: Site, tm
     folder, file = Folder(tmp_path, scheduler), tmp_path / "one.json"
     for value in (1, 2):
         write(tmp_path, value)
-        await folder.look()
+        await folder.scan()
     await scheduler.route("one", {1: 100})
     text = file.read_text(encoding="utf-8")
     for now in ("a typo", text, text + "\n"):
         put(file, now)
-        await folder.look()
+        await folder.scan()
         assert await numbers(scheduler) == (2, {1: 100})
 
 
@@ -169,11 +169,11 @@ async def test_what_cannot_be_published_now_is_published_when_it_can(tmp_path: P
     write(tmp_path, 1)
     scheduler = echoing(tmp_path)
     folder = Folder(tmp_path, scheduler)
-    (found,) = await folder.look()
+    (found,) = await folder.scan()
     assert (found.number, bool(found.flaw)) == (0, True)
-    assert await folder.look() == []
+    assert await folder.scan() == []
     async with scheduler:
-        assert await folder.look() == [WatchedFile("one.json", "one", 1, fresh=True)]
+        assert await folder.scan() == [WatchedFile("one.json", "one", 1, fresh=True)]
 
 
 def made_again(folder: Path) -> None:
@@ -239,7 +239,7 @@ async def test_a_folder_in_the_place_of_the_one_that_was_watched_is_watched(
             async with asyncio.timeout(SOON):
                 while await numbers(scheduler) != (value, {value: 100}):  # noqa: ASYNC110  # nobody is told
                     await asyncio.sleep(0.02)
-    assert [line["reason"] for line in said.lines if "it is gone" in line["reason"]] == []
+    assert [line["reason"] for line in said.lines if "it was removed" in line["reason"]] == []
 
 
 @pytest.mark.parametrize("instead", ["nothing", "a file"])
@@ -251,7 +251,7 @@ async def test_a_folder_that_cannot_be_read_for_a_while_keeps_what_is_published_
     async with echoing(tmp_path) as scheduler:
         for value in (1, 2):
             write(folder, value)
-            await Folder(folder, scheduler).look()
+            await Folder(folder, scheduler).scan()
         write(folder, 2)
         follows = Folder(folder, scheduler).follow()
         async with aclosing(follows), asyncio.timeout(SOON):
@@ -262,7 +262,7 @@ async def test_a_folder_that_cannot_be_read_for_a_while_keeps_what_is_published_
             told = [await anext(follows) for _ in range(3)]
             (flaw,) = [each for found in told for each in found]
             assert flaw == WatchedFile(str(folder), flaw=flaw.flaw)
-            assert "it cannot be read, and is tried again; " in flaw.flaw
+            assert "it cannot be read; retrying, " in flaw.flaw
             # It is not as if the file were seen first: what it says now is published, though it once was.
             write(away, 1)
             folder.unlink(missing_ok=True)

@@ -194,7 +194,7 @@ async def test_bad_input_begins_nothing(site: Site) -> None:
         await scheduler.run_workflow(flow)
     with pytest.raises(InvalidDefinition):
         await scheduler.run_workflow({"name": "x", "steps": [{"id": "a", "handler": "echo", "depends_on": ["b"]}]})
-    with pytest.raises(InvalidInput, match="names no file of a definition"):
+    with pytest.raises(InvalidInput, match="is not a definition file"):
         await scheduler.run_workflow("flows/sums")
     with pytest.raises(UnknownWorkflow, match="no workflow of this name was published"):
         await scheduler.run_workflow("sums")

@@ -140,7 +140,7 @@ async def test_what_could_not_be_imported_is_tried_again_with_the_next_run(
     await scheduler.triggers.on_event("came", workflow="greeting", input={"who": "${ event.data }"}, name="t")
     await scheduler.emit("came", "Ann")
     first = await last(scheduler, "t")
-    while "not all that an unfinished run calls is here" not in capsys.readouterr().err:  # noqa: ASYNC110  # it is logged
+    while "an unfinished run needs a missing handler" not in capsys.readouterr().err:  # noqa: ASYNC110  # it is logged
         await asyncio.sleep(0.01)
     (tmp_path / f"{work}.py").write_text("def greet(value):\n    return value.upper()\n", encoding="utf-8")
     await scheduler.emit("came", "Bob")
