@@ -22,7 +22,7 @@ def import_function(text: str, folder: Path, option: str = "--handler") -> Calla
     Raises:
         InvalidInput: `text` is not of that form.
         UnknownHandler: the module or function does not exist, or the import raised. In that case the message ends with
-        the user's frames of the traceback.
+            the user's frames of the traceback.
     """
     name, colon, attribute = text.partition(":")
     parts = [*name.split("."), *attribute.split(".")]

@@ -164,7 +164,7 @@ class Run:
 
         Raises:
             NotPossible: no step can ever receive the event, or too much is already stored for the run. The error says
-            what the run waits for.
+                what the run waits for.
         """
         return await self._operations.signal(event, data, run=self.id, step=step)
 

@@ -33,7 +33,7 @@ def _endpoint(url: str, failpoint: Failpoint) -> CopyEndpoint:
     location = locate(url)
     if not location.remote:
         if location.path is None:
-            raise InvalidInput("ledger", "an in-memory ledger is private to its process; name a file")
+            raise InvalidInput("ledger", "a ledger in memory is private to its process; name a file")
         return SqliteCopyEndpoint(location, WHO, failpoint)
     try:
         # The driver is optional, and takes 0.1 s to import.

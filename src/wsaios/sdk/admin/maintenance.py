@@ -53,7 +53,7 @@ def prune(ledger: str | None, older_than_days: float | None) -> int:
         InvalidInput: the number of days or the ledger address is invalid.
         NotPossible: a scheduler owns the ledger and prunes it itself, or submitted work is still in the intake.
         LedgerBroken, LedgerTooNew, LedgerUnavailable: the ledger cannot be read or written, or a scheduler must start
-        on it first.
+            on it first.
     """
     age_s = None
     if older_than_days is not None:
@@ -144,6 +144,6 @@ def require_file(location: Location) -> None:
         LedgerUnavailable: the file does not exist.
     """
     if location.path is None:
-        raise InvalidInput("ledger", "an in-memory ledger is private to its process; name a file")
+        raise InvalidInput("ledger", "a ledger in memory is private to its process; name a file")
     if not location.path.exists():
         raise LedgerUnavailable.missing(location.name)

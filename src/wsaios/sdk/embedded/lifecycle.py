@@ -56,7 +56,7 @@ class LifecycleMixin(ABC):
 
         Raises:
             Fenced, Exception: the scheduler had to stop by itself, for example because the ledger's lock file was
-            deleted and another scheduler acquired the ledger. Restart the process.
+                deleted and another scheduler acquired the ledger. Restart the process.
             LedgerOwned, NotPossible: see `start`.
         """
         if self._stopped_by_handler:

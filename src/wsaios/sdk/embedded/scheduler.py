@@ -79,7 +79,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         ledger: the ledger address. Defaults to WSAIOS_LEDGER, then to ``sqlite:///wsaios.db`` in the working directory.
         lanes: slot counts or `LaneSpec` values by lane name; a new name adds a lane.
         limits: `Limit` values for lanes, handlers, tenants and keys; stored limits on other subjects stay. Or a
-        `Limits`, which bounds the work that waits for its commit.
+            `Limits`, which bounds the work that waits for its commit.
         grace_s: how long `stop` waits for running tasks.
         policy: the scheduling policy, such as ``"deadline"``; None keeps the stored one.
         fair_share: fair share between tenants; None keeps the stored setting.
@@ -163,13 +163,11 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         Args:
             name: defaults to the function's name.
             lane: by default, coroutines run on the event loop and plain functions in threads. With ``"process"``, a
-            plain function runs in a worker process, which imports it by name.
+                plain function runs in a worker process, which imports it by name.
             batch_size: makes the handler batched: it takes a list of at most this many argument dicts, and returns one
-            result for each.
+                result for each.
             max_wait_s: how long a partial batch waits for more rows, counted from its oldest row.
-            **options: see below.
-
-        Options:
+            **options: any of the following.
 
         - Defaults for its tasks, as in `submit`: `max_attempts`, `timeout_s`, `backoff_initial_s`, `backoff_factor`,
           `backoff_max_s`, `delivery`, `priority`, `delay_s`, `concurrency_key`, `concurrency_limit`.
@@ -243,7 +241,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
 
         Raises:
             LedgerOwned: another running scheduler, which the error names, owns the SQLite ledger. `start` can be
-            retried.
+                retried.
             Fenced, Exception: the scheduler was already started and had to stop by itself, for this reason.
             LedgerTooNew, LedgerBroken, LedgerUnavailable: the ledger cannot be opened.
             NotPossible: the scheduler is stopped or about to be, or its event loop is closed.
@@ -300,7 +298,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
 
         Raises:
             NotPossible: the call would wait for itself. It came from one of this scheduler's handlers, or from an
-            asyncio task created by a handler that is still running a second later.
+                asyncio task created by a handler that is still running a second later.
         """
         if await self._awaited_by_handler(_HANDLER_WAIT_S):
             hint = "call stop(), or set an event that makes the main program drain it"

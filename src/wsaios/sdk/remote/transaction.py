@@ -83,7 +83,7 @@ def submit_in(
 
     Args:
         connection: an asyncpg or psycopg (blocking or async) connection with any row factory. It may come from a pool,
-        but cannot be the pool itself.
+            but cannot be the pool itself.
         handler: the name of the handler to call.
         arguments: its keyword arguments.
         schema: the schema of the ledger, which must be in the same database.
@@ -91,10 +91,10 @@ def submit_in(
 
     Raises:
         InvalidInput, IdempotencyConflict, LedgerTooNew: nothing was submitted, and the transaction can continue.
-        InvalidInput is also raised if no transaction is open and the connection would commit at once.
+            InvalidInput is also raised if no transaction is open and the connection would commit at once.
         LedgerUnavailable: the schema holds no ledger, or an unfinished copy; the transaction has then failed, as after
-        any driver error (those are raised unchanged). Also raised if the schema is older or was renamed, and no
-        scheduler of this version has started on it since; the transaction can then continue.
+            any driver error (those are raised unchanged). Also raised if the schema is older or was renamed, and no
+            scheduler of this version has started on it since; the transaction can then continue.
     """
     submitting = _submit(connection, handler, arguments, schema, options)
     if _is_async(connection):
