@@ -68,7 +68,7 @@ class Load:
 
     async def prune(self) -> None:
         """Prune finished work continuously instead of every ten minutes."""
-        pruning = self.scheduler._parts.pruning  # noqa: SLF001  # no public way to prune this often
+        pruning = self.scheduler._wiring.pruning  # noqa: SLF001  # no public way to prune this often
         while not self.expired():
             await asyncio.sleep(min(1.0, self.config.retention_s / 5))
             self.pruned += await pruning.round()

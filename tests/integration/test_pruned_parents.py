@@ -16,7 +16,7 @@ async def test_a_key_stands_for_its_task_also_when_what_that_waited_for_was_prun
         parent = await scheduler.submit("one")
         child = await scheduler.submit("one", depends_on=parent, idempotency_key="k", delay_s=3600)
         await parent.result(timeout_s=10)
-        await scheduler._parts.pruning.round()  # noqa: SLF001  # its rounds come every ten minutes
+        await scheduler._wiring.pruning.round()  # noqa: SLF001  # its rounds come every ten minutes
         for way in (scheduler, client):
             with pytest.raises(errors.InvalidInput, match="depends_on"):
                 await way.submit("one", depends_on=parent.id, idempotency_key="another")
@@ -35,7 +35,7 @@ async def test_a_task_that_is_submitted_while_its_parent_is_pruned_is_refused_or
             submitting = asyncio.create_task(scheduler.submit("one", depends_on=parent, delay_s=3600))
             for _ in range(turns):
                 await asyncio.sleep(0)
-            await scheduler._parts.pruning.round()  # noqa: SLF001  # its rounds come every ten minutes
+            await scheduler._wiring.pruning.round()  # noqa: SLF001  # its rounds come every ten minutes
             with suppress(errors.InvalidInput):
                 assert (await (await submitting).status()).reason == WAITING_FOR_TIME
 
@@ -47,7 +47,7 @@ async def test_a_key_whose_task_was_pruned_runs_nothing_again_and_the_error_name
     async with scheduler, AsyncClient(url) as client:
         first = await scheduler.submit("once", idempotency_key="k")
         await first.result(timeout_s=10)
-        await scheduler._parts.pruning.round()  # noqa: SLF001  # its rounds come every ten minutes
+        await scheduler._wiring.pruning.round()  # noqa: SLF001  # its rounds come every ten minutes
         for way in (scheduler, client):
             again = await way.submit("once", idempotency_key="k")
             assert again.id == first.id

@@ -2,7 +2,7 @@
 
 from tests.simulation.red import Check, require
 from tests.simulation.scenario import CALLER, HANDLERS
-from wsaios.kernel.intake import LEFT
+from wsaios.kernel.intake import NOT_ADMITTED
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Effective, Flag, Outcome, effective
 
@@ -31,7 +31,7 @@ def check_end(outcome: Outcome, handler: str) -> None:
 def _was_turned_away(outcome: Outcome) -> bool:
     """It came from the intake and could not be accepted."""
     history = outcome.body.history
-    return len(history) == 2 and history[0][3] == LEFT and outcome.failure is not None
+    return len(history) == 2 and history[0][3] == NOT_ADMITTED and outcome.failure is not None
 
 
 def _may_fail(outcome: Outcome, options: Effective) -> bool:

@@ -123,7 +123,7 @@ class Fate(Driver):
         self.mishaps[Mishap.ENGINE_STAYED if survives else Mishap.ENGINE_DIED] += 1
         if not survives:
             self.engine.stop()
-        self.engine.bereft(self.clock.now_us())
+        self.engine.owner_lost(self.clock.now_us())
         self._forget()
         if self.injector.random() < self.scenario.visit:
             self._visit()
@@ -146,7 +146,7 @@ class Fate(Driver):
         for answer in self._answers:
             zombie.take((), now_us, answer)
         effects = zombie.step([*self.inbox, Reported(None, self.engine.reports(now_us))], now_us)
-        self.engine.bereft(now_us)
+        self.engine.owner_lost(now_us)
         if effects.commit.writes():
             with suppress(Fenced):
                 ledger.commit(effects.commit)

@@ -61,7 +61,7 @@ def small_core(
     for handler in known.handlers.values():
         executor.handler(handler)
     made = Core(executor, opening, rng, components=components, died=died, recover=components is not None)
-    made.runs.speak(LANGUAGE)
+    made.runs.set_language(LANGUAGE)
     return made
 
 

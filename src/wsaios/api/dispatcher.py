@@ -56,7 +56,7 @@ from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import Batch
 from wsaios.kernel.views import BatchView, RunView, Status
-from wsaios.planning.calls import whole
+from wsaios.planning.calls import check_integer
 from wsaios.ports.events import Closed
 from wsaios.scheduler.service.service import Service
 from wsaios.scheduler.service.wait import result_of
@@ -208,7 +208,7 @@ class Dispatcher:
             await feed.abort()
 
     async def _act(self, request: ActOn) -> str | int:
-        whole("number", request.scope.number, 0, MAX_NUMBER)
+        check_integer("number", request.scope.number, 0, MAX_NUMBER)
         return await self._service.control.act(request.verb, request.scope, request.reason)
 
     async def _run_start(self, request: RunStart) -> int:
@@ -231,7 +231,7 @@ class Dispatcher:
 
     async def _runs(self, request: ListRuns) -> list[RunView]:
         return await self._service.workflows.runs(
-            request.states, request.before, whole("limit", request.limit, 1, _MAX_LIST)
+            request.states, request.before, check_integer("limit", request.limit, 1, _MAX_LIST)
         )
 
     async def _follow_open(self, request: FollowOpen) -> int:
@@ -242,7 +242,7 @@ class Dispatcher:
         return handle
 
     async def _follow_next(self, request: FollowNext) -> Ranges:
-        return await _open_stream(self._streams, request.handle).next(whole("most", request.most, 1, _MAX_PAGE))
+        return await _open_stream(self._streams, request.handle).next(check_integer("most", request.most, 1, _MAX_PAGE))
 
     async def _follow_end(self, request: FollowEnd) -> None:
         stream = self._streams.pop(request.handle, None)
@@ -250,10 +250,10 @@ class Dispatcher:
             stream.stop()
 
     async def _batches(self, request: ListBatches) -> list[BatchView]:
-        return await self._service.inspector.batches(whole("limit", request.limit, 1, _MAX_LIST))
+        return await self._service.inspector.batches(check_integer("limit", request.limit, 1, _MAX_LIST))
 
     async def _tasks(self, request: ListTasks) -> list[Status]:
-        limit = whole("limit", request.limit, 1, _MAX_LIST)
+        limit = check_integer("limit", request.limit, 1, _MAX_LIST)
         return await self._service.inspector.tasks(request.states, request.after, limit)
 
     def _new_handle(self, streams: dict[int, S]) -> int:

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from wsaios.engines.invoke.handlers import Handler
-from wsaios.engines.local.process.function_ref import place_of
+from wsaios.engines.local.process.function_ref import function_ref_of
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import HandlerSpec, LaneKind, LaneSpec, Options
 
@@ -64,10 +64,10 @@ def check_lane(handler: Handler, lanes: Mapping[str, LaneSpec]) -> LaneKind:
     """
     lane = lanes.get(handler.lane)
     if lane is None:
-        raise InvalidInput("lane", f"no lane {handler.lane!r}; there are {', '.join(sorted(lanes))}")
+        raise InvalidInput("lane", f"no lane {handler.lane!r}; known lanes: {', '.join(sorted(lanes))}")
     if (lane.kind == "async") != handler.coroutine:
         runs, found = ("coroutines", "a plain function") if lane.kind == "async" else ("plain functions", "a coroutine")
         raise InvalidInput("lane", f"lane {lane.name!r} runs {runs}, but handler {handler.name!r} is {found}")
     if lane.kind == "process":
-        place_of(handler.name, handler.function)
+        function_ref_of(handler.name, handler.function)
     return lane.kind

@@ -7,8 +7,8 @@ from typing import Final, get_args
 from wsaios.bootstrap.settings import MAX_LIMIT, Settings, callback_keys
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import LaneKind, LaneSpec, Processes
-from wsaios.planning.calls import amounts_of, seconds, whole
-from wsaios.planning.limits import kept_slots
+from wsaios.planning.calls import amounts_of, check_integer, seconds
+from wsaios.planning.limits import check_reserved_slots
 
 CALLBACK_LANE: Final = "callback"
 LANES: Final = (LaneSpec("default", 1000, "async"), LaneSpec("thread", 32, "thread"))
@@ -31,7 +31,7 @@ def lanes_of(settings: Settings) -> dict[str, LaneSpec]:
     fixed = {lane.name: lane.kind for lane in given}
     for lane in settings.lanes:
         field = f"lanes[{lane.name!r}]"
-        whole(f"{field}.slots", lane.slots, 1, MAX_SLOTS)
+        check_integer(f"{field}.slots", lane.slots, 1, MAX_SLOTS)
         if lane.kind not in get_args(LaneKind):
             raise InvalidInput(
                 f"{field}.kind", f"must be one of {', '.join(get_args(LaneKind))}, not {lane.kind!r:.80}"
@@ -40,7 +40,7 @@ def lanes_of(settings: Settings) -> dict[str, LaneSpec]:
             reason = f"must be {fixed[lane.name]!r}, because handlers that name no lane rely on it"
             raise InvalidInput(f"{field}.kind", f"{reason}; give the lane another name")
         _check_processes(field, lane)
-        kept_slots(f"{field}.reserved", lane.reserved, lane.slots)
+        check_reserved_slots(f"{field}.reserved", lane.reserved, lane.slots)
         if any(lane.reserved.values()) and _lacks_workers(lane):
             reason = "needs a worker for each slot, at once; leave out processes.count and wait_s, or raise least"
             raise InvalidInput(f"{field}.reserved", reason)
@@ -68,14 +68,14 @@ def _check_processes(field: str, lane: LaneSpec) -> None:
     if lane.kind != "process" and options != Processes():
         raise InvalidInput(field, f"a lane of kind {lane.kind!r} has no worker processes; use kind 'process'")
     if options.count is not None:
-        whole(f"{field}.count", options.count, 1, lane.slots)
-    whole(f"{field}.max_tasks", options.max_tasks, 0, MAX_LIMIT)
-    whole(f"{field}.max_mib", options.max_mib, 0, MAX_LIMIT)
-    whole(f"{field}.nice", options.nice, 0, MAX_NICE)
-    whole(f"{field}.least", options.least, 0, options.count or lane.slots)
+        check_integer(f"{field}.count", options.count, 1, lane.slots)
+    check_integer(f"{field}.max_tasks", options.max_tasks, 0, MAX_LIMIT)
+    check_integer(f"{field}.max_mib", options.max_mib, 0, MAX_LIMIT)
+    check_integer(f"{field}.nice", options.nice, 0, MAX_NICE)
+    check_integer(f"{field}.least", options.least, 0, options.count or lane.slots)
     seconds(f"{field}.idle_s", options.idle_s, 0.0, 86_400.0)
     seconds(f"{field}.wait_s", options.wait_s, 0.0, 3600.0)
-    whole(f"{field}.backlog", options.backlog, 0, lane.slots - 1)
+    check_integer(f"{field}.backlog", options.backlog, 0, lane.slots - 1)
     if type(options.utilisation) not in {int, float} or not 0 <= options.utilisation < 1:
         raise InvalidInput(f"{field}.utilisation", f"must be from 0 to below 1, not {options.utilisation!r:.80}")
     for name, needed in (("backlog", "wait_s"), ("utilisation", "idle_s")):

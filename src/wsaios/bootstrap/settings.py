@@ -11,7 +11,7 @@ from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.task import LaneSpec
 from wsaios.ledger.ownership import LEASE_S
-from wsaios.planning.calls import seconds, whole
+from wsaios.planning.calls import check_integer, seconds
 from wsaios.planning.limits import limits_of
 from wsaios.planning.ordering import ordering_of
 from wsaios.scheduler.runtime.prune import MAX_RETENTION_S
@@ -101,7 +101,7 @@ def check_settings(settings: Settings) -> None:
     if not isinstance(settings.limits, Limits):
         raise InvalidInput("limits", f"must be Limits(…), not {settings.limits!r:.80}")
     for field in msgspec.structs.fields(Limits):
-        whole(f"limits.{field.name}", getattr(settings.limits, field.name), 1, MAX_LIMIT)
+        check_integer(f"limits.{field.name}", getattr(settings.limits, field.name), 1, MAX_LIMIT)
     if settings.retention_s is not None:
         seconds("retention_s", settings.retention_s, 0.0, MAX_RETENTION_S)
     seconds("lease_s", settings.lease_s, MIN_LEASE_S, 3600.0)

@@ -44,7 +44,7 @@ from wsaios.scheduler.runtime.state_watchers import StateWatchers
 from wsaios.scheduler.service.inspect import Read
 from wsaios.scheduler.service.service import Service
 
-LANGUAGES: Final = TriggerParsers(ZoneInfo, Cel())
+TRIGGER_PARSERS: Final = TriggerParsers(ZoneInfo, Cel())
 CEL_STEPS: Final = 1_000_000
 """The cost limit for a workflow expression, in evaluation steps: about 50 ms, during which the core is blocked."""
 CEL_PIECE_STEPS: Final = 20_000_000
@@ -67,7 +67,7 @@ class Wiring:
     """Creates and connects the parts of one scheduler: ledger, engine, components, loop and service."""
 
     def __init__(self, url: str, settings: Settings, handlers: Handlers, specs: Mapping[str, HandlerSpec]) -> None:
-        """Build the parts without starting them. `specs` may grow until `start`; add later handlers with `know`."""
+        """Build the parts without starting them. `specs` may grow until `start`; after that, use `register_handler`."""
         check_settings(settings)
         self.settings = settings
         self.clock = SystemClock()
@@ -101,7 +101,7 @@ class Wiring:
             self.clock,
             settings.limits,
             specs=specs,
-            parsers=LANGUAGES,
+            parsers=TRIGGER_PARSERS,
             expressions=Cel(),
             # A client needs no secret: the scheduler that runs the work signs its callback.
             signs_callbacks=settings.only_client or bool(self.callback_keys),
@@ -135,7 +135,7 @@ class Wiring:
             self._tuned = False
             TUNING.leave()
 
-    def know(self, spec: HandlerSpec) -> None:
+    def register_handler(self, spec: HandlerSpec) -> None:
         """Register a handler with the core, if the core is running."""
         if self.loop.core is not None:
             self.loop.post(HandlerRegistered(spec))
@@ -144,7 +144,7 @@ class Wiring:
         """Load the ledger's facts into the components, keeping local changes that are not committed yet."""
         loaded = by_component(facts)
         if self._loaded:
-            self.changes.put_over(loaded)
+            self.changes.overlay(loaded)
         else:
             # On the first load, the components report their earlier changes again themselves.
             self.changes.clear()
@@ -161,7 +161,7 @@ class Wiring:
         else:
             self.changes.again()
             # Triggers may have started runs in a commit that seemed to fail, and those runs were never announced.
-            self.loop.watch.begun([run.version for run in opening.runs])
+            self.loop.waiters.begun([run.version for run in opening.runs])
         stored = _ordering_of(opening)
         pursues_goals = self.settings.serves and not self.settings.only_client
         core = assemble(
@@ -169,11 +169,11 @@ class Wiring:
             stored,
             self._rng,
             specs=(*self.lanes.values(), *self._specs.values()),
-            components=CoreComponents(self.components, self.changes, LANGUAGES) if pursues_goals else None,
+            components=CoreComponents(self.components, self.changes, TRIGGER_PARSERS) if pursues_goals else None,
             died=died,
             recover=self.settings.carries or not self.settings.only_client,
         )
-        core.runs.speak(self._language)
+        core.runs.set_language(self._language)
         wanted = ordering_of(stored, self.settings.policy, fair_share=self.settings.fair_share)
         if wanted != stored and not self.settings.only_client:
             core.wanted = wanted

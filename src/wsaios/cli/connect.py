@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from wsaios.cli.errors import told
+from wsaios.cli.errors import reporting_errors
 from wsaios.cli.terminal.streams import print_stderr
 
 if TYPE_CHECKING:
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 @contextmanager
 def open_client(ledger: str | None, *, as_json: bool) -> "Iterator[Client]":
     """Yield a client for the ledger, which works with or without a running scheduler, and report any error."""
-    with told(as_json=as_json):
+    with reporting_errors(as_json=as_json):
         from wsaios.sdk.remote.client import Client
 
         with Client(ledger) as client:

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from wsaios.cli.errors import told
+from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import OK, SOME_FAILED
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import fields, plain, print_json, print_lines
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 def doctor(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Check the ledger, its disk and the installed models, and suggest remedies. Exits with 1 if there is a problem."""
-    with told(as_json=as_json):
+    with reporting_errors(as_json=as_json):
         from wsaios.sdk.admin.health import examine
 
         health = examine(ledger)

@@ -42,7 +42,7 @@ def status_of(error: errors.WsaiosError) -> int:
 
 
 @contextmanager
-def told(*, as_json: bool = False) -> Iterator[None]:
+def reporting_errors(*, as_json: bool = False) -> Iterator[None]:
     """Turn a `WsaiosError` or Ctrl-C inside the block into a message and an exit status."""
     try:
         yield

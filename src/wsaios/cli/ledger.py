@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from wsaios.cli.errors import told
+from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import OK, SOME_FAILED
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import print_json, print_lines
@@ -16,7 +16,7 @@ ledger_app = typer.Typer(name="ledger", help="Check, back up, copy and prune a l
 @ledger_app.command()
 def check(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Check the whole ledger for inconsistencies. Exits with status 1 if there are any."""
-    with told(as_json=as_json):
+    with reporting_errors(as_json=as_json):
         from wsaios.sdk.admin.health import contradictions
 
         found = contradictions(ledger)
@@ -35,7 +35,7 @@ def backup(
     as_json: JsonOption = False,
 ) -> None:
     """Write a snapshot of the ledger, as of the start of the command, to a file. A scheduler may keep running."""
-    with told(as_json=as_json):
+    with reporting_errors(as_json=as_json):
         from wsaios.cli.terminal.progress import progress_for
         from wsaios.sdk.admin.maintenance import backup as copied
 
@@ -70,7 +70,7 @@ def copy(
 
     After a crash or Ctrl-C, run the same command to resume. The two ledgers are compared at the end.
     """
-    with told(as_json=as_json):
+    with reporting_errors(as_json=as_json):
         from wsaios.cli.terminal.progress import progress_for
         from wsaios.kernel.views import amount
         from wsaios.sdk.admin.copy import copy as copied
@@ -115,7 +115,7 @@ def prune(
 
     An idempotency key outlives its pruned task: the task does not run again, but its result is gone.
     """
-    with told(as_json=as_json):
+    with reporting_errors(as_json=as_json):
         from wsaios.kernel.views import amount
         from wsaios.sdk.admin.maintenance import prune as pruned
 

@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from wsaios.cli.errors import told
+from wsaios.cli.errors import reporting_errors
 from wsaios.cli.options import JsonOption
 from wsaios.cli.terminal.output import print_json, print_lines
 
@@ -21,7 +21,7 @@ def pull(
 
     The files go into the folder named by WSAIOS_MODELS if it is set, otherwise into the Hugging Face cache.
     """
-    with told(as_json=as_json):
+    with reporting_errors(as_json=as_json):
         from wsaios.inference import models
 
         folder = models.pull(name)

@@ -10,7 +10,7 @@ from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.limit import LimitView
 from wsaios.kernel.policy import CriticalPath, Ordering
 from wsaios.kernel.stage import Queue
-from wsaios.kernel.views import BatchView, Status, Transition, about, amount, rate_words
+from wsaios.kernel.views import BatchView, Status, Transition, about, amount, format_rate
 
 if TYPE_CHECKING:
     from wsaios.sdk.batch.result_files import RowId
@@ -226,7 +226,7 @@ def _usage(view: LimitView) -> str:
     running = [f"{view.running.get(unit, 0):g}/{most:g} {unit}" for unit, most in view.limit.running.items()]
     if view.limit.learn is not None and "tasks" not in view.limit.running:
         running.append(f"{view.running.get('tasks', 0):g} tasks")
-    rates = [f"{view.used.get(unit, 0):g}/{rate_words(unit, rate)}" for unit, rate in view.limit.rates.items()]
+    rates = [f"{view.used.get(unit, 0):g}/{format_rate(unit, rate)}" for unit, rate in view.limit.rates.items()]
     return ", ".join((*running, *rates))
 
 

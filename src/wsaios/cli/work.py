@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from wsaios.cli.errors import told
+from wsaios.cli.errors import reporting_errors
 from wsaios.cli.options import LedgerOption
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
@@ -36,7 +36,7 @@ def work(
     """
     from wsaios.cli.workflow.follow import run_loop
 
-    with told():
+    with reporting_errors():
         if watch is not None and not Path(watch).is_dir():
             raise InputError(watch, "", "there is no such folder")
         if lane is not None and not handler:

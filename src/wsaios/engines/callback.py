@@ -15,7 +15,7 @@ from wsaios.planning.callbacks import HOW_TO_SIGN
 TIMEOUT_S: Final = 15.0
 MAX_POSTPONE_S: Final = 3 * 86_400.0
 """How long after the work finished a receiver may postpone its callback without using up attempts."""
-CALLED_BACK: Final[dict[str, Any]] = {
+CALLBACK_OPTIONS: Final[dict[str, Any]] = {
     "max_attempts": 10,
     "backoff_initial_s": 10.0,
     "backoff_factor": 4.0,

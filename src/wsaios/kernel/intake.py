@@ -10,7 +10,7 @@ from wsaios.kernel.task import NewTask
 
 LANE_OF: str = "lane of:"
 """Prefix of a handler name that forms the cancellation scope of that handler's tasks without an explicit lane."""
-LEFT: str = "waits to be taken in by a scheduler"
+NOT_ADMITTED: str = "waits to be taken in by a scheduler"
 """The reason of a task that has not been admitted yet. It is stored and compared, so the text must not change."""
 
 

@@ -18,7 +18,7 @@ REFUSALS: Final = frozenset({"RateLimitError", "TooManyRequests"})
 """Class names of exceptions that mean that a service rate-limited a call."""
 UNIT: Final = "[A-Za-z_][A-Za-z0-9_]{0,63}"
 """Regular expression for the name of a unit."""
-MOST_AMOUNT: Final = 1e11
+MAX_AMOUNT: Final = 1e11
 """The largest amount. In millionths it fits into 64 bits even if usage overshoots it many times."""
 NEVER: Final = -1
 TOO_MUCH: Final = "raise the limit and resume it, or cancel it"

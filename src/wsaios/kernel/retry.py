@@ -11,8 +11,8 @@ POISON_DEATHS: Final = SUSPECT_DEATHS + POISON_LOSSES
 """Scheduler crashes after which a task is poison. After `SUSPECT_DEATHS` of them it runs alone."""
 MIN_REFUSED_WAIT_S: Final = 1.0
 """Minimum delay after a rate-limited call, even if the service asks for less."""
-LONGEST_REFUSED_S: Final = 60.0
-REFUSALS_AN_ATTEMPT: Final = 1000
+MAX_REFUSED_WAIT_S: Final = 60.0
+REFUSALS_PER_ATTEMPT: Final = 1000
 _MAX_DOUBLINGS: Final = 6
 LONGEST_WAIT_S: Final = 1e11
 """About 3,000 years; a ledger cannot store much later times."""
@@ -39,13 +39,13 @@ def refused_wait_s(asked_s: float, fence: int, rng: Rng) -> float:
     """
     if asked_s > 0:
         return max(MIN_REFUSED_WAIT_S, asked_s)
-    ceiling = min(LONGEST_REFUSED_S, 2.0 ** min(fence - 1, _MAX_DOUBLINGS))
+    ceiling = min(MAX_REFUSED_WAIT_S, 2.0 ** min(fence - 1, _MAX_DOUBLINGS))
     return MIN_REFUSED_WAIT_S + rng.random() * (ceiling - MIN_REFUSED_WAIT_S)
 
 
 def refusal_counts(fence: int) -> bool:
     """Return whether a rate-limited call uses up an attempt. One in 1,000 does, so that no task retries forever."""
-    return fence % REFUSALS_AN_ATTEMPT == 0
+    return fence % REFUSALS_PER_ATTEMPT == 0
 
 
 def wait_us(seconds: float) -> int:

@@ -5,7 +5,7 @@ from typing import Any, Final, Literal, get_args
 import msgspec
 
 BUFFER: Final = 1000
-MOST_WAITING: Final = 1_000_000
+MAX_BUFFER: Final = 1_000_000
 Overflow = Literal["wait", "reject", "drop_oldest"]
 OVERFLOWS: Final[tuple[Overflow, ...]] = get_args(Overflow)
 THEN: Final = "then"

@@ -57,7 +57,7 @@ TRANSITIONS: Final[dict[State, frozenset[State]]] = {
 ALLOWED: Final = frozenset((source, target) for source, targets in TRANSITIONS.items() for target in targets)
 
 
-def by_word(word: str) -> State:
+def state_by_name(word: str) -> State:
     """Return the state with this lower-case name.
 
     Raises:

@@ -12,7 +12,7 @@ from wsaios.kernel.states import State
 
 PRIORITY_MIN: Final = -100
 PRIORITY_MAX: Final = 100
-PRIORITY_TAKEN: Final = 1 << 31
+PRIORITY_INPUT_MAX: Final = 1 << 31
 """The largest magnitude of a priority that is accepted. Accepted values are then clamped."""
 NAME_LENGTH: Final = 200
 DEFAULT_TENANT: Final = "default"

@@ -213,7 +213,7 @@ def amount(number: int, noun: str) -> str:
     return f"{number:,} {noun}" if number == 1 else f"{number:,} {noun}s"
 
 
-def rate_words(unit: str, rate: Rate) -> str:
+def format_rate(unit: str, rate: Rate) -> str:
     """Describe a rate limit, beginning with the largest amount that can start at once."""
     if rate.burst is None:
         return f"{rate.amount:.12g} {unit} in {about(rate.per_s)}"

@@ -44,7 +44,7 @@ def refuse_unsigned(callback: str, *, signs: bool) -> None:
         raise InvalidInput("callback", f"this scheduler has no secret to sign callbacks with; {HOW_TO_SIGN}")
 
 
-def for_the_whole(template: NewTask, meta: dict[str, Any]) -> dict[str, Any]:
+def move_callback_to_batch(template: NewTask, meta: dict[str, Any]) -> dict[str, Any]:
     """Return a batch's metadata with the callback moved into it from the row `template`.
 
     This clears `template.callback`, so that the batch calls back once instead of once per row.

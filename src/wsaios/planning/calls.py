@@ -13,14 +13,14 @@ from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode
-from wsaios.kernel.limit import MOST_AMOUNT, REQUESTS, TASKS, UNIT, Amounts, amounts
+from wsaios.kernel.limit import MAX_AMOUNT, REQUESTS, TASKS, UNIT, Amounts, amounts
 from wsaios.kernel.retry import LONGEST_WAIT_S
 from wsaios.kernel.signature import check_names
-from wsaios.kernel.stage import MOST_WAITING, OVERFLOWS, Stage
+from wsaios.kernel.stage import MAX_BUFFER, OVERFLOWS, Stage
 from wsaios.kernel.task import (
     IDEMPOTENCY_WINDOW_S,
     NAME_LENGTH,
-    PRIORITY_TAKEN,
+    PRIORITY_INPUT_MAX,
     Delivery,
     Failure,
     HandlerSpec,
@@ -29,7 +29,7 @@ from wsaios.kernel.task import (
 )
 from wsaios.planning.callbacks import address
 
-TRIES: Final = (
+ATTEMPT_OPTIONS: Final = (
     "max_attempts",
     "timeout_s",
     "backoff_initial_s",
@@ -38,9 +38,9 @@ TRIES: Final = (
     "delivery",
     "concurrency_limit",
 )
-ASKS: Final = ("resources", "costs")
+USAGE_OPTIONS: Final = ("resources", "costs")
 """Options that say how much of a limit a task uses."""
-CALLS: Final = (
+CALL_OPTIONS: Final = (
     "priority",
     "delay_s",
     "run_at",
@@ -56,7 +56,7 @@ CALLS: Final = (
     "callback",
 )
 CALL_DEFAULTS: Final = ("priority", "delay_s", "concurrency_key")
-MOST_STAGES: Final = 20
+MAX_STAGES: Final = 20
 _UNIT: Final = re.compile(UNIT)
 _MAX_DEPENDENCIES: Final = 10_000
 
@@ -87,7 +87,7 @@ class TaskBuilder:
         Raises:
             InvalidInput: an option or argument is invalid.
         """
-        new = NewTask(name("handler", handler), self.encode(arguments, spec, keyed="idempotency_key" in options))
+        new = NewTask(check_name("handler", handler), self.encode(arguments, spec, keyed="idempotency_key" in options))
         options = with_defaults(options, spec)
         if options:
             self.choose(new, options, now_us)
@@ -138,12 +138,12 @@ class TaskBuilder:
         for key, value in options.items():
             if value is None:
                 continue
-            if key in TRIES or key in ASKS:
+            if key in ATTEMPT_OPTIONS or key in USAGE_OPTIONS:
                 tries[key] = value
             elif key in _SETTERS:
                 _SETTERS[key](new, value, now_us)
             else:
-                known = ", ".join(sorted((*CALLS, *TRIES, *ASKS)))
+                known = ", ".join(sorted((*CALL_OPTIONS, *ATTEMPT_OPTIONS, *USAGE_OPTIONS)))
                 raise InvalidInput(key, f"unknown option; valid options: {known}")
         if "delay_s" in options and "run_at" in options and None not in (options["delay_s"], options["run_at"]):
             raise InvalidInput("delay_s", "give either delay_s or run_at, not both")
@@ -170,7 +170,7 @@ def with_defaults(options: Mapping[str, Any], spec: HandlerSpec | None) -> Mappi
 
 
 def set_option(new: NewTask, option: str, value: object, now_us: int) -> None:
-    """Validate one of the options in `CALLS` and set it on `new`.
+    """Validate one of the options in `CALL_OPTIONS` and set it on `new`.
 
     Raises:
         InvalidInput: the value is invalid.
@@ -179,7 +179,7 @@ def set_option(new: NewTask, option: str, value: object, now_us: int) -> None:
 
 
 def retries(given: Mapping[str, Any]) -> Options:
-    """Validate the attempt options (`TRIES`), resources and costs, and return them as `Options`.
+    """Validate the attempt options (`ATTEMPT_OPTIONS`), resources and costs, and return them as `Options`.
 
     Raises:
         InvalidInput: a value is invalid.
@@ -188,7 +188,7 @@ def retries(given: Mapping[str, Any]) -> Options:
     for key, value in given.items():
         if value is None:
             continue
-        if key in ASKS:
+        if key in USAGE_OPTIONS:
             found[key] = amounts_of(key, value, TASKS if key == "resources" else REQUESTS)
         else:
             _CHECKS[key](key, value)
@@ -196,7 +196,7 @@ def retries(given: Mapping[str, Any]) -> Options:
     return Options(**found)
 
 
-def name(field: str, value: object) -> str:
+def check_name(field: str, value: object) -> str:
     """Validate and return a name of 1 to 200 printable characters.
 
     Raises:
@@ -219,7 +219,7 @@ def reason_of(value: object) -> str:
     return storable(str.__str__(value))
 
 
-def whole(field: str, value: object, low: int, high: int) -> int:
+def check_integer(field: str, value: object, low: int, high: int) -> int:
     """Validate and return an integer from `low` to `high`, inclusive.
 
     Raises:
@@ -256,7 +256,7 @@ def amounts_of(field: str, given: object, counted: str = TASKS) -> Amounts:
         where = f"{field}[{unit!r}]"
         if unit_of(where, unit) == counted:
             raise InvalidInput(where, f"{counted} are counted automatically; remove this entry")
-        if seconds(where, amount, 0.0, MOST_AMOUNT, what="number"):
+        if seconds(where, amount, 0.0, MAX_AMOUNT, what="number"):
             found[str.__str__(unit)] = float(amount)
     return amounts(found)
 
@@ -295,8 +295,8 @@ def stages_of(handler: str, given: object, field: str = "then") -> tuple[Stage, 
         given = [given]
     found = tuple(_stage(f"{field}[{position}]", each) for position, each in enumerate(given))
     names = [handler, *(stage.handler for stage in found)]
-    if len(names) > MOST_STAGES:
-        raise InvalidInput(field, f"a result can pass through at most {MOST_STAGES} handlers, not {len(names)}")
+    if len(names) > MAX_STAGES:
+        raise InvalidInput(field, f"a result can pass through at most {MAX_STAGES} handlers, not {len(names)}")
     twice = next((each for position, each in enumerate(names) if each in names[:position]), None)
     if twice is not None:
         raise InvalidInput(field, f"{twice} appears twice; register the function under a second name to use it again")
@@ -308,14 +308,14 @@ def _stage(field: str, given: object) -> Stage:
         stage = Stage(given) if isinstance(given, str) else msgspec.convert(given, Stage, from_attributes=True)
     except msgspec.ValidationError as error:
         raise InvalidInput(field, f"must be a handler name or a Stage: {error}") from None
-    handler = name(f"{field}.handler", stage.handler)
+    handler = check_name(f"{field}.handler", stage.handler)
     if stage.overflow not in OVERFLOWS:
         raise InvalidInput(f"{field}.overflow", f"must be one of {', '.join(OVERFLOWS)}, not {stage.overflow!r:.80}")
-    buffer = whole(f"{field}.buffer", stage.buffer, 1, MOST_WAITING)
+    buffer = check_integer(f"{field}.buffer", stage.buffer, 1, MAX_BUFFER)
     return msgspec.structs.replace(stage, handler=handler, buffer=buffer, overflow=checked(stage.overflow, field))
 
 
-def patience(field: str, value: object) -> None:
+def check_timeout(field: str, value: object) -> None:
     """Validate a timeout in seconds. None means no timeout, and a negative value means do not wait.
 
     Raises:
@@ -342,7 +342,7 @@ def instant_us(field: str, value: object) -> int:
 
 
 def _set_priority(new: NewTask, value: object, _: int) -> None:
-    new.priority = whole("priority", value, -PRIORITY_TAKEN, PRIORITY_TAKEN)
+    new.priority = check_integer("priority", value, -PRIORITY_INPUT_MAX, PRIORITY_INPUT_MAX)
 
 
 def _set_delay(new: NewTask, value: object, now_us: int) -> None:
@@ -362,23 +362,23 @@ def _set_expires(new: NewTask, value: object, _: int) -> None:
 
 
 def _set_lane(new: NewTask, value: object, _: int) -> None:
-    new.lane = name("lane", value)
+    new.lane = check_name("lane", value)
 
 
 def _set_key(new: NewTask, value: object, _: int) -> None:
-    new.idempotency_key = name("idempotency_key", value)
+    new.idempotency_key = check_name("idempotency_key", value)
 
 
 def _set_tenant(new: NewTask, value: object, _: int) -> None:
-    new.tenant = name("tenant", value)
+    new.tenant = check_name("tenant", value)
 
 
 def _set_concurrency_key(new: NewTask, value: object, _: int) -> None:
-    new.concurrency_key = name("concurrency_key", value)
+    new.concurrency_key = check_name("concurrency_key", value)
 
 
 def _set_traceparent(new: NewTask, value: object, _: int) -> None:
-    new.traceparent = name("traceparent", value)
+    new.traceparent = check_name("traceparent", value)
 
 
 def _set_callback(new: NewTask, value: object, _: int) -> None:
@@ -424,11 +424,11 @@ _SETTERS: Final[dict[str, Callable[[NewTask, object, int], None]]] = {
     "callback": _set_callback,
 }
 _CHECKS: Final[dict[str, Callable[[str, object], object]]] = {
-    "max_attempts": lambda field, value: whole(field, value, 1, 1_000_000),
+    "max_attempts": lambda field, value: check_integer(field, value, 1, 1_000_000),
     "timeout_s": lambda field, value: seconds(field, value, 0.001),
     "backoff_initial_s": seconds,
     "backoff_factor": lambda field, value: seconds(field, value, 1.0, 1000.0, what="number"),
     "backoff_max_s": seconds,
     "delivery": _check_delivery,
-    "concurrency_limit": lambda field, value: whole(field, value, 1, 1_000_000),
+    "concurrency_limit": lambda field, value: check_integer(field, value, 1, 1_000_000),
 }

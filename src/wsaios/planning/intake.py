@@ -12,14 +12,14 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.intake import IntakeTask
 from wsaios.kernel.signature import check_names
 from wsaios.kernel.task import HandlerSpec, NewTask
-from wsaios.planning.calls import CALL_DEFAULTS, TaskBuilder, name, set_option
+from wsaios.planning.calls import CALL_DEFAULTS, TaskBuilder, check_name, set_option
 
 _TRACKED_OPTIONS: Final = (*CALL_DEFAULTS, "run_at")
 _SINGLE_TASK_OPTIONS: Final = ("idempotency_key", "depends_on")
 _NAMES: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
-def leave(calls: TaskBuilder, handler: str, arguments: bytes, options: Mapping[str, Any]) -> IntakeTask:
+def intake_task(calls: TaskBuilder, handler: str, arguments: bytes, options: Mapping[str, Any]) -> IntakeTask:
     """Build the intake record for a call, validating all that does not depend on the handler.
 
     `arguments` is already encoded as JSON.
@@ -27,18 +27,18 @@ def leave(calls: TaskBuilder, handler: str, arguments: bytes, options: Mapping[s
     Raises:
         InvalidInput: the handler name or an option is invalid.
     """
-    new = NewTask(name("handler", handler), arguments)
+    new = NewTask(check_name("handler", handler), arguments)
     # Keep delays relative: they are measured on the server's clock, which may differ from this one.
     calls.choose(new, options, 0)
     return IntakeTask(new, tuple(option for option in _TRACKED_OPTIONS if options.get(option) is not None))
 
 
-def leave_built(new: NewTask) -> IntakeTask:
+def intake_from_task(new: NewTask) -> IntakeTask:
     """Build the intake record for a task that already has its handler's defaults, so they are not applied again."""
     return IntakeTask(new, tuple(option for option in _TRACKED_OPTIONS if option != "delay_s"))
 
 
-def leave_rows(calls: TaskBuilder, handler: str, options: Mapping[str, Any]) -> IntakeTask:
+def intake_template(calls: TaskBuilder, handler: str, options: Mapping[str, Any]) -> IntakeTask:
     """Build the template that all rows of a batch share. It has no arguments.
 
     Raises:
@@ -47,10 +47,10 @@ def leave_rows(calls: TaskBuilder, handler: str, options: Mapping[str, Any]) -> 
     for option in _SINGLE_TASK_OPTIONS:
         if options.get(option):
             raise InvalidInput(option, f"a batch does not support {option}; use it on single tasks")
-    return leave(calls, handler, b"{}", options)
+    return intake_task(calls, handler, b"{}", options)
 
 
-def arrive(record: IntakeTask, spec: HandlerSpec | None, max_payload_bytes: int, at_us: int) -> NewTask:
+def task_from_intake(record: IntakeTask, spec: HandlerSpec | None, max_payload_bytes: int, at_us: int) -> NewTask:
     """Return the task of an intake record, with the handler's defaults for options that the caller did not set.
 
     `at_us` is the time at which the record was enqueued.

@@ -8,8 +8,8 @@ from typing import Any, Final
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import (
     EACH,
+    MAX_AMOUNT,
     MILLION,
-    MOST_AMOUNT,
     REQUESTS,
     SCOPES,
     TASKS,
@@ -18,7 +18,7 @@ from wsaios.kernel.limit import (
     Rate,
 )
 from wsaios.kernel.task import GRADES
-from wsaios.planning.calls import mapping_of, name, seconds, unit_of, whole
+from wsaios.planning.calls import check_integer, check_name, mapping_of, seconds, unit_of
 
 _MAX_TASKS: Final = 1_000_000
 _SHORTEST_S: Final = 0.001
@@ -45,7 +45,7 @@ def limits_of(given: object) -> list[Limit]:
     return list(found.values())
 
 
-def kept_slots(field: str, reserved: object, slots: int) -> None:
+def check_reserved_slots(field: str, reserved: object, slots: int) -> None:
     """Validate the slots of a lane that are reserved for priority classes.
 
     Raises:
@@ -59,7 +59,7 @@ def kept_slots(field: str, reserved: object, slots: int) -> None:
             hint = f"; did you mean {close[0]!r}?" if close else ""
             classes = " or ".join(GRADES[1:])
             raise InvalidInput(field, f"slots can be reserved for {classes}, not for {grade!r:.80}{hint}")
-        whole(f"{field}[{grade!r}]", count, 0, slots)
+        check_integer(f"{field}[{grade!r}]", count, 0, slots)
     if sum(reserved.values()) >= slots:
         raise InvalidInput(field, f"reserves all {slots} slots, so bulk work could never start; leave at least one")
 
@@ -76,22 +76,20 @@ def limit_of(field: str, limit: object) -> Limit:
     for unit, most in mapping_of(f"{field}.running", limit.running).items():
         where = f"{field}.running[{unit!r}]"
         if unit_of(where, unit) == TASKS:
-            whole(where, int(most) if isinstance(most, float) and most.is_integer() else most, 0, _MAX_TASKS)
+            check_integer(where, int(most) if isinstance(most, float) and most.is_integer() else most, 0, _MAX_TASKS)
         else:
-            seconds(where, most, _MIN_AMOUNT, MOST_AMOUNT, what="number")
+            seconds(where, most, _MIN_AMOUNT, MAX_AMOUNT, what="number")
     for unit, rate in mapping_of(f"{field}.rates", limit.rates).items():
         where = f"{field}.rates[{unit!r}]"
         unit_of(where, unit)
         if not isinstance(rate, Rate):
             raise InvalidInput(where, f"must be Rate(amount, per_s), not {rate!r:.80}")
         least = 1.0 if unit == REQUESTS else _MIN_AMOUNT
-        seconds(
-            f"{where}.amount", rate.amount, least if rate.burst is None else _MIN_AMOUNT, MOST_AMOUNT, what="number"
-        )
+        seconds(f"{where}.amount", rate.amount, least if rate.burst is None else _MIN_AMOUNT, MAX_AMOUNT, what="number")
         seconds(f"{where}.per_s", rate.per_s, _SHORTEST_S, _LONGEST_S)
         if rate.burst is not None:
             # An empty bucket must refill within the longest allowed window.
-            most = min(MOST_AMOUNT, rate.amount * _LONGEST_S / rate.per_s)
+            most = min(MAX_AMOUNT, rate.amount * _LONGEST_S / rate.per_s)
             seconds(f"{where}.burst", rate.burst, least, most, what="number")
     _check_learn(f"{field}.learn", limit.learn)
     return limit
@@ -105,7 +103,7 @@ def of_handler(handler: str, running: object, rates: object, learn: object) -> L
     """
     if running is None and rates is None and learn in (None, False):
         return None
-    tasks = {} if running is None else {TASKS: float(whole("running", running, 1, _MAX_TASKS))}
+    tasks = {} if running is None else {TASKS: float(check_integer("running", running, 1, _MAX_TASKS))}
     found: dict[str, Rate] = {}
     for unit, rate in mapping_of("rates", rates or {}).items():
         found[unit] = rate_of(f"rates[{unit!r}]", rate) if isinstance(rate, str) else rate
@@ -188,7 +186,7 @@ def _check_on(field: str, on: object) -> None:
         raise InvalidInput(
             field, f"must be one of {kinds} (or {SCOPES[2]}:{EACH} for every {SCOPES[2]}), not {on!r:.80}{hint}"
         )
-    name(field, which)
+    check_name(field, which)
 
 
 def _check_learn(field: str, learn: object) -> None:
@@ -196,7 +194,7 @@ def _check_learn(field: str, learn: object) -> None:
         return
     if not isinstance(learn, Learn):
         raise InvalidInput(field, f"must be Learn(…), not {learn!r:.80}")
-    whole(f"{field}.least", learn.least, 1, _MAX_TASKS)
-    whole(f"{field}.most", learn.most, learn.least, _MAX_TASKS)
-    whole(f"{field}.start", learn.start, learn.least, learn.most)
+    check_integer(f"{field}.least", learn.least, 1, _MAX_TASKS)
+    check_integer(f"{field}.most", learn.most, learn.least, _MAX_TASKS)
+    check_integer(f"{field}.start", learn.start, learn.least, learn.most)
     seconds(f"{field}.cut", learn.cut, 0.01, 0.99, what="number")

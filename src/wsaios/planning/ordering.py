@@ -8,7 +8,7 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.policy import PROFILES, AnyPolicy, FairShare, Mlfq, Ordering
-from wsaios.planning.calls import name, seconds
+from wsaios.planning.calls import check_name, seconds
 
 _MAX_WEIGHT: Final = 1_000_000.0
 _LONGEST_US: Final = 1 << 60
@@ -75,7 +75,7 @@ def _fair(given: FairShare) -> FairShare:
     for tenant, weight in given.weights.items():
         field = f"fair_share.weights[{tenant!r:.80}]"
         seconds(field, weight, 1 / _MAX_WEIGHT, _MAX_WEIGHT, what="number")
-        name("fair_share.weights", tenant)
+        check_name("fair_share.weights", tenant)
     return given
 
 

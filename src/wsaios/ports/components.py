@@ -159,14 +159,14 @@ class Changes:
         self._sent.clear()
         self._drafted = []
 
-    def squeeze(self) -> None:
+    def coalesce(self) -> None:
         """Keep only the last change of each fact, to bound memory while nothing is being committed."""
         count = len(self._fresh)
         last = {(pending[0].component, pending[0].key): pending for pending in self._fresh[:count]}
         # Replace only this slice: other threads may have appended changes in the meantime.
         self._fresh[:count] = last.values()
 
-    def give_way(self, changed_us: Mapping[tuple[str, str], int]) -> None:
+    def drop_superseded(self, changed_us: Mapping[tuple[str, str], int]) -> None:
         """Drop the changes to facts that another process has changed more recently.
 
         `changed_us` has the times of those changes, by (component, key).
@@ -176,7 +176,7 @@ class Changes:
             if changed_us.get((change.component, change.key), pending_us) > pending_us:
                 self._fresh.remove(pending)
 
-    def put_over(self, facts: Mapping[str, dict[str, object]]) -> None:
+    def overlay(self, facts: Mapping[str, dict[str, object]]) -> None:
         """Apply the pending changes to facts loaded from the ledger, and requeue them for the next commit."""
         self.again()
         for change, _ in self._fresh:

@@ -117,7 +117,7 @@ def check_lanes(plan: WorkflowPlan, lanes: Collection[str]) -> None:
     """
     for step in plan.steps:
         if step.lane and step.lane not in lanes:
-            reason = f"there is no lane {step.lane!r}; there are {', '.join(sorted(lanes))}"
+            reason = f"there is no lane {step.lane!r}; known lanes: {', '.join(sorted(lanes))}"
             raise InvalidInput(f"steps.{step.id}.lane", reason)
 
 

@@ -14,9 +14,9 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import Limit, LimitView
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.run import Published
-from wsaios.kernel.states import by_word
+from wsaios.kernel.states import state_by_name
 from wsaios.kernel.views import BatchView, Overview, RunView, Status, StepView, Transition, Why
-from wsaios.planning.calls import name as checked_name
+from wsaios.planning.calls import check_name
 from wsaios.ports.events import Scope
 from wsaios.sdk.identifiers import Handle, number_of, scope_of
 
@@ -59,7 +59,7 @@ class Operations(ABC):
             InvalidInput: a state name is unknown.
         """
         try:
-            numbers = [int(by_word(state)) for state in states]
+            numbers = [int(state_by_name(state)) for state in states]
         except ValueError as error:
             raise InvalidInput("states", str(error)) from error
         return await self._send(requests.ListTasks(numbers, number_of(after) if after else 0, limit))
@@ -218,5 +218,5 @@ class Operations(ABC):
             InvalidInput: the name is empty, or the data is not JSON or too large.
             NotPossible: the queue of a matching trigger is full.
         """
-        request = requests.EmitEvent(checked_name("event", name), checked(data, "data"), "")
+        request = requests.EmitEvent(check_name("event", name), checked(data, "data"), "")
         return encode(await self._send(request), "event")

@@ -8,15 +8,15 @@ from datetime import datetime
 from typing import Any, Final, Protocol, TypeVar
 
 from wsaios.api import requests
-from wsaios.bootstrap.wiring import LANGUAGES
+from wsaios.bootstrap.wiring import TRIGGER_PARSERS
 from wsaios.kernel.errors import InvalidInput, NotRunning, Unacknowledged
 from wsaios.kernel.trigger import OnCron, OnTime, TriggerSpec, TriggerVerb, TriggerView
 from wsaios.kernel.views import moment
-from wsaios.planning.calls import whole
+from wsaios.planning.calls import check_integer
 from wsaios.planning.triggers import declare
 from wsaios.planning.triggers.cron import Cron, zone_of
 from wsaios.planning.triggers.declare import Arguments
-from wsaios.planning.triggers.validate import armed
+from wsaios.planning.triggers.validate import compile_trigger
 
 F = TypeVar("F", bound=Callable[..., Any])
 MAX_TIMES: Final = 1000
@@ -84,7 +84,7 @@ class Triggers:
             InvalidInput, MissingExtra: the trigger could never fire; the error says why.
             UnknownWorkflow: its workflow is not published.
         """
-        armed(spec, LANGUAGES)
+        compile_trigger(spec, TRIGGER_PARSERS)
         return await self._send(requests.DeclareTrigger(spec))
 
     async def list(self) -> list[TriggerView]:
@@ -148,7 +148,7 @@ class Declarations:
         Raises:
             InvalidInput, MissingExtra: it could never fire, or a different trigger has the same name.
         """
-        armed(spec, LANGUAGES)
+        compile_trigger(spec, TRIGGER_PARSERS)
         if self._specs.setdefault(spec.name, spec) != spec:
             reason = f"this program declares two triggers named {spec.name!r}; rename one with name=…"
             raise InvalidInput("name", reason)
@@ -201,8 +201,8 @@ def next_of(when: OnCron, count: int) -> list[datetime]:
     Raises:
         InvalidInput: the expression or its time zone is invalid.
     """
-    whole("count", count, 1, MAX_TIMES)
-    cron, found = Cron(when.expression, zone_of(when.tz, LANGUAGES.zones)), list[datetime]()
+    check_integer("count", count, 1, MAX_TIMES)
+    cron, found = Cron(when.expression, zone_of(when.tz, TRIGGER_PARSERS.zones)), list[datetime]()
     at: int | None = int(time.time() * 1e6)
     while at is not None and len(found) < count:
         at = cron.after(at)

@@ -176,7 +176,7 @@ class SimEngine:
                 self._active[call.work.lane] += 1
                 self._start_turn(call, now_us)
 
-    def bereft(self, now_us: int) -> None:
+    def owner_lost(self, now_us: int) -> None:
         """Simulate the loss of the ledger's owner: resume every suspended call and let it run to completion."""
         self.resume([Resumed(call.refs[0], None) for call in self._running if call.suspended], now_us)
 

@@ -34,8 +34,8 @@ class Transport(Protocol):
 
     session: str
 
-    async def ask(self, request: Request[A], *, patient: bool = False) -> A:
-        """Send a request and return its answer; with `patient`, wait for an owner without a time limit."""
+    async def ask(self, request: Request[A], *, no_deadline: bool = False) -> A:
+        """Send a request and return its answer; with `no_deadline`, wait for an owner without a time limit."""
 
     def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
         """Yield pages of (id, state) for the tasks in these ranges as they finish, each task once."""
@@ -53,14 +53,14 @@ class Server(Protocol):
     async def open(self) -> None:
         """Start accepting clients."""
 
-    def shut(self) -> None:
+    def stop_accepting(self) -> None:
         """Stop accepting clients. Call it while the scheduler still owns the ledger."""
 
     async def close(self) -> None:
         """Close every connection. Call it after the scheduler has stopped."""
 
 
-def line_of(url: str, retry_s: float) -> Transport:
+def transport_for(url: str, retry_s: float) -> Transport:
     """Return the client transport for a ledger: a Unix socket for SQLite, the intake for PostgreSQL.
 
     Raises:
@@ -90,7 +90,7 @@ async def open_upload(transport: Transport, request: BatchOpen) -> OpenUpload:
     return upload
 
 
-def door_of(url: str, wiring: Wiring) -> Server:
+def server_for(url: str, wiring: Wiring) -> Server:
     """Return the server for a scheduler; a `NullServer` if it serves no clients or its ledger is in memory."""
     location = locate(url)
     if not wiring.settings.serves:

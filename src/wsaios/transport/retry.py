@@ -48,7 +48,7 @@ class RetryState:
         *,
         writes: bool = False,
         waits: bool = False,
-        patient: bool = False,
+        no_deadline: bool = False,
         owner_seen_s: float = -math.inf,
     ) -> None:
         """Start with no failed attempt.
@@ -58,14 +58,14 @@ class RetryState:
             retry_s: how long to wait for an owner to come back.
             writes: the request is a write, so giving up after a lost answer raises `Unacknowledged`.
             waits: the request waits for work to finish, so it also waits for an owner that hangs.
-            patient: wait for an owner without a time limit.
+            no_deadline: wait for an owner without a time limit.
             owner_seen_s: when an owner was last seen, by the monotonic clock.
         """
         self._ledger = ledger
         self._writes = writes
         self._waits = waits
         self._retry_s = retry_s
-        self._patient = patient
+        self._no_deadline = no_deadline
         self._owner_expected = time.monotonic() - owner_seen_s < retry_s
         self._since: float | None = None
         self._last_retry_s = math.inf
@@ -114,7 +114,7 @@ class RetryState:
             return not (self._waits and error.still)
         if not isinstance(error, _TRANSIENT) and not (self.lost and isinstance(error, QueueFull)):
             return True
-        if self._patient:
+        if self._no_deadline:
             return False
         no_owner = isinstance(error, NoOwner) and not self._owner_expected
         return no_owner or for_s >= (self._retry_s if self._owner_expected else min(self._retry_s, _STARTUP_S))

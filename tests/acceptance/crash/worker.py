@@ -66,11 +66,11 @@ async def live(options: argparse.Namespace) -> None:
     await scheduler.start()
     await scheduler.publish(BEGUN)
     # Nothing is old enough to go; but a step of pruning stands among the commits, and may be where a life ends.
-    prune = scheduler._parts.pruning.round  # noqa: SLF001  # it comes by itself only every ten minutes
+    prune = scheduler._wiring.pruning.round  # noqa: SLF001  # it comes by itself only every ten minutes
     await asyncio.gather(resume(client, earlier), repeat(client, earlier, rng), perform(client, work, rng), prune())
     await fired(scheduler)
     await (drained(folder / "work.db") if address(folder).startswith("sqlite") else drained_there(address(folder)))
-    core = scheduler._parts.loop.core  # noqa: SLF001  # no public figure says how many reports were refused
+    core = scheduler._wiring.loop.core  # noqa: SLF001  # no public figure says how many reports were refused
     assert core is not None
     stale = core.table.counts["stale"]
     await scheduler.stop()

@@ -7,7 +7,7 @@ import pytest
 
 from tests.integration.callbacks.receiver import SECRET, Receiver
 from wsaios import Scheduler, Settings
-from wsaios.engines.callback import CALLED_BACK
+from wsaios.engines.callback import CALLBACK_OPTIONS
 
 
 @pytest.fixture
@@ -19,7 +19,7 @@ def receiver() -> Iterator[Receiver]:
 @pytest.fixture
 def soon(monkeypatch: pytest.MonkeyPatch) -> None:
     """A call that failed is made again at once."""
-    monkeypatch.setitem(CALLED_BACK, "backoff_initial_s", 0.0)
+    monkeypatch.setitem(CALLBACK_OPTIONS, "backoff_initial_s", 0.0)
     monkeypatch.setattr("wsaios.engines.callback.PAUSE_S", 0.0)
 
 

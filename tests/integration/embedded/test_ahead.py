@@ -22,7 +22,7 @@ class Air:
     """Stands before the commits of a scheduler's ledger: while it is held, each waits to be let through or to fail."""
 
     def __init__(self, scheduler: Scheduler) -> None:
-        self._ledger = scheduler._parts.ledger  # noqa: SLF001  # it stands where only the driver calls
+        self._ledger = scheduler._wiring.ledger  # noqa: SLF001  # it stands where only the driver calls
         self._prepare = self._ledger.prepare
         self._ledger.prepare = self  # type: ignore[method-assign]  # between driver and ledger
         self._permits = threading.Semaphore(0)
@@ -81,7 +81,7 @@ class Air:
 
 
 def _loop(scheduler: Scheduler) -> Loop:
-    return scheduler._parts.loop  # noqa: SLF001  # the driver itself is what is tested here
+    return scheduler._wiring.loop  # noqa: SLF001  # the driver itself is what is tested here
 
 
 async def _turns(count: int = 20) -> None:
@@ -141,7 +141,7 @@ async def test_a_batch_that_waits_for_room_is_told_of_a_failed_commit(
         await air.seen()
         await _turns()
         if ends:
-            ledger = scheduler._parts.ledger  # noqa: SLF001  # as above
+            ledger = scheduler._wiring.ledger  # noqa: SLF001  # as above
 
             def broken(now_us: int) -> Any:
                 raise errors.LedgerBroken(ledger.name, "it is no ledger any more")
@@ -208,7 +208,7 @@ async def test_a_batch_is_not_finished_before_that_is_durable(scheduler: Schedul
 async def test_pruning_finds_a_moment_however_much_comes_in(url: str) -> None:
     scheduler = Scheduler(url, settings=Settings(retention_s=0))
     async with scheduler:
-        loop, pruning = _loop(scheduler), scheduler._parts.pruning  # noqa: SLF001  # its rounds come every ten minutes
+        loop, pruning = _loop(scheduler), scheduler._wiring.pruning  # noqa: SLF001  # its rounds come every ten minutes
         round_of = asyncio.ensure_future(pruning.round())
         count, end_s = 0, asyncio.get_running_loop().time() + 5
         while not round_of.done() and asyncio.get_running_loop().time() < end_s:
@@ -257,7 +257,7 @@ async def test_a_watcher_is_called_after_the_commit_of_what_it_hears(scheduler: 
         # These wait until one of the two has landed.
         waiting += [asyncio.ensure_future(scheduler.submit("unknown")) for _ in range(130)]
         await _turns()
-        chore = asyncio.ensure_future(_loop(scheduler).upkeep(lambda: None))
+        chore = asyncio.ensure_future(_loop(scheduler).run_between_steps(lambda: None))
         await _turns()
         scheduler.state.set("seen", 1)
         air.let()

@@ -36,7 +36,7 @@ async def test_following_what_is_not_in_the_ledger_is_refused(scheduler: Schedul
             with pytest.raises(errors.UnknownTask, match="task_0000000000001"):
                 async for _ in scheduler.as_completed(unknown):  # type: ignore[arg-type]  # ids do as well
                     pass
-        await scheduler._parts.loop.upkeep(scheduler._parts.ledger.prune, 1 << 62, 1000)  # noqa: SLF001  # as after 7 days
+        await scheduler._wiring.loop.run_between_steps(scheduler._wiring.ledger.prune, 1 << 62, 1000)  # noqa: SLF001  # as after 7 days
         with pytest.raises(errors.UnknownTask, match="pruned"):
             async for _ in scheduler.as_completed(batch):
                 pass
@@ -79,7 +79,7 @@ async def test_an_error_in_a_late_row_leaves_nothing(scheduler: Scheduler) -> No
             await scheduler.submit_many("note", rows())
         for _ in range(50):
             await scheduler.flush()
-        totals = await scheduler._parts.service.totals()  # noqa: SLF001  # what the ledger itself counts
+        totals = await scheduler._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
     assert ran == []
     assert sum(totals.live.values()) + sum(totals.ended.values()) == 0
 

@@ -16,7 +16,7 @@ class Faults:
     """Stands before the commit of a scheduler's ledger and breaks it when told."""
 
     def __init__(self, scheduler: Scheduler) -> None:
-        self._ledger = scheduler._parts.ledger  # noqa: SLF001  # the fault is put where only the driver calls
+        self._ledger = scheduler._wiring.ledger  # noqa: SLF001  # the fault is put where only the driver calls
         self._prepare = self._ledger.prepare
         self._when: Callable[[Commit], bool] = lambda _: False
         self._applied = False
@@ -58,7 +58,7 @@ async def test_a_failed_commit_is_told_and_the_next_call_works(scheduler: Schedu
             await scheduler.submit("one", idempotency_key="k")
         task = await scheduler.submit("one", idempotency_key="k")
         assert await task.result(timeout_s=10) == 1
-        totals = await scheduler._parts.service.totals()  # noqa: SLF001  # what the ledger itself counts
+        totals = await scheduler._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
     assert faults.hit == 1
     assert sum(totals.ended.values()) == 1
 
@@ -88,7 +88,7 @@ async def test_a_batch_whose_ledger_goes_away_while_its_rows_are_read_is_to_be_s
             await scheduler.submit_many("one", rows())
         batch = await scheduler.submit_many("one", [{"n": n} for n in range(5)])
         assert (await batch.wait(timeout_s=20)).ended == {"succeeded": 5}
-        totals = await scheduler._parts.service.totals()  # noqa: SLF001  # what the ledger itself counts
+        totals = await scheduler._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
     assert sum(totals.ended.values()) == 5
 
 
@@ -140,7 +140,7 @@ async def test_what_runs_is_not_started_again_when_a_renewal_of_the_lease_fails(
     async with scheduler:
         task = await scheduler.submit("gate", {"name": 1}, delivery="at_most_once")
         await gate.seen(1)
-        parts = scheduler._parts  # noqa: SLF001  # the fault is put where only the driver calls
+        parts = scheduler._wiring  # noqa: SLF001  # the fault is put where only the driver calls
         renew, renewals = parts.ledger.renew, iter([errors.LedgerUnavailable(parts.ledger.name, "the line was cut")])
 
         def broken() -> None:
@@ -227,7 +227,7 @@ async def test_a_call_that_waits_to_go_on_keeps_its_place_when_the_core_is_rebui
         over.set()
         assert await bulk.result(timeout_s=10) == len(pieces)
         assert [line.to_state for line in await bulk.history()] == ["ready", "running", "succeeded"]
-        core = scheduler._parts.loop.core  # noqa: SLF001  # nothing leaks
+        core = scheduler._wiring.loop.core  # noqa: SLF001  # nothing leaks
         assert core is not None
         assert not core.executor.slots.taken()
 
@@ -244,7 +244,7 @@ async def test_what_was_sent_behind_a_failed_commit_is_not_written(scheduler: Sc
         await faults.reached.wait()
         faults.fails.set()
         answers = await asyncio.gather(*first, *second, return_exceptions=True)
-        totals = await scheduler._parts.service.totals()  # noqa: SLF001  # what the ledger itself counts
+        totals = await scheduler._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
     assert {type(answer) for answer in answers} == {errors.Unacknowledged}
     assert sum(totals.live.values()) == 0
 
@@ -309,7 +309,7 @@ async def test_a_full_disk_is_waited_for_however_long_it_takes(
     monkeypatch.setattr("wsaios.scheduler.runtime.recovery._LONGEST_WAIT_S", 0.001)
     scheduler.add_handler("one", lambda: 1)
     async with scheduler:
-        ledger = scheduler._parts.ledger  # noqa: SLF001  # as above
+        ledger = scheduler._wiring.ledger  # noqa: SLF001  # as above
         prepare, reopen = ledger.prepare, ledger.reopen
         full = errors.LedgerUnavailable(ledger.name, "the disk is full")
         commits, openings = [full] * 30, [full] * 30
@@ -347,7 +347,7 @@ async def test_a_scheduler_that_fails_every_time_ends_and_says_why_to_everyone(
         def broken(batch: Commit) -> None:
             raise ArithmeticError("a defect")
 
-        monkeypatch.setattr(scheduler._parts.ledger, "prepare", broken)  # noqa: SLF001  # as above
+        monkeypatch.setattr(scheduler._wiring.ledger, "prepare", broken)  # noqa: SLF001  # as above
         for _ in range(6):
             with pytest.raises(errors.Unacknowledged):
                 await scheduler.submit("one")

@@ -18,7 +18,7 @@ class Held:
     """A ledger whose next commit waits until it is let go."""
 
     def __init__(self, scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch) -> None:
-        ledger = scheduler._parts.loop._ledger  # noqa: SLF001  # no public verb holds up a commit
+        ledger = scheduler._wiring.loop._ledger  # noqa: SLF001  # no public verb holds up a commit
         self.on_its_way, self._go = threading.Event(), threading.Event()
         prepare = ledger.prepare
 

@@ -17,7 +17,7 @@ class Lease:
     """Stands for the lease of a scheduler's ledger."""
 
     def __init__(self, scheduler: Scheduler) -> None:
-        ledger = scheduler._parts.ledger  # noqa: SLF001  # the lease is put where only the driver looks
+        ledger = scheduler._wiring.ledger  # noqa: SLF001  # the lease is put where only the driver looks
         ledger.lease_s = 0.02
         ledger.holds = self.holds  # type: ignore[method-assign]  # a stand-in
         ledger.renew = self.renew  # type: ignore[method-assign]  # a stand-in
@@ -49,7 +49,7 @@ async def test_an_idle_owner_prolongs_its_lease(scheduler: Scheduler) -> None:
     async with scheduler:
         await asyncio.wait_for(lease.asked.wait(), 10)
         assert lease.renewed > 0
-        assert scheduler._parts.loop.running()  # noqa: SLF001  # it goes on, and nobody asked anything of it
+        assert scheduler._wiring.loop.running()  # noqa: SLF001  # it goes on, and nobody asked anything of it
 
 
 async def test_a_blocked_event_loop_keeps_its_ledger_for_a_while_and_is_named(
@@ -72,7 +72,7 @@ async def test_an_idle_owner_that_lost_the_ledger_stands_down(scheduler: Schedul
     lease = Lease(scheduler)
     async with scheduler:
         lease.errors = [errors.Fenced("the ledger", 1)]
-        loop = scheduler._parts.loop  # noqa: SLF001  # what nobody outside may see before it asks
+        loop = scheduler._wiring.loop  # noqa: SLF001  # what nobody outside may see before it asks
         assert loop._driver is not None  # noqa: SLF001
         await asyncio.wait_for(loop._driver, 10)  # noqa: SLF001
         assert isinstance(loop.ended, errors.Fenced)
@@ -111,7 +111,7 @@ async def test_a_server_that_is_away_for_long_is_waited_for(
     lease = Lease(scheduler)
     monkeypatch.setattr("wsaios.scheduler.runtime.recovery._REBUILD_WAITS_S", (0.0,))
     monkeypatch.setattr("wsaios.scheduler.runtime.recovery._LONGEST_WAIT_S", 0.001)
-    ledger = scheduler._parts.ledger  # noqa: SLF001  # the server
+    ledger = scheduler._wiring.ledger  # noqa: SLF001  # the server
     reopen, away = ledger.reopen, [errors.LedgerUnavailable("the ledger", "the server is away")] * 30
     tried = threading.Event()
 
@@ -166,7 +166,7 @@ async def test_an_owner_that_may_have_lost_the_ledger_begins_nothing_that_it_had
         lease.ledger.holds = doubts  # type: ignore[method-assign]  # a stand-in
         await asyncio.wait_for(doubted.wait(), 10)
         go_on.set()
-        engine = scheduler._parts.loop._engine  # noqa: SLF001  # its threads are done when it has room
+        engine = scheduler._wiring.loop._engine  # noqa: SLF001  # its threads are done when it has room
         async with asyncio.timeout(10):
             while not engine.capacity()["thread"]:  # noqa: ASYNC110  # as above
                 await asyncio.sleep(0.001)

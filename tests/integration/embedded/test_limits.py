@@ -231,7 +231,7 @@ async def test_odd_asks_are_refused_and_change_nothing(scheduler: Scheduler) -> 
     await scheduler.start()
     with pytest.raises(InvalidInput, match=r"costs\['requests'\]: requests are counted automatically"):
         await scheduler.submit("a", costs={"requests": 2})
-    with pytest.raises(InvalidInput, match=r"limit.on: there is no lane 'gpv'; there are default"):
+    with pytest.raises(InvalidInput, match=r"limit.on: there is no lane 'gpv'; known lanes: default"):
         await scheduler.limit(Limit("lane:gpv", {"gpu": 1.0}))
     assert await scheduler.limit() == []
 

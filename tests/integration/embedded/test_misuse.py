@@ -265,7 +265,7 @@ async def test_a_handler_carries_defaults_of_its_tasks_and_a_failed_registration
     with pytest.raises(errors.InvalidInput, match="lane"):
         scheduler.add_handler("work", work, lane="thread")
     # Under whose name an idempotency key counts must not hang on who knows the handler.
-    with pytest.raises(errors.InvalidInput, match="tenant: no such option of a handler"):
+    with pytest.raises(errors.InvalidInput, match="tenant: unknown handler option"):
         scheduler.add_handler("work", work, tenant="night")
     scheduler.add_handler("work", work, priority=7, concurrency_key="k")
     with pytest.raises(errors.InvalidInput, match="priority"):

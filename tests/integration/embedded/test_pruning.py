@@ -19,7 +19,7 @@ async def test_finished_work_is_pruned_after_its_retention_and_kept_batches_stay
         await passing.wait(timeout_s=20)
         await kept.wait(timeout_s=20)
         waiting = await scheduler.submit("one", delay_s=3600)
-        pruning = scheduler._parts.pruning  # noqa: SLF001  # its rounds come every ten minutes
+        pruning = scheduler._wiring.pruning  # noqa: SLF001  # its rounds come every ten minutes
         assert await pruning.round() >= 2501
         for gone in (single, passing[0], passing[-1]):
             with pytest.raises(errors.UnknownTask):
@@ -62,6 +62,6 @@ async def test_who_names_no_retention_keeps_to_that_of_the_ledger(url: str, serv
         second.add_handler("one", lambda: 1)
         task = await second.submit("one")
         await task.result(timeout_s=10)
-        await second._parts.pruning.round()  # noqa: SLF001  # its rounds come every ten minutes
+        await second._wiring.pruning.round()  # noqa: SLF001  # its rounds come every ten minutes
         with pytest.raises(errors.UnknownTask):
             await task.status()

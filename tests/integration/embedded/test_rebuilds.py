@@ -21,14 +21,14 @@ class Away:
     """A ledger that is away: nothing can be committed, opened again or read until it is back."""
 
     def __init__(self, scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch) -> None:
-        self._ledger = scheduler._parts.ledger  # noqa: SLF001  # the fault is put where only the driver calls
+        self._ledger = scheduler._wiring.ledger  # noqa: SLF001  # the fault is put where only the driver calls
         self._is = False
         self.seen = asyncio.Event()
         self._loop = asyncio.get_running_loop()
         prepare = self._ledger.prepare
         monkeypatch.setattr(self._ledger, "prepare", lambda batch: self._or(prepare(batch)))
         monkeypatch.setattr(self._ledger, "reopen", self._or(self._ledger.reopen))
-        reads = scheduler._parts.service._reads  # noqa: SLF001  # the same
+        reads = scheduler._wiring.service._reads  # noqa: SLF001  # the same
         monkeypatch.setattr(reads, "ends", self._or(reads.ends))
 
     def goes(self) -> None:
@@ -49,7 +49,7 @@ class Away:
 
 def failing(scheduler: Scheduler, plan: list[bool]) -> None:
     """The next commits fail, one after the other: True, after they were written; False, before."""
-    ledger = scheduler._parts.ledger  # noqa: SLF001  # as above
+    ledger = scheduler._wiring.ledger  # noqa: SLF001  # as above
     prepare = ledger.prepare
 
     def broken(batch: Commit) -> Callable[[], Committed]:
@@ -82,9 +82,9 @@ async def test_what_never_ran_is_not_lost_when_two_commits_in_a_row_fail(schedul
         answers = await asyncio.gather(*(scheduler.submit("work", {"n": n}) for n in (1, 2, 3)), return_exceptions=True)
         assert {type(answer) for answer in answers} == {errors.Unacknowledged}
         async with asyncio.timeout(10):
-            while sum((await scheduler._parts.service.totals()).ended.values()) < 4:  # noqa: ASYNC110, SLF001  # nobody has their ids
+            while sum((await scheduler._wiring.service.totals()).ended.values()) < 4:  # noqa: ASYNC110, SLF001  # nobody has their ids
                 await asyncio.sleep(0.01)
-        totals = await scheduler._parts.service.totals()  # noqa: SLF001  # what the ledger itself counts
+        totals = await scheduler._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
     assert totals.ended == {State.SUCCEEDED: 4}
     assert sorted(ran) == [0, 1, 2, 3]
 
@@ -140,7 +140,7 @@ async def test_who_waits_waits_through_an_outage(scheduler: Scheduler, monkeypat
 
     async def gone() -> None:
         await away.seen.wait()
-        while scheduler._parts.loop.core is not None:  # noqa: ASYNC110, SLF001  # nobody is told of that
+        while scheduler._wiring.loop.core is not None:  # noqa: ASYNC110, SLF001  # nobody is told of that
             await asyncio.sleep(0.001)
 
     async with scheduler:
@@ -181,7 +181,7 @@ async def test_a_stop_does_not_wait_for_a_ledger_that_is_away(url: str, monkeypa
 async def test_a_ledger_that_takes_no_commit_for_a_second_is_given_that_time(scheduler: Scheduler) -> None:
     scheduler.add_handler("one", lambda: 1)
     async with scheduler:
-        ledger = scheduler._parts.ledger  # noqa: SLF001  # as above
+        ledger = scheduler._wiring.ledger  # noqa: SLF001  # as above
         prepare, until_s, failed = ledger.prepare, time.monotonic() + 1.0, []
 
         def full(batch: Commit) -> Callable[[], Committed]:
@@ -234,7 +234,7 @@ async def test_a_start_that_was_kept_back_gives_back_what_it_took_of_a_rate(
     scheduler = Scheduler(url)
     scheduler.add_handler("one", lambda: 1, rates={"requests": Rate(1, 3600)})
     async with scheduler:
-        ledger = scheduler._parts.ledger  # noqa: SLF001  # as above
+        ledger = scheduler._wiring.ledger  # noqa: SLF001  # as above
         renew, cuts = ledger.renew, iter([errors.LedgerUnavailable(ledger.name, "the line was cut")])
 
         def cut() -> None:

@@ -23,7 +23,7 @@ from wsaios.components.executor.limits.limiter import Limiter
 from wsaios.kernel.policy import PROFILES, Ordering, Priority
 from wsaios.kernel.states import State
 from wsaios.kernel.task import HISTORY_KEPT
-from wsaios.planning.calls import MOST_STAGES
+from wsaios.planning.calls import MAX_STAGES
 from wsaios.sdk.admin.maintenance import reading_of
 from wsaios.simulation.replay import Replay, ReplaySettings
 from wsaios.simulation.trace import Trace, TraceOptions, adjusted
@@ -204,7 +204,7 @@ async def test_attempts_that_failed_and_the_pauses_after_them_are_replayed(tmp_p
 async def test_a_task_that_went_through_several_handlers_takes_as_long_as_all_of_them(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path / 'run.db'}"
     scheduler = Scheduler(url, settings=Settings(lanes=(LaneSpec("default", 2),)))
-    names = [f"stage {number}" for number in range(MOST_STAGES)]
+    names = [f"stage {number}" for number in range(MAX_STAGES)]
     for name in names:
         scheduler.add_handler(name, slow if name == names[0] else quick)
     async with scheduler:

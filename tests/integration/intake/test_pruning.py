@@ -31,7 +31,7 @@ def _made(url: str, retention_s: float = 0.0) -> Scheduler:
 
 
 async def _round(scheduler: Scheduler) -> int:
-    return await scheduler._parts.pruning.round()  # noqa: SLF001  # its rounds come every ten minutes
+    return await scheduler._wiring.pruning.round()  # noqa: SLF001  # its rounds come every ten minutes
 
 
 def _step(url: str, ahead_us: int = 0, failpoint: Failpoint = nothing) -> int:

@@ -166,7 +166,7 @@ async def test_of_facts_that_both_have_changed_the_later_one_holds(url: str) -> 
         async with asyncio.timeout(20):
             while scheduler.state.get("count") != 200:  # noqa: ASYNC110  # nobody tells
                 await asyncio.sleep(0.01)
-        assert len(scheduler._parts.changes._fresh) < 10  # noqa: SLF001  # nobody outside sees what it keeps for later
+        assert len(scheduler._wiring.changes._fresh) < 10  # noqa: SLF001  # nobody outside sees what it keeps for later
         first.state.set("last", 1)
         await first.stop()
         await taken(scheduler)
@@ -244,7 +244,7 @@ async def test_a_scheduler_on_a_server_that_fails_every_time_ends_its_run_with_t
     def broken(batch: object) -> None:
         raise ArithmeticError("a defect")
 
-    monkeypatch.setattr(scheduler._parts.ledger, "prepare", broken)  # noqa: SLF001  # where only the driver calls
+    monkeypatch.setattr(scheduler._wiring.ledger, "prepare", broken)  # noqa: SLF001  # where only the driver calls
     scheduler.state.set("kept", 1)
     with pytest.raises(ArithmeticError, match="a defect"):
         await asyncio.wait_for(running, 20)

@@ -213,7 +213,7 @@ class Served:
         self.scheduler = Scheduler(f"sqlite:///{ledger}")
         self.scheduler.add_handler("echo", _echo)
         # The door is a part that the scheduler makes for itself; only its bounds are others here.
-        parts = self.scheduler._parts  # noqa: SLF001
+        parts = self.scheduler._wiring  # noqa: SLF001
         self.service = parts.service
         self.door = self.scheduler._ownership._server = SocketServer(ledger, parts.service, parts.log, rules)  # noqa: SLF001
 

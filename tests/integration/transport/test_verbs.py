@@ -53,7 +53,7 @@ def test_an_asynchronous_client_can_be_closed_after_its_event_loop(url: str) -> 
     client = AsyncClient(url)
     asyncio.run(client.submit("echo"))
     asyncio.run(client.aclose())
-    with pytest.raises(InvalidInput, match="it was closed; make a new one"):
+    with pytest.raises(InvalidInput, match="it is closed; create a new one"):
         asyncio.run(client.submit("echo"))
 
 
@@ -293,7 +293,7 @@ async def test_whoever_waits_is_told_when_the_client_is_closed(owner: Owner, url
     await client.aclose()
     async with asyncio.timeout(20):
         told = await asyncio.gather(*waiting, return_exceptions=True)
-    assert [(type(each), str(each)) for each in told] == [(InvalidInput, "client: it was closed; make a new one")] * 5
+    assert [(type(each), str(each)) for each in told] == [(InvalidInput, "client: it is closed; create a new one")] * 5
 
 
 def test_threads_that_wait_are_told_when_the_client_is_closed(owner: Owner, url: str) -> None:
@@ -312,7 +312,7 @@ def test_threads_that_wait_are_told_when_the_client_is_closed(owner: Owner, url:
             later.status()
         client.close()
         told = [each.exception(20) for each in waiting]
-    assert [(type(each), str(each)) for each in told] == [(InvalidInput, "client: it was closed; make a new one")] * 5
+    assert [(type(each), str(each)) for each in told] == [(InvalidInput, "client: it is closed; create a new one")] * 5
 
 
 async def test_texts_of_any_length_are_taken_or_refused_by_their_name(owner: Owner, client: AsyncClient) -> None:

@@ -65,7 +65,7 @@ async def site(url: str) -> AsyncIterator[Site]:
 
 def runs_of(scheduler: Scheduler) -> Runs:
     """What its core has of runs."""
-    core = scheduler._parts.loop.core  # noqa: SLF001  # nothing else says what is left over in memory
+    core = scheduler._wiring.loop.core  # noqa: SLF001  # nothing else says what is left over in memory
     assert core is not None
     return core.runs
 

@@ -63,7 +63,7 @@ class Stage:
             )
         run = await self.scheduler.run_workflow(flow)
         view = await run.wait(30)
-        core = self.scheduler._parts.loop.core  # noqa: SLF001  # nothing else says what is left over in memory
+        core = self.scheduler._wiring.loop.core  # noqa: SLF001  # nothing else says what is left over in memory
         assert core is not None
         assert not core.runs._live_runs  # noqa: SLF001  # the same
         assert not core.table.tasks

@@ -91,7 +91,7 @@ async def test_an_event_that_comes_during_a_rebuild_finds_who_waits(url: str) ->
         lost = asyncio.ensure_future(scheduler.submit("two"))
         await faults.reached.wait()
         faults.fails.set()
-        while scheduler._parts.loop.core is not None:  # noqa: ASYNC110, SLF001  # nobody is told of that
+        while scheduler._wiring.loop.core is not None:  # noqa: ASYNC110, SLF001  # nobody is told of that
             await asyncio.sleep(0)
         assert await scheduler.signal("go", {"v": 1}) == 1
         with pytest.raises(errors.Unacknowledged):

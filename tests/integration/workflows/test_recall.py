@@ -69,7 +69,7 @@ async def test_items_that_run_are_waited_for_when_the_next_ones_cannot_begin(
             assert "step 'each' failed: step 'each', CEL" in ended.failure.message
         else:
             assert await second.run_result(left.id) == {"each": [2, 3, None, None]}
-        totals = await second._parts.service.totals()  # noqa: SLF001  # what the ledger itself counts
+        totals = await second._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
         assert sum(totals.live.values()) == 0
         await second.stop()
 
@@ -167,7 +167,7 @@ async def test_a_run_that_cannot_be_read_can_be_cancelled_also_when_its_owner_di
         assert (await second.run_end(run.id, timeout_s=SOON)).state == "cancelled"
         with pytest.raises(NotPossible, match="it is cancelled; it has ended"):
             await second.cancel(run.id)
-        totals = await second._parts.service.totals()  # noqa: SLF001  # what the ledger itself counts
+        totals = await second._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
         assert sum(totals.live.values()) == 0
         with closing(sqlite3.connect(path)) as base:
             # What is kept for the run stays for another try of it.
@@ -234,12 +234,12 @@ async def test_an_event_that_is_damaged_in_the_ledger_fails_its_step_alone(
         await first.stop()
         change(tmp_path / "work.db", "UPDATE step SET data = '{' WHERE run = :run AND state = 4")
         second = await site.open()
-        core = second._parts.loop.core  # noqa: SLF001  # nothing else says that it was built anew
+        core = second._wiring.loop.core  # noqa: SLF001  # nothing else says that it was built anew
         await second.resume(run.id)
         ended = await second.run_end(run.id, timeout_s=SOON)
         assert ended.failure is not None
         assert "step 'told', the event that it received is damaged in the ledger" in ended.failure.message
-        assert second._parts.loop.core is core  # noqa: SLF001  # as above
+        assert second._wiring.loop.core is core  # noqa: SLF001  # as above
     finally:
         await site.close()
 
@@ -263,11 +263,11 @@ async def test_a_run_that_cannot_be_read_is_not_tried_again_and_says_why(tmp_pat
         await first.stop()
         good = spoil('{"items": 1')
         second = await site.open()
-        core = second._parts.loop.core  # noqa: SLF001  # nothing else says that it was built anew
+        core = second._wiring.loop.core  # noqa: SLF001  # nothing else says that it was built anew
         told = await asyncio.gather(*(second.retry(run.id) for _ in range(2)), return_exceptions=True)
         assert [type(each) for each in told] == [NotPossible] * 2
         assert "its steps cannot be read: DecodeError" in str(told[0])
-        assert second._parts.loop.core is core  # noqa: SLF001  # as above
+        assert second._wiring.loop.core is core  # noqa: SLF001  # as above
         assert (await second.run_status(run.id)).state == "failed"
         await second.stop()
         site.fail.clear()

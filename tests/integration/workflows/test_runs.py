@@ -163,7 +163,7 @@ async def test_a_run_with_a_lane_that_there_is_not_is_refused_and_one_that_is_th
         await (await site.open()).stop()
         run = await client.run_workflow(flow)
         scheduler = await site.open()
-        with pytest.raises(InvalidInput, match=r"steps.one.lane: there is no lane 'far'; there are default"):
+        with pytest.raises(InvalidInput, match=r"steps.one.lane: there is no lane 'far'; known lanes: default"):
             await scheduler.run_workflow(flow)
         steps = await until(run, lambda steps: steps["one"].task is not None)
         assert steps["one"].task is not None

@@ -112,8 +112,8 @@ async def test_what_was_published_outlives_its_owner_and_its_runs(site: Site) ->
         await until(run, lambda steps: steps["ask"].state == "waiting")
         await run.signal("go")
         assert await run.result(SOON) == "two"
-        parts = second._parts  # noqa: SLF001  # pruning comes by itself only every ten minutes
-        await parts.loop.upkeep(parts.ledger.prune, parts.clock.now_us() + 1, 1_000, None)
+        parts = second._wiring  # noqa: SLF001  # pruning comes by itself only every ten minutes
+        await parts.loop.run_between_steps(parts.ledger.prune, parts.clock.now_us() + 1, 1_000, None)
         assert await client.runs() == []
         reads = parts.ledger.reads()
         assert reads.asked(DefinitionOf(version)).definitions[0].name == "named"

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 import typer
 
-from wsaios.cli.errors import STATUSES, status_of, told
+from wsaios.cli.errors import STATUSES, reporting_errors, status_of
 from wsaios.kernel import errors
 
 
@@ -52,7 +52,7 @@ def test_no_line_of_the_table_is_hidden_by_one_before_it() -> None:
 
 
 def test_an_error_is_one_line_and_for_programs_one_object(capsys: pytest.CaptureFixture[str]) -> None:
-    with pytest.raises(typer.Exit) as left, told(as_json=True):
+    with pytest.raises(typer.Exit) as left, reporting_errors(as_json=True):
         raise errors.InputError("in.csv", "row 3", "no column 'a'")
     said = capsys.readouterr()
     assert (left.value.exit_code, said.err) == (2, "wsaios: in.csv, row 3: no column 'a'\n")
@@ -60,11 +60,11 @@ def test_an_error_is_one_line_and_for_programs_one_object(capsys: pytest.Capture
 
 
 def test_an_interrupt_leaves_as_shells_expect(capsys: pytest.CaptureFixture[str]) -> None:
-    with pytest.raises(typer.Exit) as left, told():
+    with pytest.raises(typer.Exit) as left, reporting_errors():
         raise KeyboardInterrupt
     assert (left.value.exit_code, capsys.readouterr().err) == (130, "\ninterrupted\n")
 
 
 def test_what_is_no_error_of_ours_goes_on() -> None:
-    with pytest.raises(ZeroDivisionError), told():
+    with pytest.raises(ZeroDivisionError), reporting_errors():
         raise ZeroDivisionError

@@ -21,7 +21,7 @@ from wsaios.kernel.task import (
     PRIORITY_MIN,
     effective,
 )
-from wsaios.planning.calls import CALLS, TRIES
+from wsaios.planning.calls import ATTEMPT_OPTIONS, CALL_OPTIONS
 from wsaios.scheduler.runtime.prune import RETENTION_S
 from wsaios.transport.retry import RETRY_S
 
@@ -55,7 +55,7 @@ def handler() -> str:
 
 def test_options_of_trying_stand_with_the_defaults_they_have(handler: str) -> None:
     table = {names(row[0])[0]: row[1].strip('`"').replace("none", "None") for row in rows(handler, "option")}
-    assert set(table) == set(TRIES)
+    assert set(table) == set(ATTEMPT_OPTIONS)
     defaults = effective(None, None)
     assert table.pop("delivery") == "at_least_once"
     assert not defaults.at_most_once
@@ -65,7 +65,7 @@ def test_options_of_trying_stand_with_the_defaults_they_have(handler: str) -> No
 
 def test_options_of_a_submission_are_all_there(handler: str) -> None:
     table = rows(handler.split("For a submission:", 1)[1], "option")
-    assert {name for row in table for name in names(row[0])} == set(CALLS)
+    assert {name for row in table for name in names(row[0])} == set(CALL_OPTIONS)
 
 
 def test_the_members_of_a_context_are_all_there(handler: str) -> None:

@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from wsaios.kernel.retry import (
-    LONGEST_REFUSED_S,
     LONGEST_WAIT_S,
+    MAX_REFUSED_WAIT_S,
     POISON_LOSSES,
     SUSPECT_DEATHS,
     backoff_s,
@@ -109,7 +109,7 @@ def test_a_time_to_wait_always_fits_into_a_ledger(seconds: float) -> None:
 @given(st.integers(1, 1 << 62), st.floats(0, 1, exclude_max=True))
 def test_a_refusal_without_a_time_waits_longer_each_time_up_to_a_minute(fence: int, says: float) -> None:
     wait_s = refused_wait_s(0, fence, Always(says))
-    assert 1 <= wait_s <= min(LONGEST_REFUSED_S, 2.0 ** min(fence - 1, 10))
+    assert 1 <= wait_s <= min(MAX_REFUSED_WAIT_S, 2.0 ** min(fence - 1, 10))
     assert wait_s <= refused_wait_s(0, fence + 1, Always(says))
 
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wsaios.kernel.states import ALLOWED, ENDED, TRANSITIONS, WAITING, State, by_word
+from wsaios.kernel.states import ALLOWED, ENDED, TRANSITIONS, WAITING, State, state_by_name
 from wsaios.kernel.task import ended
 
 
@@ -59,9 +59,9 @@ def test_the_numbers_that_the_ledger_stores_stay_what_they_are() -> None:
 
 @given(st.sampled_from(State))
 def test_a_state_is_found_by_its_word(state: State) -> None:
-    assert by_word(state.word) == state
+    assert state_by_name(state.word) == state
 
 
 def test_a_word_of_no_state_is_refused_with_those_there_are() -> None:
     with pytest.raises(ValueError, match=r"no state 'done'.*succeeded"):
-        by_word("done")
+        state_by_name("done")

@@ -13,13 +13,13 @@ from typing import Final, NoReturn
 
 import typer
 
-from wsaios.cli.errors import told
+from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import INTERRUPTED, OK, SOME_FAILED
 from wsaios.cli.terminal.eta import speed
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines
 from wsaios.cli.terminal.progress import progress_for
 from wsaios.kernel.views import amount
-from wsaios.scheduler.runtime.fork_signals import give_back, keep
+from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
 from wsaios.sdk.batch.plan import BatchRequest, prepare
 from wsaios.sdk.batch.run import BatchRun
 from wsaios.sdk.batch.summary import Summary
@@ -50,7 +50,7 @@ class Interrupts:
             self._loop.call_soon_threadsafe(self._run.stop)
         elif number == signal.SIGINT:
             self._print_notice(
-                f"exited immediately; nothing is lost, run the same command again{self._run.but} to resume"
+                f"exited immediately; nothing is lost, run the same command again{self._run.rerun_suffix} to resume"
             )
             with suppress(OSError):
                 if sys.stderr.isatty():
@@ -66,7 +66,7 @@ class Interrupts:
 
 def run_batch(request: BatchRequest, *, ledger: str | None, grace_s: float, quiet: bool, as_json: bool) -> NoReturn:
     """Run the batch and exit with its status."""
-    with told(as_json=as_json):
+    with reporting_errors(as_json=as_json):
         with asyncio.Runner(loop_factory=loop_factory()) as runner:
             with only_json() if as_json else nullcontext():
                 summary, interrupt = _run(request, runner, ledger, grace_s, quiet=quiet)
@@ -104,7 +104,7 @@ def _handling_signals(interrupts: Interrupts) -> Iterator[None]:
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
-            give_back(number)
+            forget_handler(number)
 
 
 def _print_summary(summary: Summary, request: BatchRequest, *, quiet: bool, as_json: bool) -> None:
@@ -118,7 +118,7 @@ def _print_summary(summary: Summary, request: BatchRequest, *, quiet: bool, as_j
 
 def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     """Yield the summary lines: row counts, output files and what to do next."""
-    source, suffix = Path(request.source).name, request.but(accepted=bool(summary.id))
+    source, suffix = Path(request.source).name, request.rerun_suffix(accepted=bool(summary.id))
     name = f"{summary.id} of {source}" if summary.id else source
     counts = [(word, getattr(summary, word)) for word in ("succeeded", "failed", "cancelled", "expired", "lost")]
     parts = ", ".join(f"{count:,} {word}" for word, count in counts if count or word in {"succeeded", "failed"})

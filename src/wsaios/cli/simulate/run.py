@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.cli.errors import exit_with_error, told
+from wsaios.cli.errors import exit_with_error, reporting_errors
 from wsaios.cli.simulate.options import SimulateOptions
 from wsaios.cli.simulate.settings import lanes_of, orderings_of, setting_of, trace_options
 from wsaios.cli.terminal.output import print_json, print_lines, table
@@ -29,7 +29,7 @@ _HEADER: Final = (
 
 def simulate(request: SimulateOptions) -> None:
     """Read the trace, replay it under each policy and print the results."""
-    with told(as_json=request.as_json):
+    with reporting_errors(as_json=request.as_json):
         if request.out is not None:
             _check_report_path(request.out)
         reading = trace_options(request)

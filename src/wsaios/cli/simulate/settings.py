@@ -10,7 +10,7 @@ from wsaios.kernel.limit import EACH, TASKS, Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.task import MAX_BATCH_SIZE
 from wsaios.planning.inputs.mapping import listed
-from wsaios.planning.limits import given, kept_slots
+from wsaios.planning.limits import check_reserved_slots, given
 from wsaios.planning.ordering import given as given_policy
 from wsaios.planning.ordering import ordering_of, shares
 from wsaios.simulation.replay import LANE, ReplaySettings
@@ -122,7 +122,7 @@ def _reserved_slots(texts: Iterable[str] | None, lanes: Mapping[str, int]) -> di
         _check_known("--reserve", "lane", lane or LANE, lanes)
         kept.setdefault(lane or LANE, {})[grade] = count
     for lane, reserved in kept.items():
-        kept_slots("--reserve", reserved, lanes[lane])
+        check_reserved_slots("--reserve", reserved, lanes[lane])
     return kept
 
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from wsaios.cli.connect import open_client
-from wsaios.cli.errors import told
+from wsaios.cli.errors import reporting_errors
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.struct_options import command_of
 from wsaios.cli.terminal.output import print_json, print_lines
@@ -117,14 +117,14 @@ def next_times(
     as_json: JsonOption = False,
 ) -> None:
     """Show the next firing times of a trigger or a cron expression."""
-    from wsaios.bootstrap.wiring import LANGUAGES
+    from wsaios.bootstrap.wiring import TRIGGER_PARSERS
     from wsaios.cli.trigger.views import time_lines
     from wsaios.kernel.errors import InvalidInput
     from wsaios.kernel.trigger import OnCron
     from wsaios.planning.triggers.cron import zone_of
     from wsaios.sdk.triggers import next_of, next_times
 
-    with told(as_json=as_json):
+    with reporting_errors(as_json=as_json):
         if (name is None) == (cron is None):
             raise InvalidInput("trigger", "give either a trigger name or --cron")
         if cron is not None:
@@ -137,7 +137,7 @@ def next_times(
         if as_json:
             print_json(found)
         else:
-            print_lines(time_lines(found, zone_of(tz, LANGUAGES.zones)))
+            print_lines(time_lines(found, zone_of(tz, TRIGGER_PARSERS.zones)))
 
 
 def emit(

@@ -13,7 +13,7 @@ from wsaios.kernel.trigger import OnTime, Start, StartBatch, StartWorkflow, Trig
 from wsaios.kernel.views import moment
 from wsaios.planning.triggers import declare
 from wsaios.planning.triggers.targets import given_of
-from wsaios.planning.triggers.validate import said
+from wsaios.planning.triggers.validate import describe_when
 
 
 def spec_of(given: TriggerOptions) -> TriggerSpec:
@@ -121,7 +121,7 @@ def time_lines(times: Iterable[datetime], zone: Any) -> Iterator[str]:
 def when_of(view: TriggerView) -> str:
     """Describe when a trigger fires."""
     when = view.spec.when
-    return f"once {moment(when.at_us):%Y-%m-%d %H:%M:%S} UTC" if isinstance(when, OnTime) else said(when)
+    return f"once {moment(when.at_us):%Y-%m-%d %H:%M:%S} UTC" if isinstance(when, OnTime) else describe_when(when)
 
 
 def _what(start: Start) -> str:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from wsaios.cli.connect import open_client
-from wsaios.cli.errors import told
+from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import BAD_USAGE
 from wsaios.cli.options import RUN_ID, JsonOption, LedgerOption
 from wsaios.cli.terminal.output import fields, print_json, print_lines, printable
@@ -46,7 +46,7 @@ def check(
     from wsaios.sdk.definitions import look_up
     from wsaios.sdk.workflows import read_plan
 
-    with told(as_json=as_json):
+    with reporting_errors(as_json=as_json):
         try:
             with redirect_stdout(sys.stderr):
                 plan = read_plan(file, handler, None if no_import else look_up)
@@ -87,7 +87,7 @@ def graph(
     as_json: JsonOption = False,
 ) -> None:
     """Print a definition, or that of a run, as a Mermaid flowchart, which GitHub and many editors can render."""
-    with told(as_json=as_json):
+    with reporting_errors(as_json=as_json):
         from wsaios.planning.workflow.formats.mermaid import mermaid
         from wsaios.planning.workflow.plan import plan_of
         from wsaios.sdk.workflows import read_plan

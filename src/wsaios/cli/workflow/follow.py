@@ -12,7 +12,7 @@ import typer
 
 from wsaios.bootstrap.settings import Settings
 from wsaios.cli.connect import warn_if_unowned
-from wsaios.cli.errors import told
+from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import OK, SOME_FAILED
 from wsaios.cli.terminal.output import only_json, print_json, print_lines
 from wsaios.cli.terminal.streams import print_stderr
@@ -49,7 +49,7 @@ def run_and_follow(
 
     `origin` is the working directory in which the command was started.
     """
-    with told(as_json=as_json), only_json() if as_json else nullcontext():
+    with reporting_errors(as_json=as_json), only_json() if as_json else nullcontext():
         work = _run_and_follow(ledger_from(origin, ledger), origin, begin, limit, as_json=as_json, detach=detach)
         view, lines, shown = run_loop(work)
     if as_json:
@@ -63,7 +63,7 @@ def run_and_follow(
 
 def watch_run(ledger: str | None, run_id: str, *, limit: int, as_json: bool) -> NoReturn:
     """Follow an existing run until it finishes, and exit."""
-    with told(as_json=as_json):
+    with reporting_errors(as_json=as_json):
         view, lines, shown = run_loop(_follow_remote(ledger, attach_to(run_id), limit, as_json=as_json))
     if as_json:
         print_json(shown)

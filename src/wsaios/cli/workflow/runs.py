@@ -9,7 +9,7 @@ import msgspec
 import typer
 
 from wsaios.cli.connect import open_client, warn_if_unowned
-from wsaios.cli.errors import told
+from wsaios.cli.errors import reporting_errors
 from wsaios.cli.options import RUN_ID, JsonOption, LedgerOption, LimitOption
 from wsaios.cli.struct_options import command_of
 from wsaios.cli.terminal.output import only_json, print_json, print_lines, printable
@@ -62,7 +62,7 @@ def _run(request: RunOptions) -> None:
     from wsaios.cli.workflow.follow import attach_to, run_and_follow
     from wsaios.sdk.admin.find_run import require_models
 
-    with told(as_json=request.as_json), only_json() if request.as_json else nullcontext():
+    with reporting_errors(as_json=request.as_json), only_json() if request.as_json else nullcontext():
         origin = Path.cwd()
         if RUN_ID.fullmatch(request.file) and not request.detach:
             require_models(request.ledger, request.file)
@@ -170,7 +170,7 @@ def retry(
     from wsaios.sdk.admin.find_run import require_models
 
     if not detach:
-        with told(as_json=as_json):
+        with reporting_errors(as_json=as_json):
             require_models(ledger, run_id, retrying=True)
 
     async def begin(operations: Any) -> "Run":

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from wsaios.cli.connect import open_client
-from wsaios.cli.errors import told
+from wsaios.cli.errors import reporting_errors
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import plain, print_json, print_lines, printable, table
 
@@ -30,7 +30,7 @@ def publish(
     as_json: JsonOption = False,
 ) -> None:
     """Publish a definition as the version for all new runs of its name. Existing runs keep their version."""
-    with told(as_json=as_json):
+    with reporting_errors(as_json=as_json):
         from wsaios.sdk.identifiers import user
         from wsaios.sdk.workflows import read_plan
 
@@ -57,7 +57,7 @@ def watch(
     """
     from wsaios.cli.workflow.follow import run_loop
 
-    with told(as_json=as_json):
+    with reporting_errors(as_json=as_json):
         run_loop(_watch(folder, ledger, as_json=as_json))
 
 

@@ -142,7 +142,9 @@ class Preemption:
             for limiter in arbiter.limiters.of(reservation.shard, reservation.lane)
         ):
             firsts = [
-                each for queue in arbiter.waiting.lines(limiter) for each in islice(filter(arbiter.heeds, queue), 1)
+                each
+                for queue in arbiter.waiting.lines(limiter)
+                for each in islice(filter(arbiter.is_eligible, queue), 1)
             ]
             window = min(firsts, key=lambda each: each.place() or each.bound, default=None)
             if window is not None and (victims := self._blockers(window, reservations, now_us)):

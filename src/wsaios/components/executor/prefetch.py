@@ -10,7 +10,7 @@ class PrefetchAllowance:
         self._rows: dict[str, dict[str, int]] = {}
         self._most: dict[str, int] = {}
 
-    def lend(self, lane: str, handler: str, rows: int) -> None:
+    def set_allowance(self, lane: str, handler: str, rows: int) -> None:
         """Set the handler's allowance in the lane, replacing the previous one."""
         known = self._rows.setdefault(lane, {})
         known[handler] = rows

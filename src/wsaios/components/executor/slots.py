@@ -121,7 +121,7 @@ class Slots:
                 del self._keys[reservation.key], self._key_limits[reservation.key]
         return reservation
 
-    def stand(self, ref: Ref, *, aside: bool, now_us: int, why: int = AWAITING) -> None:
+    def set_released(self, ref: Ref, *, released: bool, now_us: int, why: int = AWAITING) -> None:
         """Release the slot of a call for the reason `why` or, with `aside=False`, clear that reason.
 
         The call keeps its concurrency key. Once no reason is left, it takes a slot again immediately, even if the lane
@@ -131,9 +131,9 @@ class Slots:
         if reservation is None:
             return
         was = reservation.away
-        reservation.away = now = was | why if aside else was & ~why
+        reservation.away = now = was | why if released else was & ~why
         if self.limiters.any and (was ^ now) & AWAITING:
-            self.limiters.stand(reservation, aside=aside)
+            self.limiters.set_released(reservation, released=released)
         if bool(was) is bool(now):
             return
         if now:

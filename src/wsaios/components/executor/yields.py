@@ -20,10 +20,10 @@ class Yields:
     def __init__(self, ready_index: ReadyIndex, ordering: Callable[[], Ordering]) -> None:
         self._ready_index = ready_index
         self._ordering = ordering
-        self.rested = False
+        self.newly_suspended = False
         self.lifted: dict[Ref, int] = {}
 
-    def rest(self, ref: Ref, task: Task, shard: Shard, now_us: int, *, used_up: bool) -> None:
+    def suspend(self, ref: Ref, task: Task, shard: Shard, now_us: int, *, used_up: bool) -> None:
         """Suspend a call that stopped at a checkpoint: release its slot and queue it for another.
 
         A call that `used_up` its time quantum drops one level; a preempted call keeps its sort key. `task` is the first
@@ -43,15 +43,15 @@ class Yields:
             )
             turn.key, turn.grade = self._ordering().policy.key(facts), shard.grade
             self.lifted.pop(ref, None)
-        turn.asked_us, self.rested = None, True
-        self._ready_index.slots.stand(ref, aside=True, now_us=now_us, why=SUSPENDED)
+        turn.asked_us, self.newly_suspended = None, True
+        self._ready_index.slots.set_released(ref, released=True, now_us=now_us, why=SUSPENDED)
         self._enqueue(ref, turn)
 
-    def goes_on(self, ref: Ref, now_us: int) -> int | None:
+    def resume(self, ref: Ref, now_us: int) -> int | None:
         """Give a suspended call a slot again; return its time quantum in µs, or None if it has none."""
         slots = self._ready_index.slots
         self._ready_index.suspended.leave(ref)
-        slots.stand(ref, aside=False, now_us=now_us, why=SUSPENDED)
+        slots.set_released(ref, released=False, now_us=now_us, why=SUSPENDED)
         reservation = slots.reservation(ref)
         if reservation is None:
             return None
@@ -68,13 +68,13 @@ class Yields:
             turn.level = 0
 
     def lift(self, ref: Ref, key: int, grade: int, tenant: str) -> None:
-        """Let a call inherit the sort key, priority class and tenant of a more urgent task until `let_down`."""
+        """Let a call inherit the sort key, priority class and tenant of a more urgent task until `unlift`."""
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is not None and reservation.turn is not None:
             self.lifted.setdefault(ref, reservation.turn.key)
             self._reposition(ref, key, grade, tenant)
 
-    def let_down(self, ref: Ref) -> None:
+    def unlift(self, ref: Ref) -> None:
         """Restore the sort key, priority class and tenant that a call had before `lift`."""
         self._reposition(ref, self.lifted.pop(ref))
 

@@ -10,7 +10,7 @@ import msgspec
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput, UnknownGoal
 from wsaios.kernel.retry import LONGEST_WAIT_S
-from wsaios.kernel.task import NAME_LENGTH, PRIORITY_TAKEN
+from wsaios.kernel.task import NAME_LENGTH, PRIORITY_INPUT_MAX
 from wsaios.ports.change import Change, Sink
 
 DEFAULT_PRIORITY: Final = 5
@@ -193,9 +193,9 @@ def _check(desc: object, priority: object, cadence_s: object, tenant: object) ->
         raise InvalidInput(
             "goal priority", f"{priority!r} is not an int; larger goes first, and the default is {DEFAULT_PRIORITY}"
         )
-    if not -PRIORITY_TAKEN <= priority <= PRIORITY_TAKEN:
+    if not -PRIORITY_INPUT_MAX <= priority <= PRIORITY_INPUT_MAX:
         raise InvalidInput(
-            "goal priority", f"must be from {-PRIORITY_TAKEN} to {PRIORITY_TAKEN}, like a task's priority"
+            "goal priority", f"must be from {-PRIORITY_INPUT_MAX} to {PRIORITY_INPUT_MAX}, like a task's priority"
         )
     if cadence_s is None:
         return

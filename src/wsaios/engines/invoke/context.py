@@ -12,7 +12,7 @@ from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import encode
-from wsaios.kernel.limit import MOST_AMOUNT, REQUESTS
+from wsaios.kernel.limit import MAX_AMOUNT, REQUESTS
 from wsaios.kernel.task import Failure
 from wsaios.ports.engine import Attempt, ProgressReport
 
@@ -224,8 +224,8 @@ def _fraction(value: object) -> float:
 def _amount(unit: str, value: object) -> float:
     if unit == REQUESTS:
         raise InvalidInput(unit, "requests are counted automatically; do not report them")
-    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= MOST_AMOUNT:
-        raise InvalidInput(unit, f"must be a number from 0 to {MOST_AMOUNT:g}, not {value!r:.80}")
+    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= MAX_AMOUNT:
+        raise InvalidInput(unit, f"must be a number from 0 to {MAX_AMOUNT:g}, not {value!r:.80}")
     return float(value)
 
 

@@ -23,7 +23,7 @@ CALL: Final[ContextVar[tuple[SlotReleasingLane | None, Execution] | None]] = Con
 _NOTHING: Final = nullcontext()
 
 
-def standing_aside() -> AbstractContextManager[None]:
+def releasing_slot() -> AbstractContextManager[None]:
     """Return a context manager that releases the current call's slot, or does nothing outside a coroutine handler."""
     call = CALL.get()
     return _NOTHING if call is None or call[0] is None else _released(call[0], call[1])

@@ -7,7 +7,7 @@ import msgspec
 
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.kernel.ids import IdRange, encode
-from wsaios.kernel.intake import LEFT, IntakeBatch, IntakeKind, IntakeRecord, IntakeRows, IntakeTask
+from wsaios.kernel.intake import NOT_ADMITTED, IntakeBatch, IntakeKind, IntakeRecord, IntakeRows, IntakeTask
 from wsaios.kernel.stage import put_stages
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, Body, NewTask, Shard, Task, grade_of
@@ -19,12 +19,12 @@ _HEAD: Final = msgspec.msgpack.Decoder(IntakeBatch)
 _ROWS: Final = msgspec.msgpack.Decoder(IntakeRows)
 
 
-def leavings_of(rows: list[Any]) -> list[IntakeRecord]:
+def records_of(rows: list[Any]) -> list[IntakeRecord]:
     """Convert rows of the `intake` table to records."""
     return [IntakeRecord(*row) for row in rows]
 
 
-def calls_of(record: IntakeRecord) -> list[tuple[int, IntakeTask]]:
+def tasks_of(record: IntakeRecord) -> list[tuple[int, IntakeTask]]:
     """Decode the tasks in a record, each with its id. The record must not be a batch header."""
     ids = IdRange(record.first, record.length).span(0, record.length)
     if record.kind == IntakeKind.TASKS:
@@ -35,14 +35,14 @@ def calls_of(record: IntakeRecord) -> list[tuple[int, IntakeTask]]:
     return list(zip(ids, calls, strict=True))
 
 
-def tasks_like(record: IntakeRecord) -> list[NewTask]:
+def template_tasks(record: IntakeRecord) -> list[NewTask]:
     """Return the tasks in a record, or the template task of a batch header.
 
     The list is empty for a record of batch rows, and for one that cannot be decoded.
     """
     with suppress(msgspec.MsgspecError):
         if record.kind == IntakeKind.TASKS:
-            return [left.task for _, left in calls_of(record)]
+            return [left.task for _, left in tasks_of(record)]
         if record.kind == IntakeKind.BATCH:
             return [_HEAD.decode(record.body).like.task]
     return []
@@ -74,11 +74,11 @@ async def view_of(session: Session, number: int) -> TaskView | None:
     Raises:
         LedgerUnavailable: this version cannot decode the task.
     """
-    for record in leavings_of(await session.rows("intake_of", id=number)):
+    for record in records_of(await session.rows("intake_of", id=number)):
         if record.kind == IntakeKind.BATCH:
             continue
         try:
-            return next((_view(record, *call) for call in calls_of(record) if call[0] == number), None)
+            return next((_view(record, *call) for call in tasks_of(record) if call[0] == number), None)
         except msgspec.MsgspecError as error:
             reason = f"{encode(number)} was enqueued by another version of wsaios and needs a scheduler of that version"
             raise LedgerUnavailable(session.ledger, reason) from error
@@ -89,11 +89,11 @@ async def views_after(session: Session, after: int, limit: int) -> list[TaskView
     """Return up to `limit` tasks in the intake with id > `after`, by id."""
     views: list[TaskView] = []
     while len(views) < limit:
-        rows = leavings_of(await session.rows("intake_after", after=after, limit=limit))
+        rows = records_of(await session.rows("intake_after", after=after, limit=limit))
         for record in rows:
             # Skip records from a newer version; only a scheduler of that version can decode them.
             with suppress(msgspec.MsgspecError):
-                views += [_view(record, *call) for call in calls_of(record) if call[0] > after]
+                views += [_view(record, *call) for call in tasks_of(record) if call[0] > after]
         if len(rows) < limit:
             break
         after = IdRange(rows[-1].first, rows[-1].length).last
@@ -102,7 +102,7 @@ async def views_after(session: Session, after: int, limit: int) -> list[TaskView
 
 async def batch_in(session: Session, number: int) -> Batch | None:
     """Return the batch with this id if its header is in the intake and can be decoded, else None."""
-    for record in leavings_of(await session.rows("intake_of", id=number)):
+    for record in records_of(await session.rows("intake_of", id=number)):
         if record.kind == IntakeKind.BATCH and record.first == number:
             with suppress(msgspec.MsgspecError):
                 return batch_of(record)
@@ -112,7 +112,7 @@ async def batch_in(session: Session, number: int) -> Batch | None:
 async def batches_in(session: Session, limit: int) -> list[Batch]:
     """Return the batches whose headers are in the intake, newest first."""
     batches: list[Batch] = []
-    for record in leavings_of(await session.rows("intake_heads", limit=limit)):
+    for record in records_of(await session.rows("intake_heads", limit=limit)):
         with suppress(msgspec.MsgspecError):
             batches.append(batch_of(record))
     return batches
@@ -122,6 +122,6 @@ def _view(record: IntakeRecord, number: int, left: IntakeTask) -> TaskView:
     new, at_us, state = left.task, record.at_us, State.PENDING
     shard = Shard(0, new.lane, new.tenant, new.handler, record.batch, new.concurrency_key, grade_of(new.priority))
     body = Body(at_us, new.priority, deadline_us=new.deadline_us, options=new.options, traceparent=new.traceparent)
-    body.reason, body.history = LEFT, [(state, at_us, 1, LEFT)]
+    body.reason, body.history = NOT_ADMITTED, [(state, at_us, 1, NOT_ADMITTED)]
     task = Task(number, 0, state, 1, 0, left.due_us(at_us), new.expires_us, body)
     return TaskView(shard, live=task, payload=Payload(number, new.codec, new.payload))

@@ -19,11 +19,10 @@ from wsaios.kernel.trigger import (
     TriggerSpec,
     When,
 )
-from wsaios.planning.calls import CALLS, TRIES, instant_us, stages_of
-from wsaios.planning.calls import name as text
+from wsaios.planning.calls import ATTEMPT_OPTIONS, CALL_OPTIONS, check_name, instant_us, stages_of
 
 _CRON: Final = ("catch_up", "catch_up_limit")
-_OPTIONS: Final = {"deadline_after_s", "expires_after_s", *CALLS, *TRIES}
+_OPTIONS: Final = {"deadline_after_s", "expires_after_s", *CALL_OPTIONS, *ATTEMPT_OPTIONS}
 Arguments = Mapping[str, object] | None
 
 
@@ -44,12 +43,12 @@ def time(at: object) -> OnTime:
 
 def event(name: str, where: str) -> OnEvent:
     """Return a condition that fires on events called `name` that pass the filter `where`."""
-    return OnEvent(text("event", name), where)
+    return OnEvent(check_name("event", name), where)
 
 
 def change(key: str, where: str) -> OnChange:
     """Return a condition that fires when the state at `key` changes and the filter `where` passes."""
-    return OnChange(text("key", key), where)
+    return OnChange(check_name("key", key), where)
 
 
 def declared(when: When, handler: str | None, arguments: Arguments, options: Mapping[str, Any]) -> TriggerSpec:
@@ -78,9 +77,9 @@ def declared(when: When, handler: str | None, arguments: Arguments, options: Map
             )
             raise InvalidInput(option, f"unknown trigger option; valid options: {known}")
     if "then" in given:
-        given["then"] = msgspec.to_builtins(stages_of(text("handler", handler), given["then"]))
+        given["then"] = msgspec.to_builtins(stages_of(check_name("handler", handler), given["then"]))
     plain: Any = checked(given, "options")
-    return TriggerSpec(name, when, _start(text("handler", handler), arguments, rows, plain), overlap)
+    return TriggerSpec(name, when, _start(check_name("handler", handler), arguments, rows, plain), overlap)
 
 
 def _start(handler: str, arguments: Arguments, rows: Sequence[object] | str | None, options: dict[str, Any]) -> Start:
@@ -102,7 +101,7 @@ def _run(handler: str | None, arguments: Arguments, workflow: object, given: dic
     for field, value in (("arguments", arguments), ("rows", given.pop("rows", None))):
         if value is not None:
             raise InvalidInput(field, "not allowed with a workflow; pass its declared inputs with input=…")
-    named, values = text("workflow", workflow), given.pop("input", None)
+    named, values = check_name("workflow", workflow), given.pop("input", None)
     if values is not None and not isinstance(values, Mapping):
         raise InvalidInput("input", f"must be a mapping of names to values, not {type(values).__name__}")
     plain: Any = None if values is None else checked(dict(values), "input")

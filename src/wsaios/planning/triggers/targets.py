@@ -13,9 +13,16 @@ from wsaios.kernel.signature import check_names as check_arguments
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES, HandlerSpec, NewTask
 from wsaios.kernel.trigger import Occurrence, OnCron, OnTime, Start, StartBatch, StartTask, StartWorkflow, TriggerSpec
 from wsaios.kernel.views import moment as utc
-from wsaios.planning.calls import CALLS, TRIES, TaskBuilder, seconds, whole, with_defaults
-from wsaios.planning.calls import name as text
-from wsaios.planning.workflow.inputs import bound, chosen
+from wsaios.planning.calls import (
+    ATTEMPT_OPTIONS,
+    CALL_OPTIONS,
+    TaskBuilder,
+    check_integer,
+    check_name,
+    seconds,
+    with_defaults,
+)
+from wsaios.planning.workflow.inputs import bind_input, with_run_options
 from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.planning.workflow.template import expressions_in, filled, prepared
 
@@ -161,7 +168,7 @@ def run_of(ready: PreparedTarget, moment: Occurrence, name: str, plan: WorkflowP
     values = _values_for(ready, moment, name, plan.definition.input)
     if not isinstance(values, dict):
         raise InvalidInput("input", f"must be a mapping of names to values, not {type(values).__name__}")
-    return chosen(NewRun(plan, _encode(checked(values, "input")).decode()), ready.start.options)
+    return with_run_options(NewRun(plan, _encode(checked(values, "input")).decode()), ready.start.options)
 
 
 def check_run(new: NewRun) -> NewRun:
@@ -171,7 +178,7 @@ def check_run(new: NewRun) -> NewRun:
         InvalidInput: the input does not match the definition. The message lists every problem.
         MissingExtra: the schema validator is not installed.
     """
-    values = bound(new.plan.definition, msgspec.json.decode(new.input))
+    values = bind_input(new.plan.definition, msgspec.json.decode(new.input))
     new.input = _encode(values).decode()
     return new
 
@@ -190,13 +197,13 @@ def _values_for(ready: PreparedTarget, moment: Occurrence, name: str, takes: Col
 
 
 def _check_run(start: StartWorkflow) -> None:
-    text("workflow", start.workflow)
+    check_name("workflow", start.workflow)
     if start.input is not None and not isinstance(start.input, dict):
         raise InvalidInput("input", f"must be a mapping of names to values, not {type(start.input).__name__}")
     for option in start.options:
         if option not in _RUN_OPTIONS:
             raise InvalidInput(option, f"unknown option for a triggered run; valid options: {', '.join(_RUN_OPTIONS)}")
-    chosen(NewRun(None, ""), start.options)
+    with_run_options(NewRun(None, ""), start.options)
 
 
 def _call(
@@ -204,7 +211,7 @@ def _call(
 ) -> NewTask:
     for option in _UNSUPPORTED_OPTIONS:
         if options.get(option) is not None:
-            known = ", ".join(sorted({*CALLS, *TRIES, *_AFTER} - {*_UNSUPPORTED_OPTIONS}))
+            known = ", ".join(sorted({*CALL_OPTIONS, *ATTEMPT_OPTIONS, *_AFTER} - {*_UNSUPPORTED_OPTIONS}))
             raise InvalidInput(option, f"not supported for triggered tasks; valid options: {known}")
     plain = {key: value for key, value in options.items() if key not in _AFTER}
     new = _BUILDER.build(handler, arguments, plain, spec, now_us)
@@ -219,7 +226,7 @@ def _call(
 def _check_rows(rows: object) -> list[dict[str, JsonValue]]:
     if not isinstance(rows, list):
         raise InvalidInput("rows", f"must be a list of mappings, not {type(rows).__name__}")
-    whole("number of rows", len(rows), 0, MAX_ROWS)
+    check_integer("number of rows", len(rows), 0, MAX_ROWS)
     for number, row in enumerate(rows, start=1):
         if not isinstance(row, dict):
             raise InvalidInput(f"row {number}", f"must be a mapping of names to values, not {type(row).__name__}")

@@ -18,8 +18,7 @@ from wsaios.kernel.trigger import (
     TriggerSpec,
     When,
 )
-from wsaios.planning.calls import name as text
-from wsaios.planning.calls import whole
+from wsaios.planning.calls import check_integer, check_name
 from wsaios.planning.triggers.cron import Cron, zone_of
 from wsaios.planning.triggers.targets import PreparedTarget, check_names, given_of, prepare
 
@@ -41,24 +40,24 @@ class CompiledTrigger(NamedTuple):
     where: Expression | None
 
 
-def armed(spec: TriggerSpec, languages: TriggerParsers) -> CompiledTrigger:
+def compile_trigger(spec: TriggerSpec, languages: TriggerParsers) -> CompiledTrigger:
     """Validate and compile a trigger.
 
     Raises:
         InvalidInput: a field is invalid.
         MissingExtra: the trigger has expressions, but the expression library is not installed.
     """
-    text("trigger name", spec.name)
+    check_name("trigger name", spec.name)
     _one_of("overlap", spec.overlap, get_args(Overlap))
     when, cron, where = spec.when, None, None
     if isinstance(when, OnCron):
         _one_of("catch_up", when.catch_up, get_args(CatchUp))
-        whole("catch_up_limit", when.catch_up_limit, 1, MAX_CATCH_UP)
+        check_integer("catch_up_limit", when.catch_up_limit, 1, MAX_CATCH_UP)
         cron = Cron(when.expression, zone_of(when.tz, languages.zones))
     elif isinstance(when, OnTime):
-        whole("at", when.at_us, 0, 1 << 62)
+        check_integer("at", when.at_us, 0, 1 << 62)
     else:
-        text(*(("event", when.event) if isinstance(when, OnEvent) else ("key", when.key)))
+        check_name(*(("event", when.event) if isinstance(when, OnEvent) else ("key", when.key)))
         if isinstance(when, OnChange):
             _check_key(when.key)
         if when.where:
@@ -82,7 +81,7 @@ def first_through_us(when: When, now_us: int) -> int:
     return min(now_us, when.at_us - 1) if isinstance(when, OnTime) else now_us
 
 
-def said(when: When) -> str:
+def describe_when(when: When) -> str:
     """Return a human-readable description of when a trigger fires."""
     if isinstance(when, OnCron):
         return f"cron {when.expression} {when.tz}"

@@ -10,8 +10,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.run import NewRun
 from wsaios.kernel.task import DEFAULT_TENANT
 from wsaios.planning.callbacks import address
-from wsaios.planning.calls import name as text
-from wsaios.planning.calls import whole
+from wsaios.planning.calls import check_integer, check_name
 from wsaios.planning.workflow.definition import Definition
 from wsaios.planning.workflow.finding import Finding, Findings
 from wsaios.planning.workflow.shape import validator
@@ -34,7 +33,7 @@ def check_declarations(declared: Declarations, findings: Findings) -> None:
             findings.append(Finding(("input", name, "default"), "type", message, name))
 
 
-def bound(definition: Definition, given: Mapping[str, object] | None) -> dict[str, JsonValue]:
+def bind_input(definition: Definition, given: Mapping[str, object] | None) -> dict[str, JsonValue]:
     """Return an independent copy of the given input, with defaults for the omitted values.
 
     Raises:
@@ -60,7 +59,7 @@ def check_given(definition: Definition, given: Mapping[str, object]) -> None:
     _complete(definition, values, computed)
 
 
-def chosen(new: NewRun, options: Mapping[str, Any]) -> NewRun:
+def with_run_options(new: NewRun, options: Mapping[str, Any]) -> NewRun:
     """Validate `options`, set them on the run, and return the run.
 
     Raises:
@@ -72,13 +71,13 @@ def chosen(new: NewRun, options: Mapping[str, Any]) -> NewRun:
         if value is None:
             continue
         if key == "priority":
-            new.priority = whole(key, value, -(1 << 31), 1 << 31)
+            new.priority = check_integer(key, value, -(1 << 31), 1 << 31)
         elif key == "tenant":
-            new.tenant = text(key, value) or DEFAULT_TENANT
+            new.tenant = check_name(key, value) or DEFAULT_TENANT
         elif key == "callback":
             new.callback = address(key, value)
         else:
-            new.idempotency_key = text(key, value)
+            new.idempotency_key = check_name(key, value)
     return new
 
 

@@ -2,8 +2,8 @@
 
 from typing import Any, Final
 
-from wsaios.kernel.limit import MOST_AMOUNT, UNIT
-from wsaios.planning.calls import MOST_STAGES
+from wsaios.kernel.limit import MAX_AMOUNT, UNIT
+from wsaios.planning.calls import MAX_STAGES
 
 IDENTIFIER: Final = "^[A-Za-z_][A-Za-z0-9_]{0,99}$"
 STEP_ID: Final = "^[A-Za-z_][A-Za-z0-9_-]{0,99}$"
@@ -70,7 +70,7 @@ def _amounts(counted: str, description: str) -> dict[str, Any]:
     return {
         "type": "object",
         "propertyNames": {"pattern": f"^{UNIT}$", "not": {"const": counted}},
-        "additionalProperties": _number("number", 0, MOST_AMOUNT, "The amount of this unit."),
+        "additionalProperties": _number("number", 0, MAX_AMOUNT, "The amount of this unit."),
         "description": description,
     }
 
@@ -95,7 +95,7 @@ _STEP: Final = _object(
         "then": {
             "type": "array",
             "items": _text("The name of a handler, MODULE:FUNCTION or model/NAME."),
-            "maxItems": MOST_STAGES - 1,
+            "maxItems": MAX_STAGES - 1,
             "description": "Handlers that each result passes through as soon as it is ready, as their only argument.",
         },
         "wait_for": {"$ref": "#/$defs/wait_for"},

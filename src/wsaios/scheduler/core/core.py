@@ -76,7 +76,7 @@ class Core:
         self.table = table = TaskTable(executor, opening)
         self.executor = executor
         self.cycle = Cycle(table)
-        table.key_freed = table.standing.freed = self.cycle.wake_key
+        table.key_freed = table.stage_counts.freed = self.cycle.wake_key
         self._admission = Admission(table)
         self._callbacks = Callbacks(table, self._admission)
         self.reordering = Reordering(table)
@@ -271,7 +271,7 @@ class Core:
         self._reports.sizes = self.handover.sizes
         self.executor.slots.inherit(old.executor.slots)
         for lane, handler, rows in old.executor.prefetch.all():
-            self.executor.prefetch.lend(lane, handler, rows)
+            self.executor.prefetch.set_allowance(lane, handler, rows)
 
     def backlog(self) -> bool:
         """Return whether any lane has work waiting for a slot."""
@@ -419,7 +419,7 @@ class Core:
         touched = executor.touched()
         room = executor.room() if touched else 0
         for window in touched:
-            wants = window.thirsty(room) and window.parked in {"", "fill", "key", "limit"}
+            wants = window.needs_refill(room) and window.parked in {"", "fill", "key", "limit"}
             if wants and not self._control.empties(window):
                 window.asked = True
                 query = ReadyAfter(window.shard.id, *window.bound, room // 2)
@@ -428,7 +428,7 @@ class Core:
                 for task in window.trim(room):
                     table.forget(task)
         for timer, ask in ((executor.due, DueAfter), (executor.expiring, ExpiringAfter)):
-            if timer.thirsty():
+            if timer.needs_refill():
                 timer.asked = True
                 table.ask(ask(*timer.bound, timer.refill), partial(self._timers_loaded, timer))
             for task in timer.trim():

@@ -81,7 +81,7 @@ class Handover:
                 if reservation is not None and reservation.away & SUSPENDED and not table.served(ref):
                     self.resumed.append(reservation.refs[0])
         for ref in dict.fromkeys(self.resumed):
-            effects.resumes.append(Resumed(AttemptRef(*ref), executor.yields.goes_on(ref, table.now_us)))
+            effects.resumes.append(Resumed(AttemptRef(*ref), executor.yields.resume(ref, table.now_us)))
         if self.calls is not None:
             yields, preemption = self.calls
             executor.yields.inherit(yields)

@@ -21,7 +21,7 @@ def keep(number: int, before: Any) -> None:
     _OWN[number] = (signal.getsignal(number), before == signal.SIG_IGN)
 
 
-def give_back(number: int) -> None:
+def forget_handler(number: int) -> None:
     """Undo `keep`, after this process has removed its handler for the signal."""
     _OWN.pop(number, None)
 

@@ -26,7 +26,7 @@ class Linger:
         self._wake = wake
         self._timer: asyncio.TimerHandle | None = None
         self._expired = False
-        waiters.noticed = self._noticed
+        waiters.on_wait = self._on_wait
 
     def holds(self, events: Sequence[Event], table: TaskTable) -> bool:
         """Return whether to delay the commit that these events produced. The loop calls this after every wake-up."""
@@ -51,9 +51,9 @@ class Linger:
         # step may be the last of a run that a caller is waiting for.
         if any(outcome.body.flags & Flag.ONCE or outcome.body.step is not None for outcome in ended):
             return False
-        return not self._waiters.waits_for(outcome.id for outcome in ended) and table.only_ends()
+        return not self._waiters.waits_for(outcome.id for outcome in ended) and table.has_only_outcomes()
 
-    def _noticed(self) -> None:
+    def _on_wait(self) -> None:
         if self._timer is not None:
             self._wake()
 

@@ -74,7 +74,7 @@ class Loop:
         self._stopping = False
         self._room: list[asyncio.Future[None]] = []
         self.core: Core | None = None
-        self.watch = Waiters()
+        self.waiters = Waiters()
         self.pending_rows = 0
         self.pending_bytes = 0
         self._ignore_posts = False
@@ -88,7 +88,7 @@ class Loop:
         self._recovery = Recovery(ledger, self._thread, clock, build, log)
         self._pipeline = CommitPipeline(ledger.name, self._thread, self._wake)
         self._next = self._completed = PendingCommit()
-        self._linger = Linger(self.watch, self._wake)
+        self._linger = Linger(self.waiters, self._wake)
         self._ledger_jobs = LedgerJobs(self._thread)
         self.ended: BaseException | None = None
         self._over = asyncio.Event()
@@ -131,7 +131,7 @@ class Loop:
             self._wake()
 
     def will_end(self, number: int) -> bool:
-        """Return whether this task's outcome has yet to be delivered to `watch`: it is unfinished or uncommitted."""
+        """Return whether this task's outcome has yet to be delivered to `waiters`: it is unfinished or uncommitted."""
         core = self.core
         if core is None:
             return False
@@ -153,7 +153,7 @@ class Loop:
         self._room.append(future)
         await future
 
-    async def upkeep(self, function: Callable[..., T], *arguments: object) -> T:
+    async def run_between_steps(self, function: Callable[..., T], *arguments: object) -> T:
         """Run a call on the ledger's thread, between two steps and while no answer from the ledger is unprocessed.
 
         The call therefore cannot delete data that a query has just returned to the core.
@@ -415,9 +415,9 @@ class Loop:
             # After the dispatch, to include attempts that were chosen before the pause and sent in the same commit.
             self._engine.recall()
         if effects.closed:
-            self.watch.closed(effects.closed)
+            self.waiters.closed(effects.closed)
         if effects.batches or effects.runs or effects.begun:
-            self.watch.finished([*effects.batches, *effects.runs], effects.begun)
+            self.waiters.finished([*effects.batches, *effects.runs], effects.begun)
         if self._state_watchers is not None:
             self._state_watchers.deliver(pending.calls)
 
@@ -488,7 +488,7 @@ class Loop:
         self._inbox.put_first([*self._recovery.settings(), again])
         for pending in lost:
             self._release_pending(pending)
-        self.watch.missed()
+        self.waiters.missed()
 
     def _forget(self) -> None:
         """Discard the state that belonged to the previous core."""
@@ -504,7 +504,7 @@ class Loop:
         for token in self.core.unanswered() if self.core is not None else ():
             _answer(token, None, error)
         self._ledger_jobs.refuse(error)
-        self.watch.fail(error)
+        self.waiters.fail(error)
         self.pending_rows = self.pending_bytes = 0
         self._inbox.take_counts()
         self._wake_room_waiters()

@@ -71,7 +71,7 @@ class Pruning:
         total, deleted = 0, _ROWS
         while deleted >= _ROWS and self._loop.running() and self._retention_us is not None:
             before_us = self._clock.now_us() - self._retention_us
-            deleted = await self._loop.upkeep(self._prune, before_us)
+            deleted = await self._loop.run_between_steps(self._prune, before_us)
             total += deleted
             if deleted >= _ROWS:
                 await asyncio.sleep(pause_s)

@@ -28,7 +28,7 @@ class Waiters:
         self._tasks: dict[int, list[asyncio.Future[Closed | None]]] = {}
         self._batches: dict[int, list[asyncio.Future[BatchOrRun | None]]] = {}
         self._listeners: dict[Listener, bool] = {}
-        self.noticed: Callable[[], None] = _nothing
+        self.on_wait: Callable[[], None] = _nothing
         self.completed: Callable[[], None] = _nothing
         self.begun: Callable[[Sequence[str]], None] = lambda _: None
 
@@ -40,7 +40,7 @@ class Waiters:
         """Return a future that resolves if the task finishes after this call. `drop` it when it is not needed."""
         future: asyncio.Future[Closed | None] = asyncio.get_running_loop().create_future()
         self._tasks.setdefault(number, []).append(future)
-        self.noticed()
+        self.on_wait()
         return future
 
     def drop(self, number: int, future: "asyncio.Future[Closed | None]") -> None:
@@ -71,7 +71,7 @@ class Waiters:
         With `waits=False` the listener tolerates a short delay, so commits may still linger.
         """
         self._listeners[listener] = waits
-        self.noticed()
+        self.on_wait()
 
         def stop() -> None:
             self._listeners.pop(listener, None)
@@ -104,7 +104,7 @@ class Waiters:
         """Return the awaited task ids, the awaited batch and run ids, and whether any listener is registered."""
         return list(self._tasks), list(self._batches), bool(self._listeners)
 
-    def look_again(self, batches: list[int]) -> None:
+    def wake_batches(self, batches: list[int]) -> None:
         """Make the callers that wait for these batches or runs query the ledger."""
         for number in batches:
             for future in self._batches.pop(number, ()):

@@ -33,7 +33,7 @@ class ControlService:
     def __init__(self, loop: Loop, workflows: WorkflowService) -> None:
         self._post = partial(post, loop)
         self._workflows = workflows
-        self.elsewhere: Elsewhere | None = None
+        self.act_on_intake: Elsewhere | None = None
 
     async def act(self, verb: Verb, scope: Scope, reason: str = "") -> str | int:
         """Cancel, pause, resume or replay the work in `scope`.
@@ -47,8 +47,8 @@ class ControlService:
         """
         checked_reason = reason_of(reason)
         if scope.kind == "run" and verb == "replay":
-            await self._workflows.ready_again(scope.number)
-        in_intake = 0 if self.elsewhere is None else await self.elsewhere(verb, scope, checked_reason)
+            await self._workflows.prepare_replay(scope.number)
+        in_intake = 0 if self.act_on_intake is None else await self.act_on_intake(verb, scope, checked_reason)
         answer = int(await self._post(lambda token: Act(token, verb, scope, checked_reason)))
         if scope.kind == "run":
             return RunState(answer).word

@@ -69,7 +69,9 @@ def bottlenecks(core: Core, view: TaskView, task: Task) -> list[Bottleneck]:
     if not (names or key):
         return []
     waiting = [
-        each for each in executor.windows.values() if each.parked in _QUEUED_STATES and executor.arbiter.heeds(each)
+        each
+        for each in executor.windows.values()
+        if each.parked in _QUEUED_STATES and executor.arbiter.is_eligible(each)
     ]
     for name in names:
         scope, _, value = name.partition(":")
@@ -269,7 +271,7 @@ def parked(core: Core, view: TaskView, task: Task, now_us: int) -> tuple[str, st
             ref[0] for ref in slots if (reservation := slots.reservation(ref)) is not None and reservation.key == key
         ]
         return "limit", f"concurrency key {key!r} is at its limit{_held_by(holders)}"
-    queue = core.table.standing.after(view.shard) if window.parked == "queue" else None
+    queue = core.table.stage_counts.after(view.shard) if window.parked == "queue" else None
     if queue is not None:
         there = amount(queue.taken + queue.coming, "row")
         missing = "" if queue.handler in core.executor.handlers else " (not registered)"

@@ -10,7 +10,7 @@ from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import UnknownBatch, UnknownTask
 from wsaios.kernel.ids import IdRange, encode
-from wsaios.kernel.intake import LEFT
+from wsaios.kernel.intake import NOT_ADMITTED
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.run import RunState
 from wsaios.kernel.stage import THEN, queues
@@ -221,9 +221,9 @@ class Inspector:
         return deaths >= SUSPECT_DEATHS
 
     def _in_intake(self, task: Task) -> tuple[str, str] | None:
-        if task.body.reason != LEFT:
+        if task.body.reason != NOT_ADMITTED:
             return None
-        return "intake", LEFT if self._core() is not None else f"{LEFT}; {UNOWNED}"
+        return "intake", NOT_ADMITTED if self._core() is not None else f"{NOT_ADMITTED}; {UNOWNED}"
 
     async def _waits_for(self, view: TaskView, task: Task) -> tuple[str, str]:
         state, body = State(task.state), task.body

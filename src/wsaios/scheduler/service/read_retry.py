@@ -14,7 +14,9 @@ _RETRY_S: Final = 0.5
 _LONGEST_S: Final = 10.0
 
 
-async def patiently(loop: Loop, read: Callable[..., Awaitable[T]], *arguments: object, until_s: float = math.inf) -> T:
+async def read_with_retry(
+    loop: Loop, read: Callable[..., Awaitable[T]], *arguments: object, until_s: float = math.inf
+) -> T:
     """Return the result of `read`, retrying while the loop is reconnecting to the ledger and for 10 s more.
 
     Raises:

@@ -47,7 +47,7 @@ class SettingsService:
         for limit in wanted:
             kind, _, which = limit.on.partition(":")
             if lanes and limit.bounds and kind == "lane" and which not in (*lanes, EACH):
-                raise InvalidInput("limit.on", f"there is no lane {which!r}; there are {', '.join(sorted(lanes))}")
+                raise InvalidInput("limit.on", f"there is no lane {which!r}; known lanes: {', '.join(sorted(lanes))}")
         found: list[LimitView] = await post(self._loop, lambda token: SetLimits(token, wanted))
         return found
 

@@ -27,7 +27,7 @@ from wsaios.kernel.errors import (
     WsaiosError,
 )
 from wsaios.kernel.task import Batch, HandlerSpec, NewTask
-from wsaios.planning.callbacks import for_the_whole, refuse_unsigned
+from wsaios.planning.callbacks import move_callback_to_batch, refuse_unsigned
 from wsaios.planning.calls import TaskBuilder, with_defaults
 from wsaios.planning.lanes import check_kind
 from wsaios.ports.events import (
@@ -195,7 +195,7 @@ class SubmitService:
         template = self._calls.build(handler, {}, with_defaults(options, spec), None, self._clock.now_us())
         self._check_lane(template)
         refuse_unsigned(template.callback, signs=self._signs)
-        kept = for_the_whole(template, kept)
+        kept = move_callback_to_batch(template, kept)
         batch = Batch(0, 0, template.handler, template.tenant, 0, keep=keep, key=key, meta=kept)
         number = int(await self._staged(self._post(lambda token: OpenBatch(token, batch)), 0))
         try:

@@ -6,13 +6,13 @@ from contextlib import suppress
 from typing import Final, TypeVar
 
 from wsaios.kernel.errors import NotRunning, OperatorError
-from wsaios.planning.calls import patience
+from wsaios.planning.calls import check_timeout
 
 T = TypeVar("T")
 _CHECK_TIMEOUT_S: Final = 1.0
 
 
-async def in_time(
+async def wait_with_timeout(
     timeout_s: float | None, wait: Callable[[], Awaitable[T]], check: Callable[[], Awaitable[T | None]], what: str
 ) -> T:
     """Await `wait` for up to `timeout_s`, then call `check` once. `check` returns None for unfinished work.
@@ -20,7 +20,7 @@ async def in_time(
     Raises:
         TimeoutError: the work named by `what` has not finished.
     """
-    patience("timeout_s", timeout_s)
+    check_timeout("timeout_s", timeout_s)
     try:
         async with asyncio.timeout(timeout_s) as limit:
             return await wait()

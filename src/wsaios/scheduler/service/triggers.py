@@ -10,9 +10,9 @@ from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import HandlerSpec
 from wsaios.kernel.trigger import StartWorkflow, TriggerParsers, TriggerSpec, TriggerVerb, TriggerView
-from wsaios.planning.calls import name as text
+from wsaios.planning.calls import check_name
 from wsaios.planning.triggers.targets import check_call
-from wsaios.planning.triggers.validate import armed
+from wsaios.planning.triggers.validate import compile_trigger
 from wsaios.ports.events import ActOnTrigger, Emit, Event, PutTrigger, QueryTriggers
 
 Post = Callable[[Callable[[Any], Event]], "asyncio.Future[Any]"]
@@ -75,7 +75,7 @@ class TriggerService:
     def declare(self, spec: TriggerSpec) -> "asyncio.Future[Any]":
         """Declare a trigger without checking its target, which may be published later. Invalid input raises at once."""
         if self._parsers is not None:
-            armed(spec, self._parsers)
+            compile_trigger(spec, self._parsers)
         return self._post(lambda token: PutTrigger(token, spec))
 
     async def act(self, verb: TriggerVerb, name: str) -> TriggerView:
@@ -104,7 +104,7 @@ class TriggerService:
             InvalidInput: the name is empty, or the data is not JSON or is too large.
             NotPossible: a trigger that would receive the event has too many queued already.
         """
-        text("event", name)
+        check_name("event", name)
         payload = checked(data, "data")
         size = len(msgspec.json.encode(payload))
         if size > self._max_data_bytes:

@@ -11,10 +11,9 @@ from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import InvalidInput, UnknownWorkflow
 from wsaios.kernel.run import NewRun, Published, StoredDefinition
 from wsaios.kernel.trigger import StartWorkflow, TriggerSpec
-from wsaios.planning.calls import whole
+from wsaios.planning.calls import check_integer
 from wsaios.planning.triggers.targets import known_of
-from wsaios.planning.workflow.inputs import check_given
-from wsaios.planning.workflow.inputs import chosen as with_options
+from wsaios.planning.workflow.inputs import check_given, with_run_options
 from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.ports.events import Event, Publish, Route
 from wsaios.ports.ledger import FactOf, IdempotencyOf, Reads, RunsById
@@ -67,8 +66,8 @@ class VersionService:
         if not shares:
             raise InvalidInput("route", "must name at least one version")
         for number, share in shares.items():
-            whole("version", number, 1, 1 << 31)
-            whole("route", share, 0, ALL)
+            check_integer("version", number, 1, 1 << 31)
+            check_integer("route", share, 0, ALL)
         found: Published = await self._post(lambda token: Route(token, workflow_name, dict(shares)))
         return found
 
@@ -111,7 +110,7 @@ class VersionService:
             UnknownWorkflow: nothing has been published under this name.
             InvalidInput: an option is unknown or has an invalid value.
         """
-        new = with_options(NewRun(None, ""), options)
+        new = with_run_options(NewRun(None, ""), options)
         key = (RUN + new.tenant, new.idempotency_key)
         pairs = [*([key] if new.idempotency_key else []), *([(CLIENT, sent)] if sent else [])]
         if pairs:

@@ -29,9 +29,9 @@ from wsaios.scheduler.runtime.waiters import BatchOrRun
 from wsaios.scheduler.service.completion_buffer import CompletionBuffer
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.scheduler.service.inspect import Inspector, Read, batch_view
-from wsaios.scheduler.service.read_retry import patiently
+from wsaios.scheduler.service.read_retry import read_with_retry
 from wsaios.scheduler.service.result_loader import ResultLoader
-from wsaios.scheduler.service.timeouts import in_time
+from wsaios.scheduler.service.timeouts import wait_with_timeout
 
 T = TypeVar("T")
 _PAGE: Final = 5000
@@ -66,7 +66,9 @@ class WaitService:
     async def ended(self, number: int, timeout_s: float | None = None) -> Closed:
         """Wait for a task to finish and return its outcome."""
         if timeout_s is not None:
-            return await in_time(timeout_s, lambda: self.ended(number), lambda: self._ends.of(number), encode(number))
+            return await wait_with_timeout(
+                timeout_s, lambda: self.ended(number), lambda: self._ends.of(number), encode(number)
+            )
         while (found := await self._end_of(number)) is None:
             pass
         return found
@@ -76,11 +78,11 @@ class WaitService:
 
         If it resolves to None, call `ended`, which waits. Cancel the future when it is no longer needed.
         """
-        watch = self._loop.watch
+        waiters = self._loop.waiters
         if not self._loop.running() or not (self._loop.will_end(number) or self._loop.rebuilding()):
             return self._ends.of(number)
-        future = watch.task(number)
-        future.add_done_callback(lambda done: watch.drop(number, done) if done.cancelled() else None)
+        future = waiters.task(number)
+        future.add_done_callback(lambda done: waiters.drop(number, done) if done.cancelled() else None)
         return future
 
     async def batch_end(self, number: int, timeout_s: float | None = None) -> BatchView:
@@ -96,13 +98,13 @@ class WaitService:
                 view = await self._inspector.batch(number)
                 return view if view.finished else None
 
-            return await in_time(timeout_s, lambda: self.batch_end(number), check, encode(number, "batch"))
+            return await wait_with_timeout(timeout_s, lambda: self.batch_end(number), check, encode(number, "batch"))
         while (found := await self._finish_of(number)) is None:
             pass
         return found
 
     async def _end_of(self, number: int) -> Closed | None:
-        future = self._loop.watch.task(number)
+        future = self._loop.waiters.task(number)
         try:
             if not self._loop.will_end(number) and not self._loop.rebuilding():
                 try:
@@ -114,10 +116,10 @@ class WaitService:
             self._check_running(future)
             return await future
         finally:
-            self._loop.watch.drop(number, future)
+            self._loop.waiters.drop(number, future)
 
     async def _finish_of(self, number: int) -> BatchView | None:
-        future = self._loop.watch.batch(number)
+        future = self._loop.waiters.batch(number)
         try:
             if not self._loop.rebuilding():
                 try:
@@ -131,7 +133,7 @@ class WaitService:
             batch = await future
             return batch_view(batch) if isinstance(batch, Batch) else None
         finally:
-            self._loop.watch.drop_batch(number, future)
+            self._loop.waiters.drop_batch(number, future)
 
     async def _wait_during_outage(self, future: "asyncio.Future[T | None]", error: LedgerUnavailable) -> T | None:
         """Wait briefly for `future` while the ledger cannot be read. Return None if it has not resolved by then.
@@ -159,7 +161,7 @@ class WaitService:
         """
         parts = [IdRange(*part) for part in ranges]
         ids, buffer, has_read = IdSet(ranges), CompletionBuffer(), False
-        stop = self._loop.watch.listen(lambda closed: buffer.add(closed, ids))
+        stop = self._loop.waiters.listen(lambda closed: buffer.add(closed, ids))
         try:
             while ids.left or buffer.more():
                 buffer.signal.clear()
@@ -187,7 +189,9 @@ class WaitService:
             tasks = {} if core is None else core.table.tasks
             not_in_memory = [number for number in asked[start : start + _PAGE] if number not in tasks]
             _, missing = (
-                await patiently(self._loop, self._read, self._reads.ends, not_in_memory) if not_in_memory else ((), ())
+                await read_with_retry(self._loop, self._read, self._reads.ends, not_in_memory)
+                if not_in_memory
+                else ((), ())
             )
             if missing:
                 raise UnknownTask(encode(missing[0]))
@@ -197,7 +201,7 @@ class WaitService:
         for part in (IdRange(*item) for item in ranges):
             first = part.first
             while part.length:
-                page = await patiently(self._loop, self._read, self._reads.outcomes, first, part.last, _OUTCOMES)
+                page = await read_with_retry(self._loop, self._read, self._reads.outcomes, first, part.last, _OUTCOMES)
                 for outcome, result in page:
                     if part.place_of(outcome.id) is not None:
                         yield outcome, result
@@ -210,7 +214,7 @@ class WaitService:
             first = span[0]
             while True:
                 try:
-                    page = await patiently(self._loop, self._read, self._reads.ended_ids, first, span[1], _PAGE)
+                    page = await read_with_retry(self._loop, self._read, self._reads.ended_ids, first, span[1], _PAGE)
                 except LedgerUnavailable as error:
                     if self._loop.running():
                         raise

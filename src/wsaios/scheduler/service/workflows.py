@@ -21,23 +21,23 @@ from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, NewRun, Run, RunState
 from wsaios.kernel.task import Failure, Outcome, Task
 from wsaios.kernel.views import RunView, StepView
 from wsaios.planning.callbacks import refuse_unsigned
-from wsaios.planning.calls import name
+from wsaios.planning.calls import check_name
 from wsaios.planning.workflow.check import check_text
-from wsaios.planning.workflow.inputs import bound, chosen
+from wsaios.planning.workflow.inputs import bind_input, with_run_options
 from wsaios.planning.workflow.plan import WorkflowPlan, plan_of
 from wsaios.ports.events import Signal, StartRun
 from wsaios.ports.ledger import ById, DefinitionOf, Reads, ResultsOf, RunsBefore, RunsById, StepsOf
 from wsaios.scheduler.core.workflows.steps import NoLanguage
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
-from wsaios.scheduler.service.read_retry import patiently
+from wsaios.scheduler.service.read_retry import read_with_retry
 from wsaios.scheduler.service.run_views import (
     run_view,
     step_view,
     with_event,
     with_wait_start,
 )
-from wsaios.scheduler.service.timeouts import in_time
+from wsaios.scheduler.service.timeouts import wait_with_timeout
 from wsaios.scheduler.service.versions import VersionService
 
 Read = Callable[..., Awaitable[Any]]
@@ -94,9 +94,9 @@ class WorkflowService:
             UnknownHandler: the definition calls handlers that are not registered; the error names all of them.
             IdempotencyConflict: the key already belongs to a different run.
         """
-        values = bound(plan.definition, given)
+        values = bind_input(plan.definition, given)
         self.ready(plan)
-        new = chosen(NewRun(plan, msgspec.json.encode(values).decode()), options)
+        new = with_run_options(NewRun(plan, msgspec.json.encode(values).decode()), options)
         refuse_unsigned(new.callback, signs=self._signs)
         if new.idempotency_key:
             asked = plan.version.encode() + b"\0" + _SORTED.encode(values)
@@ -127,7 +127,7 @@ class WorkflowService:
             return await start()
         return await start()
 
-    async def ready_again(self, number: int) -> None:
+    async def prepare_replay(self, number: int) -> None:
         """Register the handlers that a run calls, before it is replayed.
 
         Raises:
@@ -159,7 +159,7 @@ class WorkflowService:
         for field, value in (("event", event), ("step", step)):
             # Either name is enough to identify the step.
             if value or not (event or step):
-                name(field, value)
+                check_name(field, value)
         text = msgspec.json.encode(checked(data, "data")).decode()
         return int(await self._post(lambda token: Signal(token, event, text, run, step, *sent)))
 
@@ -180,7 +180,7 @@ class WorkflowService:
             view = await self.view(number)
             return view if view.ended else None
 
-        return await in_time(timeout_s, wait, check, encode(number, "run"))
+        return await wait_with_timeout(timeout_s, wait, check, encode(number, "run"))
 
     async def result(self, number: int, timeout_s: float | None = None) -> JsonValue:
         """Wait for a run and return its `output` or, if it defines none, its final steps' results by step id.
@@ -194,7 +194,7 @@ class WorkflowService:
             failure = view.failure or Failure("", "")
             raise RunFailed(view.id, view.state, failure.kind, failure.message)
         until_s = math.inf if timeout_s is None else began_s + timeout_s
-        return await patiently(self._loop, self._output, number, until_s=until_s)
+        return await read_with_retry(self._loop, self._output, number, until_s=until_s)
 
     async def _output(self, number: int) -> JsonValue:
         run = await self._run(number)
@@ -272,8 +272,8 @@ class WorkflowService:
         return run
 
     async def _end_of(self, number: int) -> RunView | None:
-        watch = self._loop.watch
-        future = watch.batch(number)
+        waiters = self._loop.waiters
+        future = waiters.batch(number)
         try:
             if not self._loop.rebuilding():
                 try:
@@ -291,7 +291,7 @@ class WorkflowService:
             run = await future
             return run_view(run) if isinstance(run, Run) else None
         finally:
-            watch.drop_batch(number, future)
+            waiters.drop_batch(number, future)
 
     async def _rows(self, number: int) -> AsyncIterator[StepRow]:
         cursor = (-1, WHOLE)

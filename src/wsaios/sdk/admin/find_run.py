@@ -8,7 +8,7 @@ from wsaios.inference.models import resolve
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, UnknownRun
 from wsaios.kernel.task import DEFAULT_TENANT, MODEL
 from wsaios.planning.workflow.definition import handler_of
-from wsaios.planning.workflow.inputs import bound
+from wsaios.planning.workflow.inputs import bind_input
 from wsaios.planning.workflow.plan import WorkflowPlan, plan_of
 from wsaios.sdk.remote.client import Client
 from wsaios.sdk.remote.owner_lookup import live_owner
@@ -31,7 +31,7 @@ def unfinished_run(ledger: str | None, of: WorkflowPlan | str, given: Mapping[st
                 plan = of if isinstance(of, WorkflowPlan) else plan_of(client.run_definition(view.version))
                 # An older version may declare different inputs.
                 with suppress(InvalidInput):
-                    if view.input == bound(plan.definition, given):
+                    if view.input == bind_input(plan.definition, given):
                         return view.id
     return ""
 

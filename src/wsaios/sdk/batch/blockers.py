@@ -9,7 +9,7 @@ from wsaios.kernel.ids import IdRange, decode, encode
 from wsaios.kernel.limit import EACH, Limit
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
-from wsaios.kernel.views import rate_words
+from wsaios.kernel.views import format_rate
 from wsaios.sdk.batch.plan import BatchPlan
 
 _MAX_LISTED: Final = 10
@@ -94,7 +94,7 @@ def _bounds(limit: Limit, own: Limit) -> Iterator[str]:
             yield f"{most:g} {unit} at a time"
     for unit, rate in limit.rates.items():
         if own.rates.get(unit) != rate:
-            yield rate_words(unit, rate)
+            yield format_rate(unit, rate)
     if limit.learn not in {None, own.learn}:
         yield "an adaptive number at a time"
 

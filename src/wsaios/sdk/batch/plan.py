@@ -13,9 +13,9 @@ from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.models import resolve
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import REQUESTS, Limit
-from wsaios.kernel.stage import BUFFER, MOST_WAITING, OVERFLOWS
+from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
 from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
-from wsaios.planning.calls import retries, stages_of, whole
+from wsaios.planning.calls import check_integer, retries, stages_of
 from wsaios.planning.inputs.batch_key import batch_key
 from wsaios.planning.inputs.mapping import ColumnMapping, row_id
 from wsaios.planning.inputs.reader import CheckedInput, RowSelection, check, entries, kind_of, read_rows
@@ -54,7 +54,7 @@ class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
         """The handler's name in the ledger."""
         return self.handler if self.handler is not None else f"{MODEL}{self.model}"
 
-    def but(self, *, accepted: bool) -> str:
+    def rerun_suffix(self, *, accepted: bool) -> str:
         """Return the suffix for a "run the same command again" hint: once accepted, ``--fresh`` must be dropped."""
         return " without --fresh" if self.fresh and accepted else ""
 
@@ -158,7 +158,7 @@ def prepare(request: BatchRequest, folder: Path, on_size: Callable[[int], None],
     handler, size, required, accepted = _callee(request, handlers, folder)
     if request.overflow not in OVERFLOWS:
         raise InvalidInput("--overflow", f"must be one of {', '.join(OVERFLOWS)}, not {request.overflow!r:.80}")
-    whole("--buffer", request.buffer, 1, MOST_WAITING)
+    check_integer("--buffer", request.buffer, 1, MAX_BUFFER)
     stages_of(request.callee, request.way or (), "--then")
     then_handlers = [_then_handler(each, handlers, folder) for each in request.then]
     tries = retries({"max_attempts": request.max_attempts} if request.max_attempts is not None else {})
@@ -180,7 +180,7 @@ def _callee(
     """Return the first handler, its batch size, and the required and accepted argument names (None: any)."""
     size = request.batch_size
     if size is not None:
-        whole("--batch-size", size, 1, MAX_BATCH_SIZE)
+        check_integer("--batch-size", size, 1, MAX_BATCH_SIZE)
     if request.model is not None:
         model = resolve(request.model)
         handler = handlers.add(request.callee, model.function, lane=request.lane or model.lane, batched=True)

@@ -14,7 +14,7 @@ from wsaios.kernel.task import Batch, BatchState
 from wsaios.kernel.views import BatchView
 from wsaios.ledger.location import locate
 from wsaios.ports.events import Hold, RestrictToBatch, Scope
-from wsaios.scheduler.service.read_retry import patiently
+from wsaios.scheduler.service.read_retry import read_with_retry
 from wsaios.sdk.batch.blockers import describe_limits, explain_stall, refuse_paused
 from wsaios.sdk.batch.conflicts import owns_out, refuse_foreign, refuse_ledger, refuse_unknown, replaced_batches
 from wsaios.sdk.batch.plan import BatchPlan
@@ -89,9 +89,9 @@ class BatchRun:
         return self._summary()
 
     @property
-    def but(self) -> str:
+    def rerun_suffix(self) -> str:
         """The suffix for a "run the same command again" hint, given whether the batch has been accepted yet."""
-        return self._plan.request.but(accepted=self._batch is not None)
+        return self._plan.request.rerun_suffix(accepted=self._batch is not None)
 
     def stop(self) -> None:
         """Make `go` return soon. Running rows get the grace period; the others stay in the ledger for the next run."""
@@ -174,7 +174,7 @@ class BatchRun:
             await finished
         finally:
             finished.cancel()
-        self._batch = final = await patiently(wiring.loop, wiring.service.batch, batch.id)
+        self._batch = final = await read_with_retry(wiring.loop, wiring.service.batch, batch.id)
         listener.advance(final.rows, final.rows - final.ended.get(State.SUCCEEDED, 0))
 
     async def _report_progress(self, batch: Batch, finished: "asyncio.Future[BatchView]") -> None:
@@ -203,7 +203,7 @@ class BatchRun:
         self._listener.phase("write", batch.rows)
         ranges = [IdRange(*part) for part in batch.ranges]
         expected_rows = zip(walk(ranges), plan.row_ids(), strict=True)
-        with result_files(plan.paths, (plan.request.callee, *plan.request.then), self.but) as files:
+        with result_files(plan.paths, (plan.request.callee, *plan.request.then), self.rerun_suffix) as files:
             number = 0
             async for outcome, result in wiring.service.waits.outcomes(batch.ranges):
                 task, row_id = next(expected_rows)

@@ -6,8 +6,7 @@ from typing import Any
 from wsaios.bootstrap.lanes import MAX_SLOTS
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import LaneSpec
-from wsaios.planning.calls import name as text
-from wsaios.planning.calls import whole
+from wsaios.planning.calls import check_integer, check_name
 
 
 def lanes_of(given: Mapping[str, int | LaneSpec]) -> tuple[LaneSpec, ...]:
@@ -26,5 +25,7 @@ def lanes_of(given: Mapping[str, int | LaneSpec]) -> tuple[LaneSpec, ...]:
             found.append(lane)
         else:
             kind: Any = name if name in {"thread", "process"} else "async"
-            found.append(LaneSpec(text("lanes", name), whole(f"lanes[{name!r}]", lane, 1, MAX_SLOTS), kind))
+            found.append(
+                LaneSpec(check_name("lanes", name), check_integer(f"lanes[{name!r}]", lane, 1, MAX_SLOTS), kind)
+            )
     return tuple(found)

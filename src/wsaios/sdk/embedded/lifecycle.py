@@ -27,7 +27,7 @@ class LifecycleMixin(ABC):
 
     home: LoopBinding
     standby: Standby | None
-    _parts: Wiring
+    _wiring: Wiring
     _startup: Startup
 
     def __init__(self) -> None:
@@ -130,7 +130,7 @@ class LifecycleMixin(ABC):
         """Stop the scheduler. If a start or takeover is blocked, time out and let the stop finish in the background."""
         if self._startup.in_progress() or (self.standby is not None and self.standby.taking_over):
             with suppress(TimeoutError):
-                await asyncio.wait_for(self.stop(), self._parts.settings.grace_s + 1)
+                await asyncio.wait_for(self.stop(), self._wiring.settings.grace_s + 1)
         else:
             await self.stop()
 

@@ -8,7 +8,7 @@ from wsaios.bootstrap.wiring import Wiring
 from wsaios.scheduler.runtime.prune import retention_of
 from wsaios.sdk.definitions import HandlerResolver, restore_trigger_handlers
 from wsaios.sdk.triggers import Declarations
-from wsaios.transport.connect import door_of
+from wsaios.transport.connect import server_for
 
 _WARN_AFTER_POLLS: Final = 3
 
@@ -21,7 +21,7 @@ class Ownership:
         self._wiring = wiring
         self._resolver = resolver
         self._declarations = declarations
-        self._server = door_of(url, wiring)
+        self._server = server_for(url, wiring)
         self._owner_retention_s, self._shorter_polls = math.inf, 0
 
     async def take(self) -> None:
@@ -51,15 +51,15 @@ class Ownership:
         # Uncommitted changes to facts are lost, as in a crash.
         self._wiring.changes.clear()
         await self.end()
-        self._server = door_of(self._url, self._wiring)
+        self._server = server_for(self._url, self._wiring)
 
     def coalesce_changes(self) -> None:
         """Coalesce local changes to facts; a standby commits none, so they would grow without bound."""
-        self._wiring.changes.squeeze()
+        self._wiring.changes.coalesce()
 
     def follow(self, facts: Sequence[tuple[str, str, object]], changed_us: Mapping[tuple[str, str], int]) -> None:
         """Load the facts of the current owner. If a fact was changed both here and there, the later change wins."""
-        self._wiring.changes.give_way(changed_us)
+        self._wiring.changes.drop_superseded(changed_us)
         self._wiring.load(facts)
         self._owner_retention_s = retention_of(facts)
 
@@ -78,5 +78,5 @@ class Ownership:
     async def end(self) -> None:
         """Shut down and release the ledger. Safe to call twice."""
         self._declarations.end()
-        await self._wiring.stop(self._server.shut)
+        await self._wiring.stop(self._server.stop_accepting)
         await self._server.close()

@@ -22,9 +22,9 @@ from wsaios.components.optimizer import ParamOptimizer
 from wsaios.components.relations import RelationStore
 from wsaios.components.rules import RuleEngine
 from wsaios.components.state import StateStore
-from wsaios.engines.callback import CALLED_BACK, Callback
+from wsaios.engines.callback import CALLBACK_OPTIONS, Callback
 from wsaios.engines.invoke.handlers import Handlers
-from wsaios.engines.local.slot_release import standing_aside
+from wsaios.engines.local.slot_release import releasing_slot
 from wsaios.kernel.errors import InvalidInput, NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import Limit
@@ -32,8 +32,15 @@ from wsaios.kernel.policy import AnyPolicy, FairShare
 from wsaios.kernel.states import State
 from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MAX_BATCH_SIZE, HandlerSpec, LaneSpec
 from wsaios.ledger.location import locate
-from wsaios.planning.calls import ASKS, CALL_DEFAULTS, TRIES, retries, seconds, whole
-from wsaios.planning.calls import name as text
+from wsaios.planning.calls import (
+    ATTEMPT_OPTIONS,
+    CALL_DEFAULTS,
+    USAGE_OPTIONS,
+    check_integer,
+    check_name,
+    retries,
+    seconds,
+)
 from wsaios.planning.limits import limits_of, of_handler
 from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.ports.events import Closed
@@ -66,7 +73,7 @@ from wsaios.sdk.workflows import check_arguments
 F = TypeVar("F", bound=Callable[..., Any])
 _HANDLER_WAIT_S: Final = 1.0
 """If a handler runs this long after a task that it created called stop or drain, assume that it awaits that call."""
-_HANDLER_OPTIONS: Final = (*TRIES, *ASKS, *CALL_DEFAULTS, "preemptible", "running", "rates", "learn")
+_HANDLER_OPTIONS: Final = (*ATTEMPT_OPTIONS, *USAGE_OPTIONS, *CALL_DEFAULTS, "preemptible", "running", "rates", "learn")
 
 
 class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
@@ -115,8 +122,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         )
         self._handlers = Handlers()
         self._specs: dict[str, HandlerSpec] = {}
-        self._parts = Wiring(self.url, chosen, self._handlers, self._specs)
-        self._service = self._parts.service
+        self._wiring = Wiring(self.url, chosen, self._handlers, self._specs)
+        self._service = self._wiring.service
         self._dispatcher = Dispatcher(self._service)
         self._declarations = Declarations(self._service.triggers.declare, self._declaration_failed)
         self.triggers = Triggers(self._send_to_triggers)
@@ -130,18 +137,18 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         self._api = HttpHandler(allow_private=allows_private(chosen))
         self.add_handler(API_HANDLER, self._api)
         self.count(API_HANDLER)
-        self._callback = Callback(self._parts.callback_keys, allow_private=allows_private(chosen))
-        if self._parts.callback_keys:
-            self.add_handler(CALLBACK_HANDLER, self._callback, lane=CALLBACK_LANE, **CALLED_BACK)
+        self._callback = Callback(self._wiring.callback_keys, allow_private=allows_private(chosen))
+        if self._wiring.callback_keys:
+            self.add_handler(CALLBACK_HANDLER, self._callback, lane=CALLBACK_LANE, **CALLBACK_OPTIONS)
         self._service.workflows.ready = self._ready
         self._service.triggers.importing = lambda name: register_handlers(self, self._specs, (name,))
-        recall = partial(restore_run_handlers, self, self._specs, self._service.workflows, self._parts.log)
+        recall = partial(restore_run_handlers, self, self._specs, self._service.workflows, self._wiring.log)
         self._resolver = HandlerResolver(recall)
-        self._startup = Startup(self._parts.lifecycle)
-        self._ownership = Ownership(self.url, self._parts, self._resolver, self._declarations)
-        self._folders = FolderWatcher(self, self._parts.log)
-        self._parts.loop.watch.begun = self._resolver.begun
-        components = self._parts.components
+        self._startup = Startup(self._wiring.lifecycle)
+        self._ownership = Ownership(self.url, self._wiring, self._resolver, self._declarations)
+        self._folders = FolderWatcher(self, self._wiring.log)
+        self._wiring.loop.waiters.begun = self._resolver.begun
+        components = self._wiring.components
         self.goals: GoalQueue = cast("Any", LoopBoundProxy(self.home, components.goals))
         self.state: StateStore = cast("Any", LoopBoundProxy(self.home, components.state))
         self.relations: RelationStore = cast("Any", LoopBoundProxy(self.home, components.relations))
@@ -204,22 +211,22 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
     ) -> None:
         """Register a function as a handler without using a decorator; the arguments are those of `handler`."""
         if batch_size is not None:
-            whole("batch_size", batch_size, 1, MAX_BATCH_SIZE)
+            check_integer("batch_size", batch_size, 1, MAX_BATCH_SIZE)
         preemptible = options.pop("preemptible", False)
         limit = of_handler(name, options.pop("running", None), options.pop("rates", None), options.pop("learn", None))
-        unknown = set(options) - {*TRIES, *ASKS, *CALL_DEFAULTS}
+        unknown = set(options) - {*ATTEMPT_OPTIONS, *USAGE_OPTIONS, *CALL_DEFAULTS}
         if unknown:
             raise InvalidInput(
-                min(unknown), f"no such option of a handler; there are {', '.join(sorted(_HANDLER_OPTIONS))}"
+                min(unknown), f"unknown handler option; valid options: {', '.join(sorted(_HANDLER_OPTIONS))}"
             )
         seconds("max_wait_s", max_wait_s, 0.0, 3600.0)
-        tries = retries({key: value for key, value in options.items() if key in (*TRIES, *ASKS)})
+        tries = retries({key: value for key, value in options.items() if key in (*ATTEMPT_OPTIONS, *USAGE_OPTIONS)})
         calls = {key: value for key, value in options.items() if key in CALL_DEFAULTS and value is not None}
         self._service.submissions.check(calls)
-        before = self._handlers.get(text("name", name))
+        before = self._handlers.get(check_name("name", name))
         handler = self._handlers.add(name, function, lane=lane, batched=batch_size is not None)
         try:
-            kind = check_lane(handler, self._parts.lanes)
+            kind = check_lane(handler, self._wiring.lanes)
             check_preemptible(preemptible, kind)
             check_replaced(before, handler, kind)
         except InvalidInput:
@@ -229,8 +236,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         if preemptible or limit is not None:
             spec = msgspec.structs.replace(spec, preemptible=preemptible, limit=limit)
         self._specs[name] = spec
-        if self._parts.loop.running():
-            self._parts.know(spec)
+        if self._wiring.loop.running():
+            self._wiring.register_handler(spec)
 
     async def start(self) -> None:
         """Acquire the ledger, recover the work of a crashed owner, and start running tasks.
@@ -260,16 +267,16 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         Raises:
             NotPossible: the scheduler's event loop is closed; the ledger is released when this process exits.
         """
-        if self._parts.engine.calling() is not None:
+        if self._wiring.engine.calling() is not None:
             self._stopped_by_handler = True
             await self._stop_on_loop(waits=False)
-            if await self._awaited_by_handler(min(_HANDLER_WAIT_S, self._parts.settings.grace_s / 2)):
+            if await self._awaited_by_handler(min(_HANDLER_WAIT_S, self._wiring.settings.grace_s / 2)):
                 return
         await self._stop_on_loop(waits=True)
 
     async def _awaited_by_handler(self, timeout_s: float) -> bool:
         """Return whether a handler appears to be awaiting the caller; allow it `timeout_s` to finish."""
-        call = self._parts.engine.calling()
+        call = self._wiring.engine.calling()
         if call is None:
             return False
         if call.task is not asyncio.current_task() and self.home.is_current():
@@ -313,11 +320,11 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         if self.standby is not None:
             self.standby.drained = True
         if self._started:
-            await self._parts.lifecycle.drain()
+            await self._wiring.lifecycle.drain()
 
     async def _start(self) -> None:
         if self._started:
-            ended = self._parts.loop.ended
+            ended = self._wiring.loop.ended
             if ended is not None and not self.on_standby:
                 raise ended
             return
@@ -325,9 +332,9 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             raise restart_error("stopped")
         self.home.bind()
         STARTED.add(self)
-        self._parts.loop.watch.listen(self._count_closed, waits=False)
-        lease_s = self._parts.settings.lease_s
-        standby = Standby(self.url, self._ownership, self._parts.log, lease_s) if self._can_stand_by else None
+        self._wiring.loop.waiters.listen(self._count_closed, waits=False)
+        lease_s = self._wiring.settings.lease_s
+        standby = Standby(self.url, self._ownership, self._wiring.log, lease_s) if self._can_stand_by else None
         try:
             await (self._ownership.take() if standby is None else standby.begin())
         except BaseException:
@@ -338,7 +345,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
 
     def _ready(self, plan: WorkflowPlan) -> None:
         """Check that a workflow can run here, and register the handlers that it calls."""
-        check_lanes(plan, self._parts.lanes)
+        check_lanes(plan, self._wiring.lanes)
         register_plan_handlers(self, self._specs, plan)
         check_arguments(plan, self._specs.get)
 
@@ -347,7 +354,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
 
     async def _stop(self) -> None:
         # A takeover in progress will complete, and must not start any work.
-        self._parts.lifecycle.drained = True
+        self._wiring.lifecycle.drained = True
         if self.standby is not None:
             await self.standby.close()
         await self._folders.close()
@@ -434,7 +441,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
     async def _finished_of(self, tasks: Batch | list[Task]) -> AsyncIterator[int]:
         ends = self._service.waits.ended_of(ranges_of(tasks))
         while True:
-            with standing_aside():
+            with releasing_slot():
                 end = await anext(ends, None)
             if end is None:
                 return
@@ -450,7 +457,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             TimeoutError: `timeout_s` passed; the task is not cancelled.
             UnknownTask: there is no such task.
         """
-        with standing_aside():
+        with releasing_slot():
             return await self._service.waits.result(task_number(task_id), timeout_s)
 
     @on_scheduler_loop
@@ -511,7 +518,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
     @on_scheduler_loop
     @forward_on_standby
     async def _wait(self, request: TimedWait, timeout_s: float | None, /) -> Any:
-        with standing_aside():
+        with releasing_slot():
             return await self._dispatcher.wait(request, timeout_s)
 
     @on_scheduler_loop
@@ -521,7 +528,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         return await self._send(request)
 
     def _declaration_failed(self, name: str, error: BaseException) -> None:
-        self._parts.log.error("a trigger could not be declared", trigger=name, reason=str(error))
+        self._wiring.log.error("a trigger could not be declared", trigger=name, reason=str(error))
 
     def count(self, name: str) -> None:
         """Include the tasks of this handler in `counted` and `executor.stats`."""

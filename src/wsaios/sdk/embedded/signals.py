@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from wsaios.scheduler.runtime.fork_signals import give_back, keep
+from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
 
 _LISTENERS: Final[dict[tuple[asyncio.AbstractEventLoop, signal.Signals], list["Signals"]]] = {}
 
@@ -51,7 +51,7 @@ class Signals:
                 loop, number = key
                 if not loop.is_closed():
                     loop.remove_signal_handler(number)
-                give_back(number)
+                forget_handler(number)
 
     def handle(self, number: signal.Signals) -> None:
         """Handle a signal."""

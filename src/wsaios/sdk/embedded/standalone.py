@@ -1,6 +1,6 @@
 """A standalone executor, backed by an in-memory scheduler."""
 
-from wsaios.planning.calls import whole
+from wsaios.planning.calls import check_integer
 from wsaios.sdk.embedded.actions import Actions
 from wsaios.sdk.embedded.scheduler import Scheduler
 
@@ -12,4 +12,4 @@ class TaskExecutor(Actions):
 
     def __init__(self, workers: int = 3) -> None:
         """Raise InvalidInput unless `workers` is an integer from 1 to 1000."""
-        super().__init__(Scheduler(IN_MEMORY, lanes={"thread": whole("workers", workers, 1, 1000)}))
+        super().__init__(Scheduler(IN_MEMORY, lanes={"thread": check_integer("workers", workers, 1, 1000)}))

@@ -261,7 +261,7 @@ class BlockingRun(Blocking[Run]):
 
 
 def _closed() -> InvalidInput:
-    return InvalidInput("client", "it was closed; make a new one")
+    return InvalidInput("client", "it is closed; create a new one")
 
 
 def _serve(loop: asyncio.AbstractEventLoop) -> None:

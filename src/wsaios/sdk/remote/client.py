@@ -15,9 +15,8 @@ from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.kernel.errors import InvalidInput, NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.views import UNOWNED, Why
-from wsaios.planning.calls import TaskBuilder
-from wsaios.planning.calls import name as checked_name
-from wsaios.scheduler.service.timeouts import in_time
+from wsaios.planning.calls import TaskBuilder, check_name
+from wsaios.scheduler.service.timeouts import wait_with_timeout
 from wsaios.sdk.definitions import Definition, name_in, plan_from
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
@@ -26,7 +25,7 @@ from wsaios.sdk.remote.blocking import Blocking, BlockingBatch, BlockingRun, Blo
 from wsaios.sdk.remote.encoding import chunked, chunked_async, plain
 from wsaios.sdk.remote.owner_lookup import live_owner
 from wsaios.sdk.triggers import Triggers
-from wsaios.transport.connect import OpenUpload, Transport, line_of, open_upload
+from wsaios.transport.connect import OpenUpload, Transport, open_upload, transport_for
 from wsaios.transport.retry import RETRY_S
 from wsaios.transport.unix.frames import MAX_FRAME_BYTES
 
@@ -53,7 +52,7 @@ class AsyncClient(Operations):
     def __init__(self, ledger: str | None = None, *, retry_s: float = RETRY_S) -> None:
         self.url = ledger_url(ledger)
         self._retry_s = retry_s
-        self._transports = {os.getpid(): line_of(self.url, retry_s)}
+        self._transports = {os.getpid(): transport_for(self.url, retry_s)}
         self._loops: dict[int, asyncio.AbstractEventLoop] = {}
         self._tokens = count(1)
         self._calls = TaskBuilder(MAX_FRAME_BYTES - _MARGIN_BYTES)
@@ -79,7 +78,9 @@ class AsyncClient(Operations):
         # Two processes that share a connection or a session name would receive each other's answers. The parent's
         # transport is left untouched, because closing it here would break it in the parent.
         found = self._transports.get(process)
-        return found if found is not None else self._transports.setdefault(process, line_of(self.url, self._retry_s))
+        return (
+            found if found is not None else self._transports.setdefault(process, transport_for(self.url, self._retry_s))
+        )
 
     def _expect_owner(self) -> None:
         """Keep waiting when no scheduler is running, because one will take over. For PostgreSQL ledgers only."""
@@ -92,7 +93,7 @@ class AsyncClient(Operations):
         loop = self._loops.get(process)
         if loop is not None and loop.is_closed():
             # The old transport belongs to the closed loop and cannot be closed from here.
-            self._transports[process] = line_of(self.url, self._retry_s)
+            self._transports[process] = transport_for(self.url, self._retry_s)
             del self._loops[process]
         await self._transport.close()
         self._loops.pop(process, None)
@@ -109,7 +110,7 @@ class AsyncClient(Operations):
             LedgerOwned: the scheduler that owns this ledger does not accept clients.
         """
         data = self._calls.encode(arguments, None, keyed="idempotency_key" in options)
-        request = requests.SubmitOne(checked_name("handler", handler), data, plain(options), self._token())
+        request = requests.SubmitOne(check_name("handler", handler), data, plain(options), self._token())
         return Task(self, await self._transport.ask(request))
 
     async def submit_many(
@@ -143,7 +144,7 @@ class AsyncClient(Operations):
     async def outgoing(self, handler: str, *, keep: bool, name: str | None, options: Mapping[str, Any]) -> OpenUpload:
         """Open a batch upload to which encoded rows can be added. Prefer `submit_many`."""
         meta = {"name": name} if name else {}
-        called = checked_name("handler", handler)
+        called = check_name("handler", handler)
         opening = requests.BatchOpen(called, plain(options), keep, meta, f"client:{self._token()}")
         return await open_upload(self._transport, opening)
 
@@ -230,7 +231,9 @@ class AsyncClient(Operations):
         async def last_check() -> Any:
             return await transport.ask(waiting) if await self._finished(request) else None
 
-        return await in_time(timeout_s, lambda: transport.ask(waiting, patient=True), last_check, _subject(request))
+        return await wait_with_timeout(
+            timeout_s, lambda: transport.ask(waiting, no_deadline=True), last_check, _subject(request)
+        )
 
     async def _finished(self, request: requests.TimedWait) -> bool:
         """Return whether the work that the request waits for has finished."""

@@ -12,9 +12,8 @@ from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerTooNew
 from wsaios.kernel.ids import encode
 from wsaios.ledger.postgres.driver.address import SCHEMA, channel_of, checked_schema
 from wsaios.ledger.statements import migrations
-from wsaios.planning.calls import TaskBuilder
-from wsaios.planning.calls import name as text
-from wsaios.planning.intake import leave
+from wsaios.planning.calls import TaskBuilder, check_name
+from wsaios.planning.intake import intake_task
 from wsaios.scheduler.service.submit import Limits
 from wsaios.sdk.remote.encoding import plain
 
@@ -110,10 +109,12 @@ async def _submit(
     connection: Any, handler: str, arguments: Mapping[str, object] | None, schema: str, options: dict[str, Any]
 ) -> str:
     calls = TaskBuilder(Limits().payload_bytes)
-    left = leave(calls, handler, calls.encode(arguments, None, keyed="idempotency_key" in options), plain(options))
+    left = intake_task(
+        calls, handler, calls.encode(arguments, None, keyed="idempotency_key" in options), plain(options)
+    )
     task = left.task
     given = [
-        channel_of(checked_schema(text("schema", schema)), "in"),
+        channel_of(checked_schema(check_name("schema", schema)), "in"),
         msgspec.msgpack.encode([left]),
         task.tenant.encode(),
         task.idempotency_key.encode() or None,

@@ -38,9 +38,9 @@ from wsaios.kernel.errors import InvalidInput, LedgerOwned, LedgerUnavailable, N
 from wsaios.ledger.location import locate
 from wsaios.ledger.postgres.async_reads import AsyncReads
 from wsaios.ledger.postgres.connection import SharedConnection
-from wsaios.planning.callbacks import for_the_whole
+from wsaios.planning.callbacks import move_callback_to_batch
 from wsaios.planning.calls import TaskBuilder
-from wsaios.planning.intake import leave, leave_rows
+from wsaios.planning.intake import intake_task, intake_template
 from wsaios.scheduler.runtime.waiters import Waiters
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.scheduler.service.service import Service
@@ -72,8 +72,8 @@ class RemoteLoop:
     core = None
     ended = None
 
-    def __init__(self, watch: Waiters) -> None:
-        self.watch = watch
+    def __init__(self, waiters: Waiters) -> None:
+        self.waiters = waiters
         self._open = True
 
     def __enter__(self) -> None:
@@ -89,7 +89,7 @@ class RemoteLoop:
 
     def not_running(self) -> InvalidInput:
         """Return the error that waits and requests get once the client is closed."""
-        return InvalidInput("client", "it was closed; make a new one")
+        return InvalidInput("client", "it is closed; create a new one")
 
     def check(self) -> None:
         """Raise `InvalidInput` if the client is closed."""
@@ -99,7 +99,7 @@ class RemoteLoop:
     def close(self) -> None:
         """Mark the client as closed and fail all waits."""
         self._open = False
-        self.watch.fail(self.not_running())
+        self.waiters.fail(self.not_running())
 
     def rebuilding(self) -> bool:
         """Return False: the state of a remote core is unknown here, and the ledger can always be queried."""
@@ -124,14 +124,14 @@ class PostgresClient:
         self.retry_s = retry_s
         self.session = token_hex(8)
         self.expects_owner = False
-        limits, self._clock, watch = Limits(), SystemClock(), Waiters()
-        self._completions = CompletionListener(url, watch, retry_s)
+        limits, self._clock, waiters = Limits(), SystemClock(), Waiters()
+        self._completions = CompletionListener(url, waiters, retry_s)
         self._link = link = self._completions.link
         reads: Any = AsyncReads(link)
-        self._remote_loop = RemoteLoop(watch)
+        self._remote_loop = RemoteLoop(waiters)
         self._dispatcher = Dispatcher(Service(cast("Any", self._remote_loop), reads, _awaited, self._clock, limits))
         self._calls = TaskBuilder(limits.payload_bytes)
-        self._results = Results(link, watch)
+        self._results = Results(link, waiters)
         self._notifier = Notifier(lambda: link.ring("in"))
         self._writer = IntakeWriter(link, retry_s, self._notifier.notify)
         self._withdrawing: set[asyncio.Task[None]] = set()
@@ -141,8 +141,8 @@ class PostgresClient:
         self.offline = OfflineAccess(url, self.name, lambda: self.name, self._admit_intake)
         self._replies: msgspec.msgpack.Decoder[Done | Failed] = msgspec.msgpack.Decoder(Done | Failed)
 
-    async def ask(self, request: Request[A], *, patient: bool = False) -> A:
-        """Route a request and return its answer. With `patient`, wait for an owner without a time limit.
+    async def ask(self, request: Request[A], *, no_deadline: bool = False) -> A:
+        """Route a request and return its answer. With `no_deadline`, wait for an owner without a time limit.
 
         Raises:
             Unacknowledged: it is unknown whether a write took effect.
@@ -163,7 +163,7 @@ class PostgresClient:
             if request.answered_by is AnsweredBy.OWNER_OR_LEDGER:
                 return await self._prefer_owner(request, _POLL_S)
             if request.waits:
-                return await self._await(request, patient=patient)
+                return await self._await(request, no_deadline=no_deadline)
             return await self._read(request)
 
     async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
@@ -199,14 +199,14 @@ class PostgresClient:
             InvalidInput: an option is not allowed for a batch.
         """
         meta: Any = checked(request.meta, "meta")
-        template = leave_rows(self._calls, request.handler, request.options)
+        template = intake_template(self._calls, request.handler, request.options)
         return PostgresBatchUpload(
             self._writer,
             self.name,
             template,
             self._with_ledger,
             keep=request.keep,
-            meta=for_the_whole(template.task, meta),
+            meta=move_callback_to_batch(template.task, meta),
         )
 
     async def flush(self) -> None:
@@ -230,7 +230,7 @@ class PostgresClient:
         await self._link.close()
 
     async def _submit(self, request: SubmitOne) -> int:
-        task = leave(self._calls, request.handler, request.arguments, request.options)
+        task = intake_task(self._calls, request.handler, request.arguments, request.options)
         return await self._with_ledger(lambda: self._writer.submit(task))
 
     async def _send_to_owner(self, request: Request[A]) -> A:
@@ -238,7 +238,7 @@ class PostgresClient:
             return await self._with_ledger(lambda: self._retry_over_restarts(request))
         return await self._retry_over_restarts(request)
 
-    async def _await(self, request: Request[A], *, patient: bool) -> A:
+    async def _await(self, request: Request[A], *, no_deadline: bool) -> A:
         if isinstance(request, ResultOf):
             # The task may have finished already, and then there is no need to listen.
             closed = await self._retry(lambda: self._results.ended(request.task))
@@ -251,7 +251,7 @@ class PostgresClient:
             return await self._retry(lambda: self._dispatcher.ask(request))
 
         async with self._enter_with_retry(self._completions.listening):
-            if patient or self.expects_owner:
+            if no_deadline or self.expects_owner:
                 return cast("A", await work())
             return cast("A", await self._while_owned(work, lambda: "the requested work has not finished"))
 
@@ -293,7 +293,7 @@ class PostgresClient:
             try:
                 if await self._retry(partial(self._completions.owner, now=True)) is None:
                     return await self._without_owner(request)
-                return await self._retry(partial(self._round_trip, request, self.retry_s, patient=True))
+                return await self._retry(partial(self._round_trip, request, self.retry_s, no_deadline=True))
             except (ConnectionLost, WsaiosError) as error:
                 wanted = already_applied(request, error) if retry.lost else None
                 if wanted is not None:
@@ -315,25 +315,25 @@ class PostgresClient:
                 raise NotRunning from error
             raise
 
-    async def _round_trip(self, request: Request[A], within_s: float, *, patient: bool = False) -> A:
+    async def _round_trip(self, request: Request[A], within_s: float, *, no_deadline: bool = False) -> A:
         """Send a request to the owner and return its answer.
 
-        With `patient`, a running owner that has picked up the request may take longer than `within_s`.
+        With `no_deadline`, a running owner that has picked up the request may take longer than `within_s`.
 
         Raises:
             ConnectionLost: the owner may or may not have received the request, which is no longer queued.
             LedgerUnavailable: the request was not sent.
         """
         async with self._completions.listening():
-            return await self._exchange(request, within_s, patient=patient)
+            return await self._exchange(request, within_s, no_deadline=no_deadline)
 
-    async def _exchange(self, request: Request[A], within_s: float, *, patient: bool) -> A:
+    async def _exchange(self, request: Request[A], within_s: float, *, no_deadline: bool) -> A:
         """Insert the request and await the reply. If the caller is cancelled, withdraw it, even during the insert."""
         number = (await self._writer.lease(1)).first
         insert = asyncio.ensure_future(self._link.change("ask", question=number, body=encode_request(request)))
         try:
             await asyncio.shield(insert)
-            reply = self._replies.decode(await self._await_reply(number, within_s, patient=patient))
+            reply = self._replies.decode(await self._await_reply(number, within_s, no_deadline=no_deadline))
         except LedgerUnavailable as error:
             await self._retract(number)
             raise ConnectionLost(str(error)) from error
@@ -347,7 +347,7 @@ class PostgresClient:
         found: A = msgspec.msgpack.decode(reply.value, type=answer_type(type(request)))
         return found
 
-    async def _await_reply(self, number: int, within_s: float, *, patient: bool) -> bytes:
+    async def _await_reply(self, number: int, within_s: float, *, no_deadline: bool) -> bytes:
         answers = self._completions.answers
         reply: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
         answers[number] = reply
@@ -361,10 +361,10 @@ class PostgresClient:
                 if owner is not None and time.monotonic() < until_s:
                     continue
                 if not await self._link.change("withdraw", question=number):
-                    if patient and owner is not None and await self._link.rows("in_hand", question=number):
+                    if no_deadline and owner is not None and await self._link.rows("in_hand", question=number):
                         continue
                     polls += 1
-                    if patient and polls < _FINAL_POLLS:
+                    if no_deadline and polls < _FINAL_POLLS:
                         # The answer may have been written just now.
                         continue
                     raise ConnectionLost("the scheduler received the request but did not answer")

@@ -143,7 +143,7 @@ class CompletionListener:
             self._cursor = (found[0][0], 0) if found else (0, 0)
         if batches:
             finished = await self.link.rows("batches_over", ids=batches)
-            self._waiters.look_again([number for (number,) in finished])
+            self._waiters.wake_batches([number for (number,) in finished])
         if self._owner_waits and await self.owner() is None and self._gone_for_s() > self._retry_s:
             for no_owner, since_s in self._owner_waits.items():
                 # Give each waiter the full `retry_s`: owners may have come and gone while nothing was polling.

@@ -11,8 +11,8 @@ from wsaios.kernel.ids import IdRange
 from wsaios.kernel.intake import LANE_OF, IntakeKind, IntakeRecord
 from wsaios.kernel.task import Batch, NewTask, lane_of
 from wsaios.ledger.postgres.connection import SharedConnection
-from wsaios.ledger.postgres.intake import batch_of, calls_of, leavings_of, tasks_like
-from wsaios.planning.intake import arrive
+from wsaios.ledger.postgres.intake import batch_of, records_of, tasks_of, template_tasks
+from wsaios.planning.intake import task_from_intake
 from wsaios.planning.lanes import check_kind
 from wsaios.ports.events import AdmitBatch, AdmitTasks, Barrier, Scope
 from wsaios.scheduler.runtime.loop import Loop
@@ -108,13 +108,13 @@ class IntakeReader:
         found = await self._link.rows(
             "intake_waiting", rows=_ROWS, most=_TASKS, bytes=_BYTES, unread=unread, after=after, single=single
         )
-        return leavings_of(found)
+        return records_of(found)
 
     async def _with_parents(self, ids: list[int]) -> list[IntakeRecord]:
         """Return the intake rows that hold these ids or their dependencies, in order with batch headers first."""
         found: dict[int, IntakeRecord] = {}
         while ids:
-            rows = leavings_of(await self._link.rows("intake_ahead", ids=ids, unread=list(self.unread)))
+            rows = records_of(await self._link.rows("intake_ahead", ids=ids, unread=list(self.unread)))
             ids = list({parent for row in rows if row.place not in found for parent in _parents(row)})
             found.update((row.place, row) for row in rows)
         return sorted(found.values(), key=lambda row: (row.kind != IntakeKind.BATCH, row.place))
@@ -132,7 +132,7 @@ class IntakeReader:
         if core is not None and scope.name not in core.executor.lanes:
             return 0
         reason = reason or "cancelled"
-        found = leavings_of(await link.rows("intake_call_off", scope=scope.key, batch=scope.number, reason=reason))
+        found = records_of(await link.rows("intake_call_off", scope=scope.key, batch=scope.number, reason=reason))
         # Count each task only for the first cancellation that covers it.
         rows = [
             row
@@ -149,7 +149,7 @@ class IntakeReader:
         lanes = {shard.batch: lane_of(shard, core.executor.handlers) for shard in core.table.shards.values()}
         count = 0
         for row in sorted(rows, key=lambda row: row.kind):
-            tasks = tasks_like(row)
+            tasks = template_tasks(row)
             if row.kind == IntakeKind.BATCH:
                 lanes.update((row.batch, lane_of(task, core.executor.handlers)) for task in tasks)
             elif row.kind == IntakeKind.ROWS:
@@ -255,11 +255,11 @@ class IntakeReader:
         core = self._loop.core
         handlers, lanes = ({}, {}) if core is None else (core.executor.handlers, core.executor.kinds)
         tasks, refused = [], {}
-        for number, left in calls_of(record):
+        for number, left in tasks_of(record):
             new = left.task
             try:
                 spec = handlers.get(new.handler)
-                new = arrive(left, spec, self._max_payload_bytes, record.at_us)
+                new = task_from_intake(left, spec, self._max_payload_bytes, record.at_us)
                 check_kind(new.lane, spec, lanes)
             except InvalidInput as error:
                 refused[number] = str(error)
@@ -275,7 +275,7 @@ def _by_handler(rows: list[IntakeRecord], batches: Mapping[int, Batch]) -> dict[
     of_batch = {number: {batch.handler} for number, batch in batches.items()}
     places: dict[str, list[int]] = {}
     for row in sorted(rows, key=lambda row: row.kind):
-        names = {task.handler for task in tasks_like(row)}
+        names = {task.handler for task in template_tasks(row)}
         for name in of_batch.setdefault(row.batch, names) if row.batch else names:
             places.setdefault(name, []).append(row.place)
     return places
@@ -286,6 +286,6 @@ def _parents(record: IntakeRecord) -> set[int]:
     if record.kind != IntakeKind.TASKS:
         return set()
     try:
-        return {parent for _, left in calls_of(record) for parent in left.task.depends_on}
+        return {parent for _, left in tasks_of(record) for parent in left.task.depends_on}
     except msgspec.MsgspecError:
         return set()

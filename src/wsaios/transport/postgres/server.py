@@ -19,7 +19,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import NewTask
 from wsaios.kernel.version import __version__
 from wsaios.ledger.postgres.connection import SharedConnection
-from wsaios.planning.intake import leave_built
+from wsaios.planning.intake import intake_from_task
 from wsaios.ports.events import Closed, Scope, Verb
 from wsaios.transport.postgres.intake_reader import IntakeReader
 from wsaios.transport.postgres.intake_writer import IntakeWriter
@@ -53,7 +53,10 @@ class IntakeServer:
         # A second connection, because admission must never wait for the owner's own writes to the intake.
         self._write_link = SharedConnection(url)
         self._writer = IntakeWriter(self._write_link, RETRY_S, self._wakeup.wake)
-        wiring.service.submissions.keyed, wiring.service.control.elsewhere = self._submit_keyed, self._apply_to_intake
+        wiring.service.submissions.keyed, wiring.service.control.act_on_intake = (
+            self._submit_keyed,
+            self._apply_to_intake,
+        )
         self._lifecycle = wiring.lifecycle
         self._lifecycle.waits = True
         self._first_poll = asyncio.Event()
@@ -74,8 +77,8 @@ class IntakeServer:
         for that poll.
         """
         self._open = True
-        self._unsubscribe = self._loop.watch.listen(self._ended)
-        self._loop.watch.completed = self._notifier.notify
+        self._unsubscribe = self._loop.waiters.listen(self._ended)
+        self._loop.waiters.completed = self._notifier.notify
         # Wake the clients: they may have missed the previous owner's results.
         self._notifier.notify()
         self._task = asyncio.get_running_loop().create_task(self._serve(), name="wsaios-intake-server")
@@ -83,14 +86,14 @@ class IntakeServer:
             async with asyncio.timeout(_OPEN_WAIT_S):
                 await self._first_poll.wait()
 
-    def shut(self) -> None:
+    def stop_accepting(self) -> None:
         """Stop admitting work; the remaining rows stay for the next owner. Calling it twice is safe."""
         self._open = False
         self._wakeup.wake()
 
     async def close(self) -> None:
         """Answer the pending requests and close the database connections."""
-        self.shut()
+        self.stop_accepting()
         self._unsubscribe()
         if self._task is not None:
             await asyncio.wait((self._task, *self._answering), timeout=_BACKOFF_S[1])
@@ -111,7 +114,7 @@ class IntakeServer:
         if not self._loop.running():
             raise NotRunning
         try:
-            number = await self._writer.submit(leave_built(new))
+            number = await self._writer.submit(intake_from_task(new))
         except LedgerUnavailable as error:
             if self._loop.running():
                 raise

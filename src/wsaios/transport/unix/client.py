@@ -83,10 +83,10 @@ class SocketClient:
                 self._check_open()
             return self._connection
 
-    async def ask(self, request: Request[A], *, patient: bool = False) -> A:
+    async def ask(self, request: Request[A], *, no_deadline: bool = False) -> A:
         """Send a request and return its answer, retrying across a restart of the owner.
 
-        With `patient`, wait for an owner without a time limit.
+        With `no_deadline`, wait for an owner without a time limit.
 
         Raises:
             Unacknowledged: the answer to a write was lost, and no owner came back to confirm the outcome.
@@ -106,7 +106,7 @@ class SocketClient:
                     self.retry_s,
                     writes=request.writes,
                     waits=request.waits,
-                    patient=patient,
+                    no_deadline=no_deadline,
                     owner_seen_s=self._last_owner_s,
                 )
                 wanted = already_applied(request, error) if retry.lost else None
@@ -159,7 +159,7 @@ class SocketClient:
             connection, self._connection = self._connection, None
             if connection is not None:
                 connection.close()
-            raise InvalidInput("client", "it was closed; make a new one")
+            raise InvalidInput("client", "it is closed; create a new one")
 
     async def _pages(self, responder: Connection | Dispatcher, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
         handle = await responder.ask(FollowOpen(ranges))

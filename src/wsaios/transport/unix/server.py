@@ -24,7 +24,7 @@ class NullServer:
     async def open(self) -> None:
         """Do nothing."""
 
-    def shut(self) -> None:
+    def stop_accepting(self) -> None:
         """Do nothing."""
 
     async def close(self) -> None:
@@ -60,7 +60,7 @@ class SocketServer:
             self._address.remove()
             raise
 
-    def shut(self) -> None:
+    def stop_accepting(self) -> None:
         """Stop accepting clients and requests. Call it while the ledger is still owned; calling it twice is safe."""
         self._address.remove()
         if self._server is not None:
@@ -70,7 +70,7 @@ class SocketServer:
 
     async def close(self) -> None:
         """Answer the pending requests and close every connection. Call it after the service has stopped."""
-        self.shut()
+        self.stop_accepting()
         self._server = None
         await asyncio.gather(
             *(session.shut_down("it is stopping", _CLOSE_TIMEOUT_S) for session in list(self._host.sessions))

@@ -34,7 +34,7 @@ class SlotsMachine(RuleBasedStateMachine):
         self.calls: list[tuple[str, str, set[Ref]]] = []
         self.key_limits: list[int] = []
         self.gone: list[Ref] = []
-        self.aside: set[Ref] = set()
+        self.released: set[Ref] = set()
         self.number = 0
 
     @rule(
@@ -70,16 +70,16 @@ class SlotsMachine(RuleBasedStateMachine):
         assert self.slots.leave(data.draw(st.sampled_from(self.gone)), 0) is None
 
     @precondition(lambda self: any(left for _, _, left in self.calls))
-    @rule(data=st.data(), aside=st.booleans())
-    def a_call_stands_aside_or_comes_back(self, data: st.DataObject, aside: bool) -> None:
+    @rule(data=st.data(), released=st.booleans())
+    def a_call_stands_aside_or_comes_back(self, data: st.DataObject, released: bool) -> None:
         left = data.draw(st.sampled_from([left for _, _, left in self.calls if left]))
-        self.slots.stand(min(left), aside=aside, now_us=0)
-        self.aside = self.aside | left if aside else self.aside - left
+        self.slots.set_released(min(left), released=released, now_us=0)
+        self.released = self.released | left if released else self.released - left
 
     @rule()
     def one_that_never_sat_leaves(self) -> None:
         assert self.slots.leave((self.number + 1000, 1), 0) is None
-        self.slots.stand((self.number + 1000, 1), aside=True, now_us=0)
+        self.slots.set_released((self.number + 1000, 1), released=True, now_us=0)
 
     @rule(lane=st.sampled_from(LANES), count=st.integers(0, 4))
     def a_lane_gets_another_number(self, lane: str, count: int) -> None:
@@ -95,7 +95,9 @@ class SlotsMachine(RuleBasedStateMachine):
 
     @invariant()
     def everything_is_counted(self) -> None:
-        seated = {lane: sum(name == lane and bool(left - self.aside) for name, _, left in self.calls) for lane in LANES}
+        seated = {
+            lane: sum(name == lane and bool(left - self.released) for name, _, left in self.calls) for lane in LANES
+        }
         for lane, count in self.limits.items():
             assert self.slots.slots(lane) == count
             assert self.slots.free(lane) == max(0, count - seated[lane])

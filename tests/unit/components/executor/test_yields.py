@@ -41,7 +41,7 @@ class Hall:
 
     def rests(self, task: Task, now_us: int = 0, *, used_up: bool = False) -> None:
         shard = next(shard for shard in self.shards.values() if shard.id == task.shard)
-        self.yields.rest((task.id, task.fence), task, shard, now_us, used_up=used_up)
+        self.yields.suspend((task.id, task.fence), task, shard, now_us, used_up=used_up)
 
     def waits(self, number: int, key: int, grade: int = DEFAULT, *, tenant: str = "default") -> ShardWindow:
         task, shard = ready(number, key), self.shard(grade, tenant)
@@ -77,7 +77,7 @@ def test_a_call_that_rests_has_no_slot_and_goes_on_from_its_place() -> None:
     assert (call.ref, call.place) == ((1, FENCE), (10, 1))
     assert hall.yields.within("lane", Span((20, 2), None)) == Span((10, 1), None)
 
-    assert hall.yields.goes_on(call.ref, 5) is None
+    assert hall.yields.resume(call.ref, 5) is None
     assert hall.executor.slots.free("lane") == 0
     assert hall.yields.returns("lane") is None
 
@@ -94,15 +94,15 @@ def test_who_used_up_its_time_sinks_and_has_more_of_it_there_and_who_was_asked_d
     task = hall.sits(1, 10)
     assert hall.yields.quantum_us() == 4000
     hall.rests(task, 100)
-    assert hall.yields.goes_on((1, FENCE), 200) == 4000
+    assert hall.yields.resume((1, FENCE), 200) == 4000
 
     hall.rests(task, 300, used_up=True)
     call = hall.yields.returns("lane")
     assert call is not None
     assert call.key == 1_000_000 + 300
-    assert hall.yields.goes_on((1, FENCE), 400) == 8000
+    assert hall.yields.resume((1, FENCE), 400) == 8000
     hall.rests(task, 500, used_up=True)
-    assert hall.yields.goes_on((1, FENCE), 600) == 8000
+    assert hall.yields.resume((1, FENCE), 600) == 8000
 
 
 def test_a_call_that_gets_another_place_has_it_also_while_it_rests() -> None:
@@ -115,7 +115,7 @@ def test_a_call_that_gets_another_place_has_it_also_while_it_rests() -> None:
     call = hall.yields.returns("lane")
     assert call is not None
     assert call.place == (7, 1)
-    assert hall.yields.goes_on(call.ref, 0) == 4000
+    assert hall.yields.resume(call.ref, 0) == 4000
     hall.rests(runs)
     call = hall.yields.returns("lane")
     assert call is not None
@@ -136,7 +136,7 @@ def test_of_tenants_that_share_the_one_that_had_the_least_goes_on_first() -> Non
     # What has not begun waits for its tenant's turn too, whatever its place.
     hall.waits(3, 1, tenant="many")
     assert hall.yields.returns("lane") == call
-    hall.yields.goes_on(call.ref, 9000)
+    hall.yields.resume(call.ref, 9000)
     hall.rests(one, 99_000)
     assert hall.yields.returns("lane") is None
 
@@ -145,7 +145,7 @@ def test_a_tenant_that_comes_later_has_no_credit_for_what_a_call_had_before() ->
     hall = Hall(1, Ordering(MLFQ, FairShare()))
     task = hall.sits(1, 10, tenant="many")
     hall.rests(task, 50_000)
-    hall.yields.goes_on((1, FENCE), 50_000)
+    hall.yields.resume((1, FENCE), 50_000)
     hall.waits(2, 20, tenant="new")
     hall.rests(task, 50_000)
     call = hall.yields.returns("lane")
@@ -157,10 +157,10 @@ def test_a_call_that_also_awaits_has_no_slot_until_both_are_over() -> None:
     hall = Hall(1)
     hall.rests(hall.sits(1, 10))
     slots = hall.executor.slots
-    slots.stand((1, FENCE), aside=True, now_us=1)
-    hall.yields.goes_on((1, FENCE), 2)
+    slots.set_released((1, FENCE), released=True, now_us=1)
+    hall.yields.resume((1, FENCE), 2)
     assert slots.free("lane") == 1
-    slots.stand((1, FENCE), aside=False, now_us=3)
+    slots.set_released((1, FENCE), released=False, now_us=3)
     assert slots.free("lane") == 0
 
 
@@ -184,7 +184,7 @@ def test_who_is_better_than_what_waits_or_has_no_slot_need_not_make_room() -> No
     hall.sits(1, 5, BULK)
     hall.rests(hall.sits(2, 50, BULK))
     hall.sits(3, 50, BULK)
-    hall.executor.slots.stand((3, FENCE), aside=True, now_us=0)
+    hall.executor.slots.set_released((3, FENCE), released=True, now_us=0)
     hall.executor.slots.limit("lane", 1, {})
     hall.waits(4, 10, INTERACTIVE)
     assert hall.asked(0) == []
@@ -220,7 +220,7 @@ def test_who_was_asked_and_stopped_may_be_asked_again() -> None:
     hall.waits(2, 10, INTERACTIVE)
     assert hall.asked(0) == [1]
     hall.rests(task, 1)
-    hall.yields.goes_on((1, FENCE), 2)
+    hall.yields.resume((1, FENCE), 2)
     assert hall.asked(3) == [1]
 
 
@@ -247,7 +247,7 @@ def test_another_executor_takes_over_who_rests_and_who_may_be_asked() -> None:
     call = after.yields.returns("lane")
     assert call is not None
     assert call.place == (50, 1)
-    after.yields.goes_on(call.ref, 6)
+    after.yields.resume(call.ref, 6)
     after.waits(3, 55, INTERACTIVE)
     # The other one is better than what waits.
     assert after.asked(7) == [2]

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.unit.engines.local.running import running
-from wsaios.engines.local.slot_release import standing_aside
+from wsaios.engines.local.slot_release import releasing_slot
 from wsaios.ports.engine import SlotReleased, Verdict
 
 VARIABLE: contextvars.ContextVar[str] = contextvars.ContextVar("VARIABLE", default="unset")
@@ -174,7 +174,7 @@ async def test_a_call_that_awaits_other_tasks_gives_its_slot_away_until_the_last
     first, second, last = asyncio.Event(), asyncio.Event(), asyncio.Event()
 
     async def await_one(event: asyncio.Event) -> None:
-        with standing_aside():
+        with releasing_slot():
             await event.wait()
 
     async def parent() -> None:
@@ -201,7 +201,7 @@ async def test_an_await_that_outlives_its_call_changes_nothing() -> None:
     over = asyncio.Event()
 
     async def linger() -> None:
-        with standing_aside():
+        with releasing_slot():
             await over.wait()
 
     left: list[asyncio.Task[None]] = []
@@ -222,7 +222,7 @@ async def test_an_await_that_outlives_its_call_changes_nothing() -> None:
 async def test_what_needs_no_waiting_is_not_reported() -> None:
     async def parent() -> None:
         for _ in range(100):
-            with standing_aside():
+            with releasing_slot():
                 pass
 
     async with running() as served:

@@ -7,7 +7,7 @@ import pytest
 from tests.unit.planning.workflow.texts import CEL, plan
 from wsaios.kernel.errors import ExpressionFailed, InvalidInput
 from wsaios.kernel.task import Options
-from wsaios.planning.workflow.inputs import bound
+from wsaios.planning.workflow.inputs import bind_input
 from wsaios.planning.workflow.plan import WorkflowPlan, plan_of
 from wsaios.planning.workflow.prepared import Output, PreparedStep
 
@@ -94,11 +94,11 @@ def test_options_are_those_of_tasks() -> None:
 
 def test_input_is_checked_and_completed() -> None:
     definition = FLOW.definition
-    found = bound(definition, {"most": 3})
+    found = bind_input(definition, {"most": 3})
     assert found == {"folder": "docs", "most": 3, "any": [1]}
     assert isinstance(found["any"], list)
     found["any"].append(2)
-    assert bound(definition, {"most": 3})["any"] == [1]
+    assert bind_input(definition, {"most": 3})["any"] == [1]
 
 
 @pytest.mark.parametrize(
@@ -113,7 +113,7 @@ def test_input_is_checked_and_completed() -> None:
 )
 def test_all_that_is_wrong_with_an_input_is_told(given: dict[str, Any] | None, told: list[str]) -> None:
     with pytest.raises(InvalidInput) as refusal:
-        bound(FLOW.definition, given)
+        bind_input(FLOW.definition, given)
     assert [each for each in told if each not in str(refusal.value)] == []
 
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from wsaios.scheduler.runtime.fork_signals import give_back, keep
+from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
 
 NUMBER = signal.SIGUSR1
 
@@ -21,7 +21,7 @@ def tidy() -> Iterator[None]:
     before = {number: signal.getsignal(number) for number in (NUMBER, signal.SIGINT)}
     yield
     for number, handler in before.items():
-        give_back(number)
+        forget_handler(number)
         signal.signal(number, handler)
 
 
@@ -72,7 +72,7 @@ def test_a_handler_that_is_set_later_is_left_alone() -> None:
 
 def test_a_handler_that_was_given_back_is_inherited_again() -> None:
     keep_as(NUMBER)
-    give_back(NUMBER)
+    forget_handler(NUMBER)
     assert holds_in_a_fork(lambda: signal.getsignal(NUMBER) is handle)
 
 
@@ -83,7 +83,7 @@ def test_a_fork_wakes_no_loop_of_its_parent() -> None:
     try:
         keep_as(NUMBER)
         assert holds_in_a_fork(lambda: signal.set_wakeup_fd(-1) == -1)
-        give_back(NUMBER)
+        forget_handler(NUMBER)
         assert holds_in_a_fork(lambda: signal.set_wakeup_fd(-1) == writes)
     finally:
         signal.set_wakeup_fd(before)

@@ -64,7 +64,7 @@ class LimitArbiter:
         """
         self.limiters = limiters
         self.moved = False
-        self.heeds: Callable[[ShardWindow], bool] = lambda _: True
+        self.is_eligible: Callable[[ShardWindow], bool] = lambda _: True
         self.waiting = WaitList(limiters, windows, options)
         self._windows = windows
         self._options = options
@@ -191,7 +191,7 @@ class LimitArbiter:
         self._woke = {number for _, number in found}
         return [self._windows[number] for _, number in sorted(found)]
 
-    def rest(self, now_us: int) -> None:
+    def defer_checks(self, now_us: int) -> None:
         """Defer the pending checks to a later step, because no window could use the free capacity in this one."""
         if self.limiters.dirty:
             self._deferred.update(dict.fromkeys(self.limiters.dirty, now_us))
@@ -400,7 +400,7 @@ class LimitArbiter:
                 options = None if head is None else self._needs(limiter, window, head)
                 rows = _room(limiter, options, now_us)
                 # A task that needs less may overtake one that the user holds back.
-                passed = rows <= 0 and limiter.varied and not self.heeds(window)
+                passed = rows <= 0 and limiter.varied and not self.is_eligible(window)
                 if count >= rows << self._rounds and not passed:
                     break
 
@@ -434,7 +434,7 @@ class LimitArbiter:
             # Fair-share order differs between lanes and classes, but positions are global. Holding capacity also
             # requires a smaller position, so that windows cannot hold it for each other in a cycle.
             held = waits and now_us - wait.since_us >= HOLD_US and (best.key, best.id) < (head.key, head.id)
-            if not (lacks or held) or limiter.never(theirs) is not None or not self.heeds(other):
+            if not (lacks or held) or limiter.never(theirs) is not None or not self.is_eligible(other):
                 continue
             soon = took_us and wait.promised_us is not None and now_us + took_us <= wait.promised_us
             if lacks and not _passes(limiter, mine, theirs, lacks, None if soon else self.limiters.run_us):

@@ -189,13 +189,13 @@ class Limiter:
             changed |= spent != amount
         return changed
 
-    def stand(self, reservation: Reservation, *, aside: bool) -> None:
-        """Stop counting a call while it awaits other tasks (`aside`), or count it again.
+    def set_released(self, reservation: Reservation, *, released: bool) -> None:
+        """Stop counting a call while it awaits other tasks (`released`), or count it again.
 
         The limit of a concurrency key counts it throughout.
         """
         if reservation in self.reservations and not self.keyed:
-            self.running += -1 if aside else 1
+            self.running += -1 if released else 1
 
 
 def _counter(rate: Rate, used: Used | None) -> SlidingWindow | TokenBucket:

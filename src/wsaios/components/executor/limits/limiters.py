@@ -124,14 +124,14 @@ class Limiters:
             if limiter.queue and (limiter.returns or now_us is None or reservation.spent):
                 self.dirty[limiter.name] = None
 
-    def stand(self, reservation: Reservation, *, aside: bool) -> None:
-        """Stop counting a call while it awaits other tasks (`aside`), or count it again."""
+    def set_released(self, reservation: Reservation, *, released: bool) -> None:
+        """Stop counting a call while it awaits other tasks (`released`), or count it again."""
         for limiter in self.of(reservation.shard, reservation.lane):
-            limiter.stand(reservation, aside=aside)
-            if aside and limiter.queue and limiter.returns:
+            limiter.set_released(reservation, released=released)
+            if released and limiter.queue and limiter.returns:
                 self.dirty[limiter.name] = None
 
-    def told(self, ref: Ref, wait_us: int | None, now_us: int) -> None:
+    def record_outcome(self, ref: Ref, wait_us: int | None, now_us: int) -> None:
         """Report to the adaptive limits that a call succeeded (`wait_us` is None) or was refused with that wait."""
         reservation = self._reservations.get(ref)
         if reservation is None or (wait_us is None and ref != reservation.refs[0]):

@@ -114,6 +114,6 @@ class TimerWindow:
         heapify(self._heap)
         return gone
 
-    def thirsty(self) -> bool:
+    def needs_refill(self) -> bool:
         """Return whether to query the ledger for more tasks now."""
         return not self.complete and not self.asked and len(self._tasks) < LOW_WATER

@@ -214,6 +214,6 @@ class ShardWindow:
         self.bound = self._rows[-1][:2]
         return gone
 
-    def thirsty(self, room: int) -> bool:
+    def needs_refill(self, room: int) -> bool:
         """Return whether to query the ledger for more rows now. `room` is the window's capacity."""
         return not self.complete and not self.asked and len(self) <= room // 4

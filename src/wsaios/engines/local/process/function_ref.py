@@ -21,7 +21,7 @@ _INTERACTIVE: Final = ("<stdin>", "<console>", "<python-input")
 """Prefixes of the file names that the interpreter gives to interactive input."""
 
 
-def place_of(name: str, function: Callable[..., Any]) -> FunctionRef:
+def function_ref_of(name: str, function: Callable[..., Any]) -> FunctionRef:
     """Return the reference by which a worker imports `function`.
 
     That is `name` if it is a ``module:attribute`` for this function, or else the function's own module and name.

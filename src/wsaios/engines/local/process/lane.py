@@ -12,7 +12,7 @@ from wsaios.engines.invoke.failures import message_of
 from wsaios.engines.invoke.outcomes import failed, stopped
 from wsaios.engines.local.prefetch import AHEAD_US, MAX_AHEAD, PREFETCH_US, PrefetchEstimator
 from wsaios.engines.local.process.delays import Delays
-from wsaios.engines.local.process.function_ref import place_of
+from wsaios.engines.local.process.function_ref import function_ref_of
 from wsaios.engines.local.process.monitor import WorkerMonitor
 from wsaios.engines.local.process.scaling import Shortage
 from wsaios.engines.local.process.wire import (
@@ -520,7 +520,7 @@ class ProcessLane:
         name = run.handler.name
         ref = self._refs.get(name)
         if ref is None:
-            ref = self._refs[name] = place_of(name, run.handler.function)
+            ref = self._refs[name] = function_ref_of(name, run.handler.function)
         return ref
 
     def _finish(self, run: Execution, ended: list[Ended], output: str = "") -> None:

@@ -61,7 +61,7 @@ class Cycle:
         self._limiters, self._arbiter = self._executor.slots.limiters, self._executor.arbiter
         self._rows = self._stage_room = MANY
         self._checks_left = _MAX_CHECKS
-        self._arbiter.heeds = self._window_allowed
+        self._arbiter.is_eligible = self._window_allowed
 
     def run(self) -> None:
         """Start every task that may start."""
@@ -90,7 +90,7 @@ class Cycle:
                 self._fill(lane)
         if self._waits and executor.suspended:
             self._reapply_inheritance()
-        self._arbiter.rest(self._table.now_us)
+        self._arbiter.defer_checks(self._table.now_us)
 
     def _reapply_inheritance(self) -> None:
         """Apply priority inheritance again: a window parked in this step may wait for what a suspended call holds."""
@@ -245,17 +245,17 @@ class Cycle:
             self._resume(rest.ref)
 
     def _resume(self, ref: Ref) -> None:
-        quantum = self._executor.yields.goes_on(ref, self._table.now_us)
+        quantum = self._executor.yields.resume(ref, self._table.now_us)
         self._table.effects.resumes.append(Resumed(AttemptRef(*ref), quantum))
 
     def _update_suspended(self) -> None:
         """Update the priorities of suspended calls, and resume those in lanes where nothing else may start."""
         suspended, yields = self._executor.suspended, self._executor.yields
-        if yields.lifted or ((self._waits or yields.rested) and suspended):
+        if yields.lifted or ((self._waits or yields.newly_suspended) and suspended):
             self._inheritance.run()
         if suspended:
             self._resume_in_halted_lanes()
-        self._waits = yields.rested = False
+        self._waits = yields.newly_suspended = False
 
     def _resume_in_halted_lanes(self) -> None:
         """Resume the suspended calls of held, paused and stalled lanes, which could otherwise never finish."""
@@ -424,7 +424,7 @@ class Cycle:
 
         While the next stage has work, a micro-batch waits until at least half of it would fit.
         """
-        queue = self._table.standing.after(shard)
+        queue = self._table.stage_counts.after(shard)
         if queue is None:
             return MANY
         size = self._executor.handlers[shard.handler].batch_size
@@ -566,7 +566,7 @@ class Cycle:
         """Return whether a partial micro-batch should wait for more rows, and if so, park its window."""
         if not window.complete or len(window) >= most * 2 or window.ready(most) >= most:
             return False
-        if not self._table.standing.more_come(window.shard):
+        if not self._table.stage_counts.more_come(window.shard):
             return False
         head = window.head()
         if head is None or head.body.cap:

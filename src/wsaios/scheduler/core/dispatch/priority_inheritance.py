@@ -27,7 +27,7 @@ class PriorityInheritance:
         for ref in list(yields.lifted):
             held = self._held_by(executor.slots.reservation(ref))
             if not any(wanted[resource][0] < yields.lifted[ref] for resource in held if resource in wanted):
-                yields.let_down(ref)
+                yields.unlift(ref)
             elif ref not in executor.suspended:
                 # This call is already running and will release these.
                 for resource in held:

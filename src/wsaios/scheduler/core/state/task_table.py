@@ -37,7 +37,7 @@ class TaskTable(WorkingSet):
 
     def __init__(self, executor: Executor, opening: RecoveryState) -> None:
         super().__init__(executor, opening)
-        self.standing = StageCounts(self)
+        self.stage_counts = StageCounts(self)
 
     def add(self, task: Task, payload: Payload) -> None:
         """Accept a new task. Its first history entry must already exist."""
@@ -67,7 +67,7 @@ class TaskTable(WorkingSet):
         self._record_state(task, reason)
         self._dirty[task.id] = task
         if was == _RUNNING:
-            self.standing.add_incoming(self.shards[task.shard], -1)
+            self.stage_counts.add_incoming(self.shards[task.shard], -1)
             if task.body.step is not None:
                 self.requeued_steps.append(task)
         if _PAUSED in {was, state}:
@@ -115,7 +115,7 @@ class TaskTable(WorkingSet):
                 codec, data = payload.codec, payload.data
             attempts.append(Attempt(number, fence, body.attempts, codec, data, tenant, batch, None, body.traceparent))
         if batch:
-            self.standing.add_incoming(shard, len(tasks))
+            self.stage_counts.add_incoming(shard, len(tasks))
         return attempts
 
     def pass_on(self, task: Task, shard: Shard, result: bytes) -> Task:
@@ -140,14 +140,14 @@ class TaskTable(WorkingSet):
         )
         self._record_state(advanced, f"{before.handler}{PASSED_ON}{shard.handler}")
         if shard.batch:
-            self.standing.add_incoming(before, -1)
-            self.standing.add_rows(before, -1)
-            self.standing.add_rows(shard, 1)
+            self.stage_counts.add_incoming(before, -1)
+            self.stage_counts.add_rows(before, -1)
+            self.stage_counts.add_rows(shard, 1)
         elif body.step is not None:
             self.requeued_steps.append(advanced)
         return advanced
 
-    def only_ends(self) -> bool:
+    def has_only_outcomes(self) -> bool:
         """Return whether the commit holds only task outcomes, with nothing else to write, query or dispatch."""
         if self._dirty or self._touched_batches or self._asked or self.effects.works or self.effects.cancels:
             return False
@@ -226,7 +226,7 @@ class TaskTable(WorkingSet):
         if reservation is not None and reservation.refs[0] in self.executor.suspended and not others:
             # Also resume the call, so that it does not stay suspended forever if the engine misses the cancellation.
             first = AttemptRef(*reservation.refs[0])
-            self.executor.yields.goes_on(first, self.now_us)
+            self.executor.yields.resume(first, self.now_us)
             self.effects.resumes.append(Resumed(first, None))
         return False
 
@@ -338,16 +338,16 @@ class TaskTable(WorkingSet):
     def _pause(self, task: Task, by: int) -> None:
         shard = self.shards[task.shard]
         if shard.batch:
-            self.standing.add_paused(shard, by)
+            self.stage_counts.add_paused(shard, by)
 
     def _count(self, shard: Shard, state: State, by: int = 1, *, ran: bool = False) -> None:
         batch = self._touched_batches[shard.batch] = self.batches[shard.batch]
         number = int(state)
         batch.ended[number] = batch.ended.get(number, 0) + by
         if THEN in batch.meta:
-            self.standing.add_rows(shard, -by)
+            self.stage_counts.add_rows(shard, -by)
             if ran:
-                self.standing.add_incoming(shard, -1)
+                self.stage_counts.add_incoming(shard, -1)
         if by > 0 and "callback" in batch.meta:
             self.queue_batch_callback(batch)
 

@@ -5,7 +5,7 @@ from typing import Final
 
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, UnknownLane, UnknownTask
 from wsaios.kernel.ids import encode
-from wsaios.kernel.intake import LANE_OF, LEFT
+from wsaios.kernel.intake import LANE_OF, NOT_ADMITTED
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Failure, Flag, NewTask, Options, Task, clamp_priority, lane_of
 from wsaios.ports.events import AdmitBatch, AdmitTasks, Scope, Submit
@@ -120,7 +120,7 @@ class Admission:
         """Store a task and finish it at once. `lacking` is the number of its dependencies that have not succeeded."""
         table, failure = self._table, Failure("InvalidInput", reason) if state == State.FAILED else None
         task = make(table, new, event.batch, event.at_us)
-        task.state, task.body.reason, task.body.dependencies_left = _PENDING, LEFT, lacking
+        task.state, task.body.reason, task.body.dependencies_left = _PENDING, NOT_ADMITTED, lacking
         start(task, table.now_us)
         table.add(task, Payload(task.id, new.codec, new.payload))
         table.close(task, state, reason, failure=failure)

@@ -126,11 +126,11 @@ class Reports:
         """Report a success, or a service's rejection for overload, to the adaptive limits."""
         limiters, now_us = self._table.executor.slots.limiters, self._table.now_us
         if report.verdict == _SUCCEEDED:
-            limiters.told((report.task, report.fence), None, now_us)
+            limiters.record_outcome((report.task, report.fence), None, now_us)
         elif report.verdict in _ASKED_TO_WAIT:
-            limiters.told((report.task, report.fence), wait_us(report.retry_after_s), now_us)
+            limiters.record_outcome((report.task, report.fence), wait_us(report.retry_after_s), now_us)
         elif report.failure is not None and report.failure.kind in REFUSALS:
-            limiters.told((report.task, report.fence), 0, now_us)
+            limiters.record_outcome((report.task, report.fence), 0, now_us)
 
     def _other(self, report: Report) -> None:
         if type(report) is ProgressReport:
@@ -141,11 +141,11 @@ class Reports:
             self._table.free((report.task, report.fence))
         elif type(report) is Replaced:
             table = self._table
-            table.executor.slots.stand((report.task, report.fence), aside=True, now_us=table.now_us, why=HUNG)
+            table.executor.slots.set_released((report.task, report.fence), released=True, now_us=table.now_us, why=HUNG)
         elif type(report) is SlotReleased:
             table = self._table
             ref = report.task, report.fence
-            table.executor.slots.stand(ref, aside=not report.back, now_us=table.now_us)
+            table.executor.slots.set_released(ref, released=not report.back, now_us=table.now_us)
         elif type(report) is Yielded:
             self._yielded(report)
         else:
@@ -158,7 +158,7 @@ class Reports:
             table = self._table
             table.executor.slots.limiters.delay((report.task, report.fence), table.now_us if report.over else None)
         elif type(report) is Prefetch:
-            self._table.executor.prefetch.lend(report.lane, report.handler, report.rows)
+            self._table.executor.prefetch.set_allowance(report.lane, report.handler, report.rows)
         else:
             assert type(report) is Started
             self._table.counts["started"] += 1
@@ -288,12 +288,12 @@ class Reports:
         """
         table, ref = self._table, (report.task, report.fence)
         if report.back:
-            table.executor.yields.goes_on(ref, table.now_us)
+            table.executor.yields.resume(ref, table.now_us)
             return
         served = table.served(ref)
         if served:
             shard = table.shards[served[0].shard]
-            table.executor.yields.rest(ref, served[0], shard, table.now_us, used_up=report.used_up)
+            table.executor.yields.suspend(ref, served[0], shard, table.now_us, used_up=report.used_up)
         else:
             table.effects.resumes.append(Resumed(AttemptRef(*ref), None))
 

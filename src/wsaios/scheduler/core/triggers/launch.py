@@ -13,9 +13,9 @@ from wsaios.kernel.run import NewRun
 from wsaios.kernel.states import State
 from wsaios.kernel.task import DEFAULT_TENANT, Batch, Failure, NewTask
 from wsaios.kernel.trigger import Occurrence, StartBatch, StartTask, StartWorkflow
-from wsaios.planning.callbacks import for_the_whole
+from wsaios.planning.callbacks import move_callback_to_batch
 from wsaios.planning.triggers.targets import PreparedTarget, call_of, check_run, rows_of, run_of
-from wsaios.planning.workflow.inputs import chosen
+from wsaios.planning.workflow.inputs import with_run_options
 from wsaios.ports.events import OpenBatch, SealBatch, StageRows, Submit
 from wsaios.ports.ledger import Payload
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -74,7 +74,7 @@ class Launcher:
             compiled = self.plans.choose(start.workflow)
         except UnknownWorkflow as error:
             return "", str(error)
-        new = chosen(NewRun(compiled.plan, "{}"), start.options)
+        new = with_run_options(NewRun(compiled.plan, "{}"), start.options)
         try:
             new = run_of(ready, moment, name, compiled.plan)
             number, fault = self.runs.begin(check_run(new), f"trigger {moment.key}", compiled), ""
@@ -84,7 +84,7 @@ class Launcher:
         return encode(number, "run"), fault
 
     def _batch(self, template: NewTask, rows: list[bytes], moment: Occurrence, name: str) -> str:
-        meta = for_the_whole(template, {"name": name})
+        meta = move_callback_to_batch(template, {"name": name})
         batch = Batch(0, 0, template.handler, template.tenant, 0, key=f"trigger {moment.key}", meta=meta)
         self._batches.open(OpenBatch(None, batch))
         if rows:

@@ -20,7 +20,7 @@ from wsaios.kernel.trigger import (
 )
 from wsaios.kernel.views import moment, moment_or_none
 from wsaios.planning.triggers.due import through_after_edit
-from wsaios.planning.triggers.validate import CompiledTrigger, armed, first_through_us
+from wsaios.planning.triggers.validate import CompiledTrigger, compile_trigger, first_through_us
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 SPECS: Final = "trigger"
@@ -196,7 +196,7 @@ class TriggerRegistry:
         if self._parsers is None:
             return trigger
         try:
-            trigger.compiled = armed(trigger.spec, self._parsers)
+            trigger.compiled = compile_trigger(trigger.spec, self._parsers)
         except WsaiosError as error:
             trigger.fault = f"cannot fire in this scheduler: {error}"
             self._table.warn("a trigger cannot fire", trigger=trigger.spec.name, reason=str(error))

@@ -69,7 +69,7 @@ class Runs:
         self._effects: object = None
         self._outcomes_seen = 0
 
-    def speak(self, language: Expressions) -> None:
+    def set_language(self, language: Expressions) -> None:
         """Set the language in which expressions are evaluated."""
         self._steps.language = language
 

@@ -177,11 +177,11 @@ def test_a_window_is_thirsty_when_a_quarter_is_left_and_it_has_not_asked() -> No
     window = ShardWindow(SHARD, complete=False)
     window.extend([ready(number, number) for number in range(1, 6)], (5, 5))
 
-    assert not window.thirsty(16)
+    assert not window.needs_refill(16)
     window.take(1, 0)
-    assert window.thirsty(16)
+    assert window.needs_refill(16)
     window.asked = True
-    assert not window.thirsty(16)
+    assert not window.needs_refill(16)
 
 
 def test_an_answer_counts_only_up_to_a_row_of_which_it_does_not_know_what_has_become() -> None:

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from wsaios.engines.local.process.function_ref import MAIN, loading, place_of, refuse_while_loading
+from wsaios.engines.local.process.function_ref import MAIN, function_ref_of, loading, refuse_while_loading
 from wsaios.engines.local.process.wire import FunctionRef
 from wsaios.kernel.errors import InvalidInput, NotPossible
 
@@ -35,8 +35,8 @@ CALLABLE = Callable()
 
 
 def test_functions_are_named_by_module_and_place() -> None:
-    assert place_of("dumps", json.dumps) == FunctionRef("json", "dumps")
-    assert place_of("inner", Outer.inner) == FunctionRef(__name__, "Outer.inner")
+    assert function_ref_of("dumps", json.dumps) == FunctionRef("json", "dumps")
+    assert function_ref_of("inner", Outer.inner) == FunctionRef(__name__, "Outer.inner")
 
 
 @pytest.mark.parametrize(
@@ -49,13 +49,13 @@ def test_functions_are_named_by_module_and_place() -> None:
 )
 def test_what_has_no_name_is_refused(function: Any, told: str) -> None:
     with pytest.raises(InvalidInput, match=told):
-        place_of("work", function)
+        function_ref_of("work", function)
 
 
 def test_a_name_that_says_where_the_function_stands_is_its_place() -> None:
-    assert place_of(f"{__name__}:CALLABLE", CALLABLE) == FunctionRef(__name__, "CALLABLE")
+    assert function_ref_of(f"{__name__}:CALLABLE", CALLABLE) == FunctionRef(__name__, "CALLABLE")
     for name in (f"{__name__}:CALLABLE", f"{__name__}:nothing", "nowhere:dumps", "json:"):
-        assert place_of(name, json.dumps) == FunctionRef("json", "dumps")
+        assert function_ref_of(name, json.dumps) == FunctionRef("json", "dumps")
 
 
 def test_a_decorator_may_register_before_the_name_is_there(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -67,9 +67,9 @@ def test_a_decorator_may_register_before_the_name_is_there(monkeypatch: pytest.M
 
     early.__module__, early.__qualname__ = "half", "early"
     with pytest.raises(InvalidInput, match="would find nothing under half:early"):
-        place_of("early", early)
+        function_ref_of("early", early)
     module.__spec__ = type("Spec", (), {"_initializing": True})()
-    assert place_of("early", early) == FunctionRef("half", "early")
+    assert function_ref_of("early", early) == FunctionRef("half", "early")
 
 
 def test_the_started_program_is_named_by_its_file_or_module(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -81,12 +81,12 @@ def test_the_started_program_is_named_by_its_file_or_module(monkeypatch: pytest.
         """Of the program."""
 
     work.__module__, work.__qualname__ = "__main__", "work"
-    assert place_of("work", work) == FunctionRef(MAIN, "work", os.fsencode(__file__))
+    assert function_ref_of("work", work) == FunctionRef(MAIN, "work", os.fsencode(__file__))
     module.__spec__ = type("Spec", (), {"name": "package.__main__"})()
-    assert place_of("work", work) == FunctionRef("package.__main__", "work", b"")
+    assert function_ref_of("work", work) == FunctionRef("package.__main__", "work", b"")
     module.__spec__, module.__file__ = None, None
     with pytest.raises(InvalidInput, match="was defined interactively"):
-        place_of("work", work)
+        function_ref_of("work", work)
 
 
 @pytest.mark.parametrize("file", ["<stdin>", "<console>", "<python-input-3>"])
@@ -96,7 +96,7 @@ def test_what_was_typed_into_a_running_program_is_refused(monkeypatch: pytest.Mo
     monkeypatch.setitem(sys.modules, "__main__", module)
     exec(compile("def work(): pass", file, "exec"), module.__dict__)  # noqa: S102  # as consoles and notebooks do
     with pytest.raises(InvalidInput, match="was defined interactively"):
-        place_of("work", module.work)
+        function_ref_of("work", module.work)
 
 
 def test_nothing_starts_while_a_worker_imports_the_program() -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.retry import LONGEST_REFUSED_S, REFUSALS_AN_ATTEMPT
+from wsaios.kernel.retry import MAX_REFUSED_WAIT_S, REFUSALS_PER_ATTEMPT
 from wsaios.kernel.states import State
 from wsaios.kernel.task import NewTask, Options
 from wsaios.ports.engine import Verdict
@@ -16,9 +16,9 @@ def test_a_refusal_costs_no_attempt_and_one_that_never_ends_does_end() -> None:
     while number in rig.core.table.tasks:
         rig.end(Verdict.REFUSED)
         refusals += 1
-        rig.now_us += int(LONGEST_REFUSED_S * 1e6)
+        rig.now_us += int(MAX_REFUSED_WAIT_S * 1e6)
         rig.step()
-    assert REFUSALS_AN_ATTEMPT < refusals <= 2 * REFUSALS_AN_ATTEMPT
+    assert REFUSALS_PER_ATTEMPT < refusals <= 2 * REFUSALS_PER_ATTEMPT
     assert rig.ledger.tables.outcomes[number].state == State.FAILED
 
 

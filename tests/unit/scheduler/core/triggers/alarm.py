@@ -20,7 +20,7 @@ from wsaios.kernel.run import WHOLE, NewRun, Run, StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import HandlerSpec, LaneSpec
 from wsaios.kernel.trigger import Overlap, Start, StartTask, TriggerParsers, TriggerSpec, TriggerVerb, TriggerView, When
-from wsaios.planning.workflow.inputs import bound
+from wsaios.planning.workflow.inputs import bind_input
 from wsaios.planning.workflow.plan import plan_of
 from wsaios.ports.components import Changes, CoreComponents, by_component, load
 from wsaios.ports.events import ActOnTrigger, Emit, Publish, PutTrigger, QueryTriggers, StartRun
@@ -69,7 +69,7 @@ class Alarm(Rig):
         load(self.component_set, by_component(opening.facts))
         components = CoreComponents(self.component_set, self.changes, LANGUAGES) if self.fires else None
         core = assemble(opening, Ordering(), Random(1), specs=self.specs, components=components, recover=self.serves)
-        core.runs.speak(Cel())
+        core.runs.set_language(Cel())
         core.wanted_triggers = self.declared
         return core
 
@@ -101,7 +101,7 @@ class Alarm(Rig):
     def start(self, flow: Workflow, given: dict[str, Any] | None = None) -> int:
         """Begin a run of a workflow; its number."""
         plan = flow.check()
-        new = NewRun(plan, msgspec.json.encode(bound(plan.definition, given)).decode())
+        new = NewRun(plan, msgspec.json.encode(bind_input(plan.definition, given)).decode())
         number: int = self.ask(lambda token: StartRun(token, new))
         return number
 

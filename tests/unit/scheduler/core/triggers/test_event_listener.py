@@ -89,7 +89,7 @@ def test_a_filter_that_cannot_be_read_here_takes_nothing_and_harms_nobody() -> N
     alarm = Alarm()
     runs_ = [alarm.start(waits(filter_)) for filter_ in ("event.data.n > 0", "")]
     alarm.restart(1000)
-    alarm.core.runs.speak(NoLanguage())
+    alarm.core.runs.set_language(NoLanguage())
     assert isinstance(alarm.emit("go", {"n": 1}), int)
     assert [alarm.steps(run)["told"] for run in runs_] == ["waiting", "succeeded"]
     alarm.restart(1000)

@@ -56,7 +56,7 @@ def dear(*, early: bool = False, timeout_s: float | None = None) -> Workflow:
 
 def counting(alarm: Alarm) -> list[JsonValue]:
     language = Counting()
-    alarm.core.runs.speak(language)
+    alarm.core.runs.set_language(language)
     return language.seen
 
 
