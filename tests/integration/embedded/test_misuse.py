@@ -44,7 +44,7 @@ async def test_text_that_utf8_cannot_carry_ends_only_its_own_task(scheduler: Sch
 
 
 def test_a_decorator_without_its_brackets_says_so(scheduler: Scheduler) -> None:
-    with pytest.raises(errors.InvalidInput, match="brackets"):
+    with pytest.raises(errors.InvalidInput, match="parentheses"):
         scheduler.handler(lambda: 1)  # type: ignore[arg-type]  # what is refused
 
 
