@@ -9,6 +9,7 @@ import importlib
 import inspect
 import re
 import sys
+from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 from types import ModuleType
@@ -177,18 +178,18 @@ def errors_page() -> str:
 def cli_page() -> str:
     """List every command with its arguments and options."""
     application = importlib.import_module("wsaios.cli.root").app
-    parts = ["# Command line\n"]
-    for path, command in _commands("wsaios", typer.main.get_command(application)):
+    commands = list(_commands("wsaios", typer.main.get_command(application)))
+    uses = Counter(_option_row(one) for _, command in commands for one in _options(command))
+    common = [row for row, count in uses.items() if count > len(commands) / 2]
+    parts = ["# Command line\n", "These options are common; each usage line shows which it takes.\n", _table(common)]
+    for path, command in commands:
         arguments = [one for one in command.params if one.param_type_name == "argument"]
-        options = [one for one in command.params if one.param_type_name == "option" and one.name != "help"]
-        usage = " ".join([path, *(one.name.upper() for one in arguments), *(["[OPTIONS]"] if options else [])])
-        parts += [f"## {path}\n", f"```console\n$ {usage}\n```\n", f"{inspect.cleandoc(command.help or '')}\n"]
-        if options:
-            rows = [
-                f"| `{' '.join([', '.join(one.opts), one.metavar or '']).strip()}` | {_option_text(one)} |"
-                for one in options
-            ]
-            parts.append("\n".join(["| option | description |", "|---|---|", *rows]) + "\n")
+        rows = [row for one in _options(command) if (row := _option_row(one)) not in common]
+        shared = [f"[{one.opts[0]}]" for one in _options(command) if _option_row(one) in common]
+        usage = " ".join([path, *(one.name.upper() for one in arguments), *(["[OPTIONS]"] if rows else []), *shared])
+        parts += [f"## {path}\n", f"`{usage}`\n", f"{inspect.cleandoc(command.help or '')}\n"]
+        if rows:
+            parts.append(_table(rows))
     meanings = importlib.import_module("wsaios.cli.errors").MEANINGS
     rows = [f"| {status} | {meaning} |" for status, meaning in meanings]
     parts += ["## Exit statuses\n", "\n".join(["| status | meaning |", "|---|---|", *rows]) + "\n"]
@@ -202,6 +203,18 @@ def _commands(path: str, command: Any) -> Iterator[tuple[str, Any]]:
         return
     for name in sorted(inner):
         yield from _commands(f"{path} {name}", inner[name])
+
+
+def _options(command: Any) -> list[Any]:
+    return [one for one in command.params if one.param_type_name == "option" and one.name != "help"]
+
+
+def _option_row(option: Any) -> str:
+    return f"| `{' '.join([', '.join(option.opts), option.metavar or '']).strip()}` | {_option_text(option)} |"
+
+
+def _table(rows: list[str]) -> str:
+    return "\n".join(["| option | description |", "|---|---|", *rows]) + "\n"
 
 
 def _option_text(option: Any) -> str:
