@@ -185,7 +185,9 @@ def cli_page() -> str:
     for path, command in commands:
         arguments = [one for one in command.params if one.param_type_name == "argument"]
         rows = [row for one in _options(command) if (row := _option_row(one)) not in common]
-        shared = [f"[{one.opts[0]}]" for one in _options(command) if _option_row(one) in common]
+        shared = [
+            f"[{one.opts[0]}{'' if one.is_flag else ' …'}]" for one in _options(command) if _option_row(one) in common
+        ]
         usage = " ".join([path, *(one.name.upper() for one in arguments), *(["[OPTIONS]"] if rows else []), *shared])
         parts += [f"## {path}\n", f"`{usage}`\n", f"{inspect.cleandoc(command.help or '')}\n"]
         if rows:
