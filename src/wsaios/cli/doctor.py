@@ -29,12 +29,15 @@ def doctor(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
 
 def health_lines(health: "Health") -> Iterator[str]:
     """Format the report as text."""
+    from wsaios.inference.weights import MINILM_WEIGHTS
+
     counts = [f"{count:,} {word}" for word, count in (*health.live.items(), *health.ended.items())]
     sync_ms = None if health.fdatasync_ms is None else f"{health.fdatasync_ms:.2f} ms"
     yield from fields(
         [
             *health.versions.items(),
             *(("model", f"{name} {verdict}") for name, verdict in health.models.items()),
+            *([] if health.models else [("model", f"not installed (optional): {MINILM_WEIGHTS}")]),
             ("ledger", health.ledger),
             ("size", None if health.size_bytes is None else f"{health.size_bytes / (1 << 20):,.1f} MiB"),
             ("scheduler", health.owner or "not running"),

@@ -39,10 +39,14 @@ def load_failure(folder: Path, file: str, error: Exception) -> ModelUnavailable:
             if content.read(len(_LFS_POINTER)) == _LFS_POINTER:
                 remedy = f"run `git lfs pull` in that folder, or delete the file and run: {MINILM_WEIGHTS}"
                 return ModelUnavailable(MINILM, f"{folder / name} is only a Git LFS pointer; {remedy}")
-    # A snapshot in the hub's cache holds only links, so deleting it would keep the damaged content.
-    download = folder.parents[1] if folder.parent.name == "snapshots" else folder / file
-    remedy = f"if the download is damaged, delete {download} and run: {MINILM_WEIGHTS}"
+    remedy = f"if the download is damaged, delete {download_of(folder, file)} and run: {MINILM_WEIGHTS}"
     return ModelUnavailable(MINILM, f"cannot load {folder / file} ({type(error).__name__}: {error}); {remedy}")
+
+
+def download_of(folder: Path, file: str = "") -> Path:
+    """Return what to delete so that a `file` in the model's folder, or the whole model, is downloaded again."""
+    # A snapshot in the hub's cache holds only links, so deleting it would keep the damaged content.
+    return folder.parents[1] if folder.parent.name == "snapshots" else folder / file
 
 
 def _file(name: str, own: Path | None, *, pull: bool) -> Path:

@@ -129,3 +129,14 @@ def test_doctor_reports_weights_that_load_but_give_no_vector(model):
 def test_doctor_accepts_a_model_that_is_not_downloaded(folder):
     done = folder.run("doctor", "--json", WSAIOS_MODELS="nowhere")
     assert (done.status, done.json["models"]) == (0, {})
+    assert f"wsaios model pull {MODEL}" in folder.run("doctor", WSAIOS_MODELS="nowhere").out
+
+
+def test_doctor_reports_weights_that_give_the_wrong_vector(model):
+    tensors = load_file(model.path / "model.safetensors")
+    tensors["encoder.layer.2.output.dense.weight"] *= 0
+    (model.path / "model.safetensors").unlink()
+    save_file(tensors, model.path / "model.safetensors")
+    done = model.run("doctor", "--json")
+    assert (done.status, done.json["models"]) == (1, {MODEL: "fails"})
+    assert "differs from the published model's" in done.json["wrong"][0]["what"]

@@ -16,7 +16,8 @@ import msgspec
 
 from wsaios.bootstrap.ledgers import ledger_of, ledger_url
 from wsaios.bootstrap.settings import Settings
-from wsaios.inference.models import downloaded, resolve
+from wsaios.inference.models import downloaded
+from wsaios.inference.verify import verify
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, MissingExtra, ModelUnavailable, WsaiosError
 from wsaios.kernel.version import __version__
 from wsaios.kernel.views import Overview, amount
@@ -159,7 +160,7 @@ def _try_models(wrong: list[Problem]) -> dict[str, str]:
     verdicts = {}
     for name in downloaded():
         try:
-            resolve(name)
+            verify(name)
         except MissingExtra:
             continue
         except ModelUnavailable as error:

@@ -1,0 +1,27 @@
+"""Comparison of the installed built-in model with the published one."""
+
+import math
+from typing import Final
+
+from wsaios.inference.models import resolve
+from wsaios.inference.weights import MINILM_WEIGHTS, download_of, minilm_folder
+from wsaios.kernel.errors import ModelUnavailable
+
+_SENTENCE: Final = "The weather is lovely today."
+_VECTOR_START: Final = (0.019196, 0.120085, 0.159598, 0.067066)
+_TOLERANCE: Final = 1e-4
+"""Leaves room for rounding differences between processors and BLAS builds."""
+
+
+def verify(name: str) -> None:
+    """Embed one sentence and compare the start of its vector with the known values.
+
+    Loading does not do this, so that a folder with fine-tuned weights stays usable.
+
+    Raises:
+        MissingExtra, ModelUnavailable: the model does not load, or its vector is wrong.
+    """
+    (vector,) = resolve(name).function([{"text": _SENTENCE}])
+    if not all(math.isclose(a, b, abs_tol=_TOLERANCE) for a, b in zip(_VECTOR_START, vector, strict=False)):
+        remedy = f"unless you changed its files, delete {download_of(minilm_folder())} and run: {MINILM_WEIGHTS}"
+        raise ModelUnavailable(name, f"its output differs from the published model's; {remedy}")
