@@ -24,6 +24,8 @@ from wsaios.sdk.identifiers import Handle, number_of, scope_of
 class Operations(ABC):
     """Methods that `Scheduler`, `AsyncClient` and `Client` share. Those of `Client` block instead of being awaited.
 
+    `Handle` in a signature means the `Task`, `Batch` or `Run` itself, in place of its id.
+
     A client whose connection breaks sends the request again where that cannot repeat its effect. A write whose fate
     stays unknown raises `Unacknowledged`.
     """

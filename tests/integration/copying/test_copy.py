@@ -289,8 +289,8 @@ def test_what_cannot_be_copied_is_refused_and_leaves_nothing(fresh: Fresh, tmp_p
     for source, target, said in (
         (there, there, "TO: .* is FROM itself"),
         (there, f"sqlite:////{there}", "TO: .* is FROM itself"),
-        (there, f"{there}-journal", "TO: one of .* is a file of the other"),
-        (f"{there}-wal", there, "TO: one of .* is a file of the other"),
+        (there, f"{there}-journal", "TO: .* would share a file"),
+        (f"{there}-wal", there, "TO: .* would share a file"),
         ("sqlite:///:memory:", there, "a ledger in memory"),
         (there, ":memory:", "a ledger in memory"),
         (str(tmp_path / "none"), str(tmp_path / "new"), "no such ledger"),

@@ -325,7 +325,7 @@ def test_a_function_that_workers_have_imported_is_not_replaced(url: str, monkeyp
     again = FunctionType(before.__code__, before.__globals__, before.__name__)
     again.__module__ = before.__module__
     monkeypatch.setattr(handlers, "double", again)
-    with pytest.raises(errors.InvalidInput, match="keep the function that they have imported"):
+    with pytest.raises(errors.InvalidInput, match="keep the function they imported"):
         scheduler.add_handler("double", again, lane="process")
 
 

@@ -13,7 +13,7 @@ class Yields:
     """Suspends calls at checkpoints and orders their resumption against tasks that have not started.
 
     Attributes:
-        rested: Set when a call is suspended; the dispatch cycle clears it.
+        newly_suspended: Set when a call is suspended; the dispatch cycle clears it.
         lifted: The original sort key of each call that has inherited a more urgent task's priority.
     """
 

@@ -19,7 +19,7 @@ class Waiters:
     the ledger.
 
     Attributes:
-        noticed: Called whenever a caller starts to wait for tasks.
+        on_wait: Called whenever a caller starts to wait for tasks.
         completed: Called when batches or runs have finished, which can happen without any task finishing.
         begun: Called with the definition versions of the runs that triggers have started.
     """

@@ -26,7 +26,7 @@ class ControlService:
     """Cancels, pauses, resumes and replays work.
 
     Attributes:
-        elsewhere: applies an operation to work that is still in the intake, and returns how many tasks it affects
+        act_on_intake: applies an operation to work that is still in the intake, and returns how many tasks it affects
             there. None if the ledger has no intake.
     """
 

@@ -25,7 +25,9 @@ def copy(source: str, target: str, listener: CopyListener, failpoint: Failpoint 
         raise InvalidInput("TO", f"{ends[1].name} is FROM itself; name another ledger")
     first, second = locate(source).path, locate(target).path
     if first is not None and second is not None and files_of(first) & files_of(second):
-        raise InvalidInput("TO", f"one of {first.name} and {second.name} is a file of the other; name another ledger")
+        raise InvalidInput(
+            "TO", f"{first.name} and {second.name} would share a file, such as a journal; name another ledger"
+        )
     return copied(*ends, listener, failpoint)
 
 

@@ -43,7 +43,7 @@ class LimitArbiter:
 
     Attributes:
         moved: A window started under a limit, or could not start for another reason, so other waiters may be next.
-        heeds: Returns False for a window that the user holds back, for example by a pause.
+        is_eligible: Returns False for a window that the user holds back, for example by a pause.
         waiting: The parked windows of each limit.
     """
 

@@ -143,7 +143,7 @@ class WaitList:
             del self._lines[limiter]
 
     def _forget(self, limiter: Limiter, number: int) -> None:
-        """Remove an empty shard from all limit queues and unpark it, so that its next task is examined."""
+        """Stop a shard that has become empty from waiting for any limit, so that a later task in it starts afresh."""
         window = self._windows.get(number)
         others = () if window is None else self._limiters.of(window.shard, window.lane)
         for each in (limiter, self.at.get(number, limiter), *others):

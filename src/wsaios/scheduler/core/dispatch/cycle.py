@@ -420,9 +420,9 @@ class Cycle:
         return not key or executor.slots.key_room(key, options.concurrency_limit) > 0
 
     def _room_in_next_stage(self, shard: Shard) -> int:
-        """Return how many rows fit in the next stage's queue. If none do, register the shard to be woken.
+        """Return how many rows fit in the queue of the next handler of a chain. If none do, register for a wake-up.
 
-        While the next stage has work, a micro-batch waits until at least half of it would fit.
+        While that handler has work, this returns 0 until there is room for at least half a micro-batch.
         """
         queue = self._table.stage_counts.after(shard)
         if queue is None:
