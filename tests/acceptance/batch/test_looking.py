@@ -139,7 +139,7 @@ def test_what_does_not_exist_or_does_not_fit_is_refused(finished: tuple[Folder, 
         ("ledger", "copy", "wsaios.db", "sqlite:///wsaios.db"): "is FROM itself",
         ("ledger", "prune", "--ledger", "none.db"): "no such ledger",
         ("ledger", "prune", "--older-than-days", "nan"): "--older-than-days: must be a number of days",
-        ("ledger", "backup", "in.csv"): "in.csv is there already",
+        ("ledger", "backup", "in.csv"): "in.csv already exists",
         ("ledger", "backup", "wsaios.db"): "is the ledger itself",
         ("ledger", "backup", "x", "--ledger", "postgresql://me:secret@db/w"): "pg_dump --schema=wsaios",
     }

@@ -80,7 +80,7 @@ async def test_who_waits_through_a_standby_is_told_when_that_stops(owner: Owner,
     waiting = asyncio.create_task(held.result())
     await scheduler.flush()
     await scheduler.stop()
-    with pytest.raises(InvalidInput, match="it was closed"):
+    with pytest.raises(InvalidInput, match="it is closed"):
         await asyncio.wait_for(waiting, 20)
 
 

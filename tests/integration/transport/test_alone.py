@@ -242,7 +242,7 @@ async def test_a_client_that_is_closed_while_it_looks_for_an_owner_writes_nothin
     await looks.wait()
     await client.aclose()
     closed.set()
-    with pytest.raises(InvalidInput, match="it was closed"):
+    with pytest.raises(InvalidInput, match="it is closed"):
         await submitting
     assert not ledger.exists()
 
