@@ -58,7 +58,7 @@ def test_the_tutorials_batch_goes_on_after_kill_9_and_ends_as_if_undisturbed(tmp
     status, said = run(folder, "many.jsonl")
     assert status == 0, said
     assert "resuming batch_" in said
-    assert " before\n" in said
+    assert " finished earlier\n" in said
     status, said = run(folder, "undisturbed.jsonl", "--ledger", "sqlite:///other.db")
     assert status == 0, said
     assert (folder / "many.jsonl").read_bytes() == (folder / "undisturbed.jsonl").read_bytes()

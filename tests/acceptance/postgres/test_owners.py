@@ -78,7 +78,7 @@ async def test_an_owner_that_stood_still_commits_nothing_any_more(durable_postgr
             assert await all_ended(durable_postgres, url, ROWS) == SUCCEEDED
             before = await ask(durable_postgres, url, OUTCOMES)
             first.tell(signal.SIGCONT)
-            first.hear("wsaios error: another owner took the ledger")
+            first.hear("wsaios error: another scheduler took over the ledger")
             assert all(f", {second.process.pid}]" in result.replace(",", ", ") for _, result, _ in before)
             after = await ask(durable_postgres, url, OUTCOMES)
             assert sorted(after) == sorted(before)

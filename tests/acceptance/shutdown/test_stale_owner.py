@@ -37,7 +37,7 @@ def test_a_stale_owner_stands_down_and_changes_nothing(tmp_path: Path) -> None:
         ended = outcomes(tmp_path)
 
         first.tell(signal.SIGCONT)
-        first.errors_say("another owner took the ledger")
+        first.errors_say("another scheduler took over the ledger")
         # It ends by itself, and says so to whatever started it.
         first.errors_say("wsaios.kernel.errors.Fenced")
         assert first.process.wait(LIMIT_S) == 1

@@ -68,6 +68,12 @@ def test_each_second_fires_once_whatever_its_owner_was_doing_when_it_was_killed(
     for place in places:
         killed(url, place)
     lived(url, 2 + len(places))
+    # A firing just before the stop is left to the next life.
+    for _ in range(10):
+        with Client(url) as client:
+            if not client.overview().live and not client.triggers.get("tick").waiting:
+                break
+        lived(url, 0)
     with Client(url) as client:
         view = client.triggers.get("tick")
         tasks = client.tasks(limit=1000)
