@@ -38,6 +38,7 @@ def test_every_contract_is_kept(package: Path) -> None:
     assert "0 broken" in done.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "contract, module, code",
     [

@@ -28,6 +28,7 @@ def python(code: str) -> str:
     return done.stdout.strip()
 
 
+@pytest.mark.slow
 def test_importing_any_module_connects_registers_and_reads_nothing(tmp_path: Path) -> None:
     names = module_names()
     assert "wsaios.kernel.errors" in names
@@ -89,6 +90,7 @@ def test_dir_shows_the_public_names_before_they_are_loaded() -> None:
     assert python("import wsaios; print(set(wsaios.__all__) <= set(dir(wsaios)))") == "True"
 
 
+@pytest.mark.slow
 def test_a_star_import_brings_exactly_the_public_names() -> None:
     code = "import wsaios\nspace = {}\nexec('from wsaios import *', space)\nspace.pop('__builtins__')\n"
     assert python(code + "print(sorted(space) == sorted(wsaios.__all__))") == "True"

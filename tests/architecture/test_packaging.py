@@ -28,6 +28,7 @@ def imported_roots(path: Path) -> set[str]:
     return roots
 
 
+@pytest.mark.slow
 def test_the_package_imports_only_what_it_declares() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     adapters = (extra for name, extra in project["optional-dependencies"].items() if name not in ("test", "dev"))

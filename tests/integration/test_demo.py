@@ -17,6 +17,8 @@ from tests.integration.weights import required_weights
 from wsaios.inference.minilm import MiniLm
 from wsaios.inference.models import resolve
 
+pytestmark = pytest.mark.slow
+
 DEMO = Path(__file__).resolve().parents[2] / "demo"
 
 

@@ -73,6 +73,7 @@ def test_a_happy_dog_is_nearer_to_a_happy_person_than_a_sunny_day(model: MiniLm)
     assert person @ very > person @ dog > person @ day
 
 
+@pytest.mark.slow
 def test_five_hundred_rows_have_the_same_results_in_whatever_batches_they_come(model: MiniLm) -> None:
     texts = random_texts(500, seed=1)
     expected = dict(zip(texts, model(as_rows(texts)), strict=True))
@@ -86,6 +87,7 @@ def test_five_hundred_rows_have_the_same_results_in_whatever_batches_they_come(m
         at += len(part)
 
 
+@pytest.mark.slow
 def test_threads_that_call_at_once_get_the_results_of_one_that_calls_alone(model: MiniLm) -> None:
     parts = [random_texts(20, seed) for seed in range(4)]
     expected = [model(as_rows(part)) for part in parts]

@@ -31,6 +31,7 @@ def _reds(scenario: Scenario, make: Callable[[int, Scenario], Fate] = Fate) -> I
             yield red.check
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("checks, name, broken", SABOTAGE.values(), ids=SABOTAGE)
 def test_a_broken_promise_turns_its_check_red(checks: set[Check], name: str, broken: Broken) -> None:
@@ -38,6 +39,7 @@ def test_a_broken_promise_turns_its_check_red(checks: set[Check], name: str, bro
         assert any(red in checks for red in _reds(_BY_NAME[name]))
 
 
+@pytest.mark.slow
 def test_a_commit_without_fences_turns_the_check_of_the_owner_red() -> None:
     assert Check.OWNER in _reds(_BY_NAME["wild"], lambda seed, chosen: Fate(seed, chosen, UnfencedLedger))
 

@@ -18,6 +18,7 @@ def outcomes() -> list[Result | str]:
         return pool.starmap(attempt, [(_TURNS, seed) for seed in _SEEDS], chunksize=8)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(1200)
 def test_no_seed_turns_a_check_red(outcomes: list[Result | str]) -> None:
     red = [outcome for outcome in outcomes if isinstance(outcome, str)]
@@ -25,6 +26,7 @@ def test_no_seed_turns_a_check_red(outcomes: list[Result | str]) -> None:
     assert not red, "\n".join(red[:3])
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(1200)
 def test_every_change_every_fault_and_every_deed_happened(outcomes: list[Result | str]) -> None:
     results = [outcome for outcome in outcomes if isinstance(outcome, Result)]

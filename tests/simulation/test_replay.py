@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 _ROOT = Path(__file__).resolve().parents[2]
 _SAY = "from tests.simulation.run import simulate; print([simulate(seed, 60).fingerprint for seed in range(1, 12)])"
 
@@ -21,6 +23,7 @@ def _say(hash_seed: str) -> str:
     return found.stdout
 
 
+@pytest.mark.slow
 def test_the_order_of_sets_of_strings_decides_nothing() -> None:
     assert _say("1") == _say("2")
 

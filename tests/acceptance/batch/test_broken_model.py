@@ -65,6 +65,7 @@ def assert_stopped_once(done, cause):
     assert cause in line
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [("--model", MODEL), ("--handler", "work:shout", "--then", f"model/{MODEL}")])
 def test_a_batch_stops_before_any_row_and_runs_after_the_repair(folder, model, options):
     model.replace("model.safetensors", POINTER)
@@ -75,6 +76,7 @@ def test_a_batch_stops_before_any_row_and_runs_after_the_repair(folder, model, o
     assert [len(line["result"]) for line in folder.lines("r.jsonl")] == [384] * 3
 
 
+@pytest.mark.slow
 def test_a_new_workflow_run_is_refused_and_runs_after_the_repair(model):
     model.replace("tokenizer.json", "{}")
     assert_stopped_once(model.run("workflow", "run", "embed.yaml"), "tokenizer.json")
@@ -83,6 +85,7 @@ def test_a_new_workflow_run_is_refused_and_runs_after_the_repair(model):
     assert model.run("workflow", "run", "embed.yaml", "--json").json["result"] == 384
 
 
+@pytest.mark.slow
 def test_an_unfinished_workflow_run_stops_and_continues_after_the_repair(model):
     run = model.run("workflow", "run", "embed.yaml", "--detach", "--json").json["run"]["id"]
     model.replace("config.json", "{}")
@@ -93,6 +96,7 @@ def test_an_unfinished_workflow_run_stops_and_continues_after_the_repair(model):
     assert (done["run"]["id"], done["result"]) == (run, 384)
 
 
+@pytest.mark.slow
 def test_a_retry_of_a_workflow_run_stops_and_works_after_the_repair(folder, model):
     closed = folder.write("closed", "")
     run = model.run("workflow", "run", "embed.yaml", "--json").json["run"]["id"]
@@ -108,12 +112,14 @@ def test_pull_does_not_accept_a_git_lfs_pointer(model):
     assert_stopped_once(model.run("model", "pull", MODEL), "git lfs pull")
 
 
+@pytest.mark.slow
 def test_doctor_runs_an_installed_model(model):
     done = model.run("doctor")
     assert done.status == 0, done.out
     assert f"{MODEL} works" in done.out
 
 
+@pytest.mark.slow
 def test_doctor_reports_weights_that_load_but_give_no_vector(model):
     tensors = load_file(model.path / "model.safetensors")
     tensors["embeddings.LayerNorm.bias"] = np.full(384, np.nan, np.float32)
@@ -126,6 +132,7 @@ def test_doctor_reports_weights_that_load_but_give_no_vector(model):
     assert f"wsaios model pull {MODEL}" in problem["remedy"]
 
 
+@pytest.mark.slow
 def test_doctor_accepts_a_model_that_is_not_downloaded(folder):
     done = folder.run("doctor", "--json", WSAIOS_MODELS="nowhere")
     assert (done.status, done.json["models"]) == (0, {})

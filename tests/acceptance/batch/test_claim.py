@@ -24,6 +24,7 @@ def command(source: str, handler: str = "work:shout", *options: str) -> list[str
     return ["batch", "run", source, "--handler", handler, *mapped, *options, "--out", "r.jsonl"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(OTHERS))
 def test_another_batch_under_the_same_out_is_refused_and_says_what_differs(folder: Folder, name: str) -> None:
     arguments, difference = OTHERS[name]
@@ -37,6 +38,7 @@ def test_another_batch_under_the_same_out_is_refused_and_says_what_differs(folde
     assert "--fresh" in done.err
 
 
+@pytest.mark.slow
 def test_an_input_that_changed_before_the_batch_was_done_is_another_one(folder: Folder) -> None:
     folder.texts("a.csv", 5)
     assert folder.run(*command("a.csv"), WSAIOS_FAILPOINT="batch.before_rename").status == -9
@@ -48,6 +50,7 @@ def test_an_input_that_changed_before_the_batch_was_done_is_another_one(folder: 
     assert len(folder.lines("r.jsonl")) == 6
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("out", ["wsaios.db", "wsaios.db-wal", "wsaios.db.lock", "./wsaios.db"])
 def test_results_never_go_where_the_ledger_is(folder: Folder, out: str) -> None:
     folder.texts("a.csv", 5)
@@ -61,6 +64,7 @@ def test_results_never_go_where_the_ledger_is(folder: Folder, out: str) -> None:
         assert folder.run(*command("a.csv")).status == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fresh", [(), ("--fresh",)])
 def test_the_errors_of_one_batch_never_meet_the_results_of_another(folder: Folder, fresh: tuple[str, ...]) -> None:
     folder.texts("a.csv", 5)
@@ -77,6 +81,7 @@ def test_the_errors_of_one_batch_never_meet_the_results_of_another(folder: Folde
     assert f"r.errors.jsonl belongs to {second.summary['id']}" in done.err
 
 
+@pytest.mark.slow
 def test_the_same_batch_under_another_out_is_not_run_again(folder: Folder) -> None:
     folder.texts("a.csv", 5)
     first = folder.batch("a.csv", "work:shout", "--json", out="one.jsonl")
@@ -88,6 +93,7 @@ def test_the_same_batch_under_another_out_is_not_run_again(folder: Folder) -> No
     assert folder.read("three.jsonl") == b"precious"
 
 
+@pytest.mark.slow
 def test_fresh_runs_every_row_anew_and_is_the_batch_from_then_on(folder: Folder) -> None:
     folder.texts("a.csv", 5)
     first = folder.batch("a.csv", "work:shout", "--json")
@@ -97,6 +103,7 @@ def test_fresh_runs_every_row_anew_and_is_the_batch_from_then_on(folder: Folder)
     assert (fresh.summary["ran"], again.summary["ran"]) == (5, 0)
 
 
+@pytest.mark.slow
 def test_fresh_gives_up_what_an_unfinished_run_left(folder: Folder) -> None:
     folder.texts("a.csv", 5)
     assert folder.run(*command("a.csv"), WSAIOS_FAILPOINT="driver.before_dispatch").status == -9
@@ -106,6 +113,7 @@ def test_fresh_gives_up_what_an_unfinished_run_left(folder: Folder) -> None:
     assert (again.summary["id"], again.summary["ran"]) == (fresh.summary["id"], 0)
 
 
+@pytest.mark.slow
 def test_rows_that_another_files_fresh_run_gave_up_run_when_they_are_wanted_again(folder: Folder) -> None:
     folder.texts("a.csv", 5)
     folder.texts("b.csv", 2)
@@ -123,6 +131,7 @@ def test_rows_that_another_files_fresh_run_gave_up_run_when_they_are_wanted_agai
     assert len(folder.lines("other.jsonl")) == 4
 
 
+@pytest.mark.slow
 def test_rows_run_again_with_the_command_that_is_advised_wherever_their_results_went(folder: Folder) -> None:
     folder.texts("a.csv", 3)
     folder.write("work.py", folder.read("work.py").decode() + "\n\ndef whole(text):\n    open('door').close()\n")
@@ -156,6 +165,7 @@ def test_a_ledger_with_a_live_owner_is_left_alone(folder: Folder) -> None:
     assert [part for part in ("the night shift", f"pid {os.getpid()}", "--ledger") if part not in done.err] == []
 
 
+@pytest.mark.slow
 def test_the_ledger_is_what_ledger_or_the_environment_says(folder: Folder) -> None:
     folder.texts("a.csv", 3)
     assert folder.run(*command("a.csv"), WSAIOS_LEDGER="sqlite:///one.db").status == 0

@@ -8,6 +8,8 @@ import pytest
 
 from tests.acceptance.batch.folder import Folder, batch_arguments, traced
 
+pytestmark = pytest.mark.slow
+
 ROWS = 1500
 PLACES = (
     "ledger.begin@1",

@@ -13,6 +13,8 @@ from tests.acceptance.batch.folder import Folder, batch_arguments, traced
 from wsaios import Client, Scheduler
 from wsaios.kernel.ids import encode
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def finished(tmp_path_factory: pytest.TempPathFactory) -> tuple[Folder, str]:

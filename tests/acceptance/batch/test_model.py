@@ -9,6 +9,7 @@ from tests.acceptance.model_service import model_service
 ROWS = 12
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "handler, options", [("ask:ask", ()), ("ask:ask", ("--rate", "100/s")), ("ask_more:ask", ("--running", "4"))]
 )

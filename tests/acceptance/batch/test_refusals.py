@@ -172,12 +172,14 @@ def test_it_is_refused_with_what_and_where_and_nothing_is_created(
     assert held(folder) == before
 
 
+@pytest.mark.slow
 def test_a_refusal_is_an_object_for_those_that_asked_for_one(folder: Folder) -> None:
     done = folder.run("batch", "run", "nowhere.csv", *MAPPED, "--json")
     assert done.status == 2
     assert done.summary["error"] == {"type": "InputError", "message": "nowhere.csv: no such file"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("--json",)])
 def test_a_name_that_is_not_text_is_refused(folder: Folder, options: tuple[str, ...]) -> None:
     folder.write("in.csv", GOOD)

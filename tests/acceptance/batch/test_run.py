@@ -15,6 +15,7 @@ FILES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(FILES))
 def test_every_row_has_one_line_in_input_order(folder: Folder, name: str) -> None:
     folder.write(name, FILES[name])
@@ -25,6 +26,7 @@ def test_every_row_has_one_line_in_input_order(folder: Folder, name: str) -> Non
     assert "5 succeeded" in done.out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("handler", ["work:shout", "work:ashout"])
 def test_functions_and_coroutines_run_with_the_ids_of_a_column(folder: Folder, handler: str) -> None:
     folder.texts("in.csv", 50)
@@ -33,6 +35,7 @@ def test_functions_and_coroutines_run_with_the_ids_of_a_column(folder: Folder, h
     assert folder.lines("r.jsonl") == [{"id": f"n{row}", "result": f"TEXT {row}{mark}"} for row in range(1, 51)]
 
 
+@pytest.mark.slow
 def test_without_a_mapping_columns_are_arguments_and_the_id_is_left_out(folder: Folder) -> None:
     folder.write("in.csv", "key,left,right\na,1,2\nb,3,4\n")
     done = folder.run("batch", "run", "in.csv", "--handler", "work:both", "--id", "key", "--out", "r.jsonl")
@@ -63,6 +66,7 @@ def test_failed_rows_stand_in_a_file_of_their_own(folder: Folder) -> None:
     assert str(folder.path / "r.errors.jsonl") in done.out
 
 
+@pytest.mark.slow
 def test_a_row_is_tried_three_times_unless_said_otherwise(folder: Folder) -> None:
     folder.write("in.csv", "name,text\na,3\n")
     folder.write("counting.py", 'def handler(text):\n    open("calls", "a").write("x")\n    raise ValueError\n')
@@ -70,6 +74,7 @@ def test_a_row_is_tried_three_times_unless_said_otherwise(folder: Folder) -> Non
     assert folder.read("calls") == b"xxx"
 
 
+@pytest.mark.slow
 def test_a_finished_batch_answers_without_running_and_puts_lost_files_back(folder: Folder) -> None:
     folder.texts("in.csv", 9)
     first = folder.batch("in.csv", "work:picky", "--max-attempts", "1")
@@ -87,6 +92,7 @@ def test_a_finished_batch_answers_without_running_and_puts_lost_files_back(folde
     assert (folder.read("r.jsonl"), folder.read("r.errors.jsonl")) == (results, errors)
 
 
+@pytest.mark.slow
 def test_errors_of_an_earlier_run_go_when_a_fresh_one_has_none(folder: Folder) -> None:
     folder.texts("in.csv", 5)
     assert folder.batch("in.csv", "work:picky", "--max-attempts", "1").status == 1
@@ -96,6 +102,7 @@ def test_errors_of_an_earlier_run_go_when_a_fresh_one_has_none(folder: Folder) -
     assert len(folder.lines("r.jsonl")) == 5
 
 
+@pytest.mark.slow
 def test_only_its_own_batch_runs_whatever_else_the_ledger_holds(folder: Folder) -> None:
     folder.texts("a.csv", 40)
     folder.texts("b.csv", 30)

@@ -11,6 +11,7 @@ from tests.acceptance.batch.folder import Folder, batch_arguments, traced
 COMMAND = batch_arguments("in.csv", "work:slow", "--id", "name")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_what_runs_may_end_and_the_next_run_does_the_rest(folder: Folder, number: signal.Signals) -> None:
     folder.texts("in.csv", 100)

@@ -4,6 +4,8 @@ import os
 import pty
 import subprocess
 
+import pytest
+
 from tests.acceptance.batch.folder import TIMEOUT_S, Done, Folder, batch_arguments
 
 SLOW = 200
@@ -23,6 +25,7 @@ def by_shell(folder: Folder, command: str, **extra: str) -> Done:
     return Done(run.returncode, run.stdout, run.stderr)
 
 
+@pytest.mark.slow
 def test_a_batch_goes_on_when_the_reader_of_its_progress_leaves(folder: Folder) -> None:
     folder.texts("in.csv", SLOW)
     line = " ".join(batch_arguments("in.csv", "work:slow"))
@@ -39,6 +42,7 @@ def test_a_batch_goes_on_when_progress_finds_no_room(folder: Folder) -> None:
     assert "18 succeeded, 2 failed" in done.out
 
 
+@pytest.mark.slow
 def test_a_batch_goes_on_when_its_terminal_is_closed(folder: Folder) -> None:
     folder.texts("in.csv", SLOW)
     leader, follower = pty.openpty()
@@ -57,6 +61,7 @@ def test_a_batch_goes_on_when_its_terminal_is_closed(folder: Folder) -> None:
     assert len(folder.lines("r.jsonl")) == SLOW
 
 
+@pytest.mark.slow
 def test_the_status_is_that_of_the_batch_when_nobody_reads_the_summary(folder: Folder) -> None:
     folder.texts("in.csv", 4)
     good = " ".join(batch_arguments("in.csv", "work:shout"))
@@ -65,6 +70,7 @@ def test_the_status_is_that_of_the_batch_when_nobody_reads_the_summary(folder: F
     assert by_shell(folder, f"$WSAIOS {bad} | true; exit ${{PIPESTATUS[0]}}").status == 1
 
 
+@pytest.mark.slow
 def test_a_ledger_that_cannot_grow_is_said_in_the_words_of_the_command(folder: Folder) -> None:
     folder.texts("in.csv", 8000)
     line = " ".join(batch_arguments("in.csv", "work:shout", "--quiet"))
@@ -77,6 +83,7 @@ def test_a_ledger_that_cannot_grow_is_said_in_the_words_of_the_command(folder: F
     assert len(folder.lines("r.jsonl")) == 8000
 
 
+@pytest.mark.slow
 def test_looking_ends_well_when_the_reader_has_seen_enough(folder: Folder) -> None:
     folder.texts("in.csv", 1000)
     assert folder.batch("in.csv", "work:shout", "--quiet").status == 0
@@ -92,6 +99,7 @@ def test_output_without_room_is_said_and_is_no_defect(folder: Folder) -> None:
     assert len(folder.lines("r.jsonl")) == 4
 
 
+@pytest.mark.slow
 def test_streams_that_were_never_open_do_no_harm(folder: Folder) -> None:
     folder.texts("in.csv", 4)
     line = " ".join(batch_arguments("in.csv", "work:loud"))
@@ -100,6 +108,7 @@ def test_streams_that_were_never_open_do_no_harm(folder: Folder) -> None:
     assert by_shell(folder, "$WSAIOS task list >&-").status == 0
 
 
+@pytest.mark.slow
 def test_what_an_old_encoding_lacks_is_escaped(folder: Folder) -> None:
     folder.texts("in.csv", 4)
     assert folder.batch("in.csv", "work:shout", "--quiet").status == 0

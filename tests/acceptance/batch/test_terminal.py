@@ -4,6 +4,8 @@ import os
 import pty
 import subprocess
 
+import pytest
+
 from tests.acceptance.batch.folder import TIMEOUT_S, Folder, batch_arguments
 
 BAR = "━"
@@ -27,6 +29,7 @@ def on_a_terminal(folder: Folder, *arguments: str, term: str = "xterm-256color",
     return process.wait(timeout=TIMEOUT_S), shown.decode()
 
 
+@pytest.mark.slow
 def test_a_terminal_shows_a_bar_with_rate_failures_and_time_left(folder: Folder) -> None:
     folder.texts("in.csv", 100)
     status, shown = on_a_terminal(folder, *batch_arguments("in.csv", "work:slow"))
@@ -35,6 +38,7 @@ def test_a_terminal_shows_a_bar_with_rate_failures_and_time_left(folder: Folder)
     assert shown.rindex("\x1b[?25h") > shown.rindex("\x1b[?25l")
 
 
+@pytest.mark.slow
 def test_a_narrow_terminal_shows_numbers_instead_of_a_bar(folder: Folder) -> None:
     folder.texts("in.csv", 100)
     status, shown = on_a_terminal(folder, *batch_arguments("in.csv", "work:slow"), columns=48)
@@ -42,6 +46,7 @@ def test_a_narrow_terminal_shows_numbers_instead_of_a_bar(folder: Folder) -> Non
     assert [part for part in ("0 failed", "rows/s", "left", "100/100 rows") if part not in shown] == []
 
 
+@pytest.mark.slow
 def test_a_terminal_that_cannot_move_its_cursor_gets_lines(folder: Folder) -> None:
     folder.texts("in.csv", 100)
     status, shown = on_a_terminal(folder, *batch_arguments("in.csv", "work:slow"), term="dumb")
@@ -49,6 +54,7 @@ def test_a_terminal_that_cannot_move_its_cursor_gets_lines(folder: Folder) -> No
     assert shown.count("running: ") > 1
 
 
+@pytest.mark.slow
 def test_without_a_terminal_there_are_plain_lines_at_every_tenth(folder: Folder) -> None:
     folder.texts("in.csv", 200)
     done = folder.batch("in.csv", "work:slow")

@@ -22,6 +22,7 @@ def last(words):
 THEN = ("--then", "way:last", "--buffer", "5")
 
 
+@pytest.mark.slow
 def test_each_result_is_handed_to_the_next_handler(folder: Folder) -> None:
     folder.texts("in.csv", 12)
     folder.write("way.py", WAY)

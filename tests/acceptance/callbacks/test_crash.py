@@ -17,6 +17,8 @@ from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.ids import decode
 from wsaios.ports.ledger import ById
 
+pytestmark = pytest.mark.slow
+
 PLACES = (
     "ledger.ended@2",
     "ledger.before_commit@70",

@@ -8,6 +8,8 @@ from tests.acceptance.chaos.runs import Lengths, run
 from tests.acceptance.chaos.scenarios import SCENARIOS
 from tests.servers.postgres import PostgresServer
 
+pytestmark = pytest.mark.slow
+
 BRIEF = Lengths(before_s=0.3, fault_s=1.5, after_s=0.2)
 STILL = ("server_crash", "net_black_hole")
 BY_NAME = {scenario.name: scenario for scenario in SCENARIOS}

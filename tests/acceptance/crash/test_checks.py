@@ -180,6 +180,7 @@ def good(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Round]:
     shutil.rmtree(done.folder)
 
 
+@pytest.mark.slow
 def test_a_good_round_is_green(good: Round) -> None:
     assert good.problems == []
 

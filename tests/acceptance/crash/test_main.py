@@ -8,6 +8,7 @@ from tests.servers.postgres import MISSING
 pytestmark = pytest.mark.timeout(120)
 
 
+@pytest.mark.slow
 def test_rounds_without_a_problem_end_with_a_table_and_leave_nothing(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -28,6 +29,7 @@ def test_without_a_server_it_says_in_a_line_what_is_missing(
     assert capsys.readouterr() == ("", f"{MISSING}\n")
 
 
+@pytest.mark.slow
 def test_a_problem_ends_with_status_1_its_seed_and_its_folder(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

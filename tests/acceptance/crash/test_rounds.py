@@ -12,7 +12,7 @@ from tests.acceptance.crash.verdict import NAMES
 SEED = 20_250
 ROUNDS = 52
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 
 @pytest.fixture(scope="module")

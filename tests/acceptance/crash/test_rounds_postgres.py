@@ -9,6 +9,8 @@ from tests.acceptance.crash.rounds import run_rounds
 from tests.acceptance.crash.summary import Summary
 from tests.servers.postgres import PostgresServer
 
+pytestmark = pytest.mark.slow
+
 ROUNDS = 10
 
 

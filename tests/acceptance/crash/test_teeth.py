@@ -9,7 +9,7 @@ from tests.acceptance.crash.plan import Death, Plan
 from tests.acceptance.crash.rounds import Round, run_rounds
 from tests.servers.postgres import PostgresServer
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 IN_A_COMMIT = Death("failpoint", "journal", "ledger.before_commit", hit=9)
 BY_ITSELF = Death("random", "journal", after_s=30.0)

@@ -6,7 +6,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.acceptance.docs.documents import DOCS, ROOT, blocks
+
+pytestmark = pytest.mark.slow
 
 ROWS = 160
 COMMAND = (sys.executable, "-m", "wsaios", "batch", "run", "many.csv", "--handler", "judge:mood", "--id", "id", "--out")

@@ -8,6 +8,8 @@ import pytest
 
 from benchmarks import growth
 
+pytestmark = pytest.mark.slow
+
 
 def test_growth_from_end_to_end(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     words = [

@@ -14,6 +14,8 @@ import pytest
 from tests.acceptance.batch.folder import TIMEOUT_S, Folder, batch_arguments
 from tests.servers.postgres import PostgresServer
 
+pytestmark = pytest.mark.slow
+
 HELD = """
 import os, time
 

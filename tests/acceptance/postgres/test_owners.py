@@ -3,10 +3,14 @@
 import signal
 import time
 
+import pytest
+
 from tests.acceptance.postgres.owners import all_ended, ask, owner
 from tests.acceptance.postgres.worker import LEASE_S
 from tests.servers.postgres import PostgresServer
 from wsaios.kernel.states import State
+
+pytestmark = pytest.mark.slow
 
 ROWS = 400
 OUTCOMES = "SELECT id, convert_from(result, 'UTF8'), body::text FROM outcome"

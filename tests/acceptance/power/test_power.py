@@ -16,6 +16,8 @@ from wsaios.ledger.sqlite import SqliteLedger, connection
 from wsaios.ledger.sqlite.connection import Synchronous
 from wsaios.ports.ledger import Commit, Payload
 
+pytestmark = pytest.mark.slow
+
 NOW_US = 1_767_225_600_000_000
 CUTS = 150
 COMMITS = 60

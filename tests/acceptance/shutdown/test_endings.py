@@ -42,6 +42,7 @@ async def test_run_returns_when_somebody_else_stops_the_scheduler(url: str, wher
         assert not successor.on_standby
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["coroutine", "gather", "thread", "batched", "handed_over"])
 async def test_a_handler_that_ends_its_scheduler_is_not_left_for_the_next_one(url: str, kind: str) -> None:
     async def coroutine() -> None:
@@ -142,6 +143,7 @@ async def test_a_handler_waits_for_the_stop_of_another_scheduler(tmp_path: Path)
         assert await (await scheduler.submit("nested")).result(LIMIT_S) is None
 
 
+@pytest.mark.slow
 async def test_a_takeover_that_is_stuck_does_not_keep_who_leaves(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -200,6 +202,7 @@ async def test_a_start_that_was_given_up_cannot_be_joined(url: str, monkeypatch:
         await scheduler.stop()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 async def test_a_signal_ends_a_run_whose_start_is_stuck_behind_a_lock(
     postgres: PostgresServer, tmp_path: Path, number: signal.Signals

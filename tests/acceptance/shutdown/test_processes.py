@@ -23,6 +23,7 @@ AS_FILE = (sys.executable, str(PROGRAM))
 AS_MODULE = (sys.executable, "-m", "tests.acceptance.shutdown.process_program")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name, members", [("idle", 2), ("wait", 2), ("seize", 2), ("bear", 3)])
 def test_a_killed_scheduler_leaves_no_worker_behind(tmp_path: Path, name: str, members: int) -> None:
     with started([*AS_FILE, str(tmp_path), name], tmp_path, ROOT) as serving:
@@ -34,6 +35,7 @@ def test_a_killed_scheduler_leaves_no_worker_behind(tmp_path: Path, name: str, m
         assert gone(serving) == set()
 
 
+@pytest.mark.slow
 def test_a_killed_scheduler_loses_no_call_that_waited_beyond_the_slots(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "tests.acceptance.shutdown.short_program", str(tmp_path)]
     with started(command, tmp_path, ROOT) as serving:
@@ -54,6 +56,7 @@ def test_a_killed_scheduler_loses_no_call_that_waited_beyond_the_slots(tmp_path:
     assert {begun[call] for call in once - lost} == {1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", [AS_FILE, AS_MODULE])
 def test_control_c_for_all_of_them_lets_workers_end_what_they_do(tmp_path: Path, command: tuple[str, ...]) -> None:
     with started([*command, str(tmp_path), "wait", "wait"], tmp_path, ROOT) as serving:
@@ -71,6 +74,7 @@ def test_control_c_for_all_of_them_lets_workers_end_what_they_do(tmp_path: Path,
         assert {view.state for view in client.tasks()} == {"succeeded"}
 
 
+@pytest.mark.slow
 def test_a_program_without_a_guard_is_told_so(tmp_path: Path) -> None:
     (tmp_path / "bare.py").write_text(
         "import asyncio\n"
@@ -107,6 +111,7 @@ def test_a_function_that_was_typed_in_is_refused(tmp_path: Path) -> None:
     assert "was defined interactively, so a worker process cannot import it" in done.stderr
 
 
+@pytest.mark.slow
 def test_a_batch_from_the_command_line_runs_in_processes(tmp_path: Path) -> None:
     (tmp_path / "rows.csv").write_text("i\n" + "".join(f"{i}\n" for i in range(200)), "utf-8")
     (tmp_path / "work.py").write_text(
@@ -143,6 +148,7 @@ part = functools.partial(Model.predict, model)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["model.predict", "decorated", "part"])
 def test_a_worker_finds_a_handler_by_the_name_that_the_command_was_given(tmp_path: Path, name: str) -> None:
     folder = Folder(tmp_path)
@@ -163,6 +169,7 @@ def test_work_runs_its_handlers_in_the_lane_that_it_is_given(tmp_path: Path) -> 
             assert client.submit("nameless:part", {"i": 1}).result(timeout_s=60) != work.process.pid
 
 
+@pytest.mark.slow
 def test_names_of_files_need_not_be_text(tmp_path: Path) -> None:
     odd = os.fsdecode(b"caf\xe9")
     folder = tmp_path / odd

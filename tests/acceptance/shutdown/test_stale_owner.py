@@ -5,8 +5,11 @@ import time
 from pathlib import Path
 
 import apsw
+import pytest
 
 from tests.acceptance.shutdown.running import LIMIT_S, LOOK_S, executions, program, release, started
+
+pytestmark = pytest.mark.slow
 
 LONG_S = 600.0
 

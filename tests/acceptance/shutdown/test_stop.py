@@ -25,6 +25,7 @@ def drain(folder: Path, *calls: str) -> None:
     assert {call: tasks(folder)[call][0] for call in calls} == dict.fromkeys(calls, State.SUCCEEDED)
 
 
+@pytest.mark.slow
 @BOTH
 def test_what_runs_may_end(tmp_path: Path, number: signal.Signals) -> None:
     names = ("coroutine:at_least_once", "thread:at_least_once", "coroutine:at_most_once", "thread:at_most_once")
@@ -69,6 +70,7 @@ async def test_nothing_is_started_any_more(tmp_path: Path) -> None:
     }
 
 
+@pytest.mark.slow
 @BOTH
 def test_what_does_not_end_in_time_goes_back_into_the_queue(tmp_path: Path, number: signal.Signals) -> None:
     names = ("coroutine:at_least_once", "thread:at_least_once")
@@ -82,6 +84,7 @@ def test_what_does_not_end_in_time_goes_back_into_the_queue(tmp_path: Path, numb
     drain(tmp_path, *names)
 
 
+@pytest.mark.slow
 def test_what_may_run_once_and_does_not_end_in_time_is_said_to_be_lost(tmp_path: Path) -> None:
     names = ("coroutine:at_most_once", "thread:at_most_once")
     with started(program(tmp_path, 0.2, *names), tmp_path) as serving:
@@ -98,6 +101,7 @@ def test_what_may_run_once_and_does_not_end_in_time_is_said_to_be_lost(tmp_path:
     assert all(executions(tmp_path)[name] == 1 for name in names)
 
 
+@pytest.mark.slow
 @BOTH
 def test_a_sigint_during_the_stop_leaves_at_once(tmp_path: Path, number: signal.Signals) -> None:
     names = ("coroutine:at_least_once", "thread:at_least_once")
@@ -109,6 +113,7 @@ def test_a_sigint_during_the_stop_leaves_at_once(tmp_path: Path, number: signal.
     drain(tmp_path, *names)
 
 
+@pytest.mark.slow
 @BOTH
 def test_a_coroutine_that_cannot_be_cancelled_does_not_keep_the_process(tmp_path: Path, number: signal.Signals) -> None:
     with started(program(tmp_path, 0.2, "stubborn"), tmp_path) as serving:
@@ -119,6 +124,7 @@ def test_a_coroutine_that_cannot_be_cancelled_does_not_keep_the_process(tmp_path
     assert [state for state, _ in tasks(tmp_path).values()] == [State.READY]
 
 
+@pytest.mark.slow
 def test_a_second_sigterm_does_not_cut_the_stop_short(tmp_path: Path) -> None:
     with started(program(tmp_path, LONG_S, "coroutine", "thread"), tmp_path) as serving:
         serving.serving()

@@ -17,6 +17,7 @@ ON_POSTGRES = {"dead_tuples", "tables_mib", "connections"}
 EVERYWHERE = {"rss_mib", "descriptors", "threads", "cpu_us", "p50_ms", "p99_ms", "per_s", "background_cores"}
 
 
+@pytest.mark.slow
 def test_every_kind_of_work_ends_and_the_report_says_what_was_seen(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -35,6 +36,7 @@ def test_every_kind_of_work_ends_and_the_report_says_what_was_seen(
     assert [path.name for path in tmp_path.iterdir() if path.is_dir()] == []
 
 
+@pytest.mark.slow
 def test_on_postgresql_the_tables_are_watched(postgres: PostgresServer, tmp_path: Path) -> None:
     url = postgres.fresh()
     with PostgresGauge(url) as gauge:

@@ -11,6 +11,8 @@ from tests.integration.transport.owners import environment
 from wsaios import Client
 from wsaios.kernel.trigger import TriggerView
 
+pytestmark = pytest.mark.slow
+
 PROGRAM = Path(__file__).with_name("program.py")
 PLACES = {
     "sqlite": ("ledger.accepted", "ledger.facts@3", "ledger.after_commit@3", "driver.before_dispatch"),

@@ -18,6 +18,8 @@ from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.kernel.run import WHOLE
 from wsaios.ports.ledger import RunsBefore, StepsOf
 
+pytestmark = pytest.mark.slow
+
 WHOLE_RUN = [sum(range(ITEMS)) + ITEMS + 7, "gone"]
 PLACES = (
     "ledger.runs@1",

@@ -5,8 +5,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.acceptance.docs.documents import DOCS, blocks
 from tests.integration.weights import required_weights
+
+pytestmark = pytest.mark.slow
 
 
 def test_the_documented_workflow_finds_near_duplicates(tmp_path: Path) -> None:

@@ -40,6 +40,8 @@ from wsaios.ports.ledger import (
 )
 from wsaios.simulation.ledger import SimLedger
 
+pytestmark = pytest.mark.slow
+
 SHARDS = [1, 2, 3]
 IDS = st.integers(1, 30)
 TIMES = st.none() | st.integers(0, 50)

@@ -127,6 +127,7 @@ def test_a_run_that_ends_otherwise_says_how_and_nothing_is_left(folder: Path, en
     assert not any(alive(pid) for pid in pids(folder))
 
 
+@pytest.mark.slow
 def test_a_run_that_never_ends_is_ended(folder: Path) -> None:
     with Servers() as servers, pytest.raises(BenchmarkFailed, match=r"fake took more than 2\.5 s"):
         runner.run(fake("fake", "never"), folder, servers, timeout_s=2.5)
@@ -146,6 +147,7 @@ def test_what_cannot_even_be_prepared_says_so(folder: Path) -> None:
         runner.run(system, folder, servers, timeout_s=20)
 
 
+@pytest.mark.slow
 def test_one_that_fails_is_told_and_the_others_go_on(
     folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

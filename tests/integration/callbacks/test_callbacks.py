@@ -63,6 +63,7 @@ async def test_tasks_that_never_ran_tell_their_end_too(site: Site, receiver: Rec
     assert told == {late.id: "cancelled", child.id: "cancelled"}
 
 
+@pytest.mark.slow
 async def test_a_batch_tells_its_end_once_and_again_when_rows_were_replayed(site: Site, receiver: Receiver) -> None:
     scheduler = await site.open()
     rows = [{"number": number} for number in (2, 3, 4)]
@@ -82,6 +83,7 @@ async def test_a_batch_tells_its_end_once_and_again_when_rows_were_replayed(site
     assert receiver.quiet()
 
 
+@pytest.mark.slow
 async def test_a_run_tells_each_of_its_ends(site: Site, receiver: Receiver) -> None:
     scheduler = await site.open()
     run = await scheduler.run_workflow(flow(6), callback=receiver.url)
@@ -98,6 +100,7 @@ async def test_a_run_tells_each_of_its_ends(site: Site, receiver: Receiver) -> N
     assert first.id != again.id
 
 
+@pytest.mark.slow
 async def test_a_receiver_that_fails_is_called_again_with_the_same_message(
     site: Site, receiver: Receiver, soon: None
 ) -> None:
@@ -124,6 +127,7 @@ async def test_a_receiver_that_is_gone_is_not_called_again(site: Site, receiver:
     assert (await receiver.heard()).id == told.id
 
 
+@pytest.mark.slow
 async def test_hosts_that_hang_keep_no_other_waiting(site: Site, receiver: Receiver) -> None:
     scheduler = await site.open()
     with ExitStack() as hosts:
@@ -138,6 +142,7 @@ async def test_hosts_that_hang_keep_no_other_waiting(site: Site, receiver: Recei
         assert states.count("running") <= 30 * 5 + 1
 
 
+@pytest.mark.slow
 async def test_an_address_that_is_not_public_is_called_only_where_that_is_allowed(
     site: Site, receiver: Receiver, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -152,6 +157,7 @@ async def test_an_address_that_is_not_public_is_called_only_where_that_is_allowe
     assert all(word in line for word in ("callback failed permanently", call.id, "loopback", "http_allow_private=True"))
 
 
+@pytest.mark.slow
 async def test_clients_give_the_same_callbacks(site: Site, receiver: Receiver) -> None:
     await site.open()
     async with AsyncClient(site.url) as client:
@@ -167,6 +173,7 @@ async def test_clients_give_the_same_callbacks(site: Site, receiver: Receiver) -
     assert receiver.quiet()
 
 
+@pytest.mark.slow
 async def test_a_key_that_comes_again_with_another_callback_is_refused(site: Site, receiver: Receiver) -> None:
     scheduler = await site.open()
 
@@ -198,6 +205,7 @@ async def test_without_a_secret_nothing_is_accepted_that_calls_back(site: Site, 
     assert await calls(scheduler) == []
 
 
+@pytest.mark.slow
 async def test_what_was_accepted_while_nobody_could_sign_waits_for_a_secret(
     site: Site, receiver: Receiver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -239,6 +247,7 @@ async def test_triggers_tell_of_what_could_not_start(site: Site, receiver: Recei
         assert "event.data" in told.data["failure"]["message"]
 
 
+@pytest.mark.slow
 async def test_the_command_line_begins_a_run_that_calls_back(site: Site, receiver: Receiver, tmp_path: Path) -> None:
     await site.open()
     (tmp_path / "flow.json").write_bytes(flow(4).check().content)

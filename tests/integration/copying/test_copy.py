@@ -59,6 +59,7 @@ def ends(request: pytest.FixtureRequest, fresh: Fresh) -> tuple[str, str]:
     return source, target
 
 
+@pytest.mark.slow
 @settings(max_examples=8, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(seed=st.integers(0, 1 << 30))
 def test_there_and_back_every_value_is_the_same(fresh: Fresh, seed: int) -> None:
@@ -74,6 +75,7 @@ def test_there_and_back_every_value_is_the_same(fresh: Fresh, seed: int) -> None
     assert contradictions(first) == contradictions(there) == contradictions(back) == []
 
 
+@pytest.mark.slow
 def test_pages_end_by_rows_and_by_size(fresh: Fresh, monkeypatch: pytest.MonkeyPatch) -> None:
     for side in ("sqlite", "postgres"):
         monkeypatch.setattr(f"wsaios.ledger.{side}.copy.PAGE_BYTES", 2000)
@@ -84,6 +86,7 @@ def test_pages_end_by_rows_and_by_size(fresh: Fresh, monkeypatch: pytest.MonkeyP
     assert raw(Path(back)) == raw(Path(first))
 
 
+@pytest.mark.slow
 def test_the_next_owner_goes_on_counting_and_makes_no_id_twice(ends: tuple[str, str]) -> None:
     source, target = ends
     old = desk_at(source)
@@ -98,6 +101,7 @@ def test_the_next_owner_goes_on_counting_and_makes_no_id_twice(ends: tuple[str, 
     new.ledger.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("direction", ["sqlite to postgres", "postgres to sqlite"])
 def test_killed_at_every_place_it_goes_on_where_it_was(fresh: Fresh, direction: str) -> None:
     one, _, other = direction.split()
@@ -117,6 +121,7 @@ def test_killed_at_every_place_it_goes_on_where_it_was(fresh: Fresh, direction: 
     assert raw(Path(again)) == raw(Path(fresh_first))
 
 
+@pytest.mark.slow
 def test_what_an_earlier_run_brought_over_is_not_brought_again(
     ends: tuple[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -184,6 +189,7 @@ LOOKING: Final = (
 )
 
 
+@pytest.mark.slow
 def test_every_command_says_that_half_a_copy_is_to_be_finished_first(ends: tuple[str, str], tmp_path: Path) -> None:
     source, target = ends
     _interrupted(source, target, "copy.added", 4)
@@ -268,6 +274,7 @@ def test_a_live_scheduler_is_named_and_nothing_is_copied(ends: tuple[str, str], 
         assert not target.endswith(".db") or not Path(target).exists()
 
 
+@pytest.mark.slow
 def test_a_scheduler_that_starts_meanwhile_hears_what_goes_on(ends: tuple[str, str]) -> None:
     said: list[str] = []
 
@@ -320,6 +327,7 @@ def test_a_difference_is_found_and_the_copy_stays_unfinished(fresh: Fresh) -> No
         desk_at(target)
 
 
+@pytest.mark.slow
 def test_what_no_scheduler_took_in_is_not_left_behind(fresh: Fresh) -> None:
     source, target = fresh("postgres"), fresh("sqlite")
     fill(source, random.Random(1))
@@ -360,6 +368,7 @@ def test_a_ledger_whose_intake_holds_something_is_not_empty(fresh: Fresh) -> Non
         copy(source, target)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("direction", ["sqlite to postgres", "postgres to sqlite"])
 async def test_waiting_work_runs_to_its_end_on_the_copy_once(fresh: Fresh, direction: str) -> None:
     one, _, other = direction.split()

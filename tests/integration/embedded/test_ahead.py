@@ -112,6 +112,7 @@ async def test_what_landed_leaves_although_the_next_step_fails(scheduler: Schedu
         assert [await task.result(timeout_s=10) for task in accepted[1:]] == [0, 1, 2, 3]
 
 
+@pytest.mark.slow
 async def test_rows_of_a_failed_commit_make_room(url: str) -> None:
     scheduler = Scheduler(url, limits=Limits(pending_rows=3), grace_s=1)
     async with scheduler:

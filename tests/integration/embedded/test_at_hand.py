@@ -82,6 +82,7 @@ async def test_a_pause_holds_what_has_not_begun(url: str, what: str) -> None:
         await scheduler.resume(paused)
 
 
+@pytest.mark.slow
 async def test_a_stop_begins_nothing_more_and_what_had_not_begun_runs_later(url: str) -> None:
     mixed = Mixed()
     first = scheduler_of(url)
@@ -103,6 +104,7 @@ async def test_a_stop_begins_nothing_more_and_what_had_not_begun_runs_later(url:
     assert begun < ROWS
 
 
+@pytest.mark.slow
 async def test_what_a_limit_bounds_is_not_handed_out_early(url: str) -> None:
     mixed = Mixed()
     async with scheduler_of(url, limits=[Limit("handler:asks", rates={"requests": Rate(20, 0.5)})]) as scheduler:
@@ -122,6 +124,7 @@ async def test_what_a_limit_bounds_is_not_handed_out_early(url: str) -> None:
         await scheduler.cancel(batch.id)
 
 
+@pytest.mark.slow
 async def test_what_has_not_begun_is_never_overdue(url: str) -> None:
     mixed = Mixed()
     async with scheduler_of(url) as scheduler:

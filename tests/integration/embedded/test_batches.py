@@ -8,6 +8,7 @@ from tests.integration.embedded.conftest import Gate
 from wsaios import Scheduler, errors
 
 
+@pytest.mark.slow
 async def test_every_row_is_told_once_whenever_it_ended(scheduler: Scheduler) -> None:
     def third(number: int) -> int:
         if number % 3 == 0:
@@ -42,6 +43,7 @@ async def test_following_what_is_not_in_the_ledger_is_refused(scheduler: Schedul
                 pass
 
 
+@pytest.mark.slow
 async def test_rows_keep_their_place(scheduler: Scheduler) -> None:
     async def echo(number: int) -> int:
         return number
@@ -102,6 +104,7 @@ async def test_a_batch_can_be_paused_resumed_cancelled_and_replayed(scheduler: S
     assert why.waits_for == "pause"
 
 
+@pytest.mark.slow
 async def test_cancelling_a_batch_ends_what_has_not_ended_until_it_is_replayed(scheduler: Scheduler) -> None:
     gate = Gate()
     scheduler.add_handler("gate", gate)

@@ -26,6 +26,7 @@ def answers() -> str:
     return "here"
 
 
+@pytest.mark.slow
 async def test_a_process_is_ended_for_work_of_a_higher_class_and_its_task_runs_again(url: str, tmp_path: Path) -> None:
     marks = tmp_path / "marks"
     scheduler = narrow(url, LaneSpec("process", 1, "process"))

@@ -123,6 +123,7 @@ async def test_limits_of_lanes_and_handlers_come_with_them_and_a_set_one_counts_
             await task.result(timeout_s=LIMIT_S)
 
 
+@pytest.mark.slow
 async def test_a_rate_wakes_by_itself_and_goes_on_after_a_restart_where_it_was(url: str) -> None:
     began: list[float] = []
 

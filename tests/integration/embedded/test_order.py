@@ -38,6 +38,7 @@ def narrow(url: str, **settings: Any) -> Scheduler:
     return Scheduler(url, settings=Settings(lanes=(LaneSpec("default", 1),), grace_s=5, **settings))
 
 
+@pytest.mark.slow
 async def test_what_waits_gets_its_place_by_the_policy_that_is_chosen_later(url: str) -> None:
     scheduler = narrow(url)
     try:
@@ -79,6 +80,7 @@ async def test_a_policy_stays_for_the_next_scheduler_and_another_one_may_be_name
     assert set(room.order) == set(range(5))
 
 
+@pytest.mark.slow
 async def test_rows_of_a_batch_that_was_open_while_the_policy_changed_stand_where_the_new_one_puts_them(
     url: str,
 ) -> None:
@@ -105,6 +107,7 @@ async def test_rows_of_a_batch_that_was_open_while_the_policy_changed_stand_wher
         await scheduler.stop()
 
 
+@pytest.mark.slow
 async def test_tenants_that_share_take_turns_however_many_wait(url: str) -> None:
     scheduler = narrow(url, fair_share=FairShare({"paying": 3.0}))
     try:
@@ -174,6 +177,7 @@ def test_slots_are_kept_for_classes_that_there_are_and_not_all_of_them(
         Scheduler(url, settings=Settings(lanes=(LaneSpec("default", 4, reserved=reserved),)))
 
 
+@pytest.mark.slow
 async def test_a_function_that_used_up_its_time_under_feedback_queues_comes_again_behind_the_others(url: str) -> None:
     # There is no boost within an hour.
     policy = policies.Mlfq(quanta_ms=(2.0, 10_000.0), boost_s=3600.0)

@@ -89,6 +89,7 @@ async def test_what_never_ran_is_not_lost_when_two_commits_in_a_row_fail(schedul
     assert sorted(ran) == [0, 1, 2, 3]
 
 
+@pytest.mark.slow
 async def test_a_micro_batch_that_timed_out_is_halved_although_that_commit_failed(url: str) -> None:
     scheduler = Scheduler(url, lanes={"default": 1})
     calls: list[list[int]] = []
@@ -178,6 +179,7 @@ async def test_a_stop_does_not_wait_for_a_ledger_that_is_away(url: str, monkeypa
         assert await second.result(task.id, timeout_s=10) == 1
 
 
+@pytest.mark.slow
 async def test_a_ledger_that_takes_no_commit_for_a_second_is_given_that_time(scheduler: Scheduler) -> None:
     scheduler.add_handler("one", lambda: 1)
     async with scheduler:

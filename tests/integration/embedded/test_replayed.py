@@ -130,6 +130,7 @@ async def test_micro_batches_replay_to_the_identical_calls(tmp_path: Path) -> No
     assert len(replayed.turns) == 2 * calls < 2 * len(order)
 
 
+@pytest.mark.slow
 async def test_what_waited_for_its_time_or_for_other_tasks_had_its_place_meanwhile(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path / 'run.db'}"
     scheduler = Scheduler(url, settings=Settings(lanes=(LaneSpec("default", 1),), policy="fcfs"))
@@ -167,6 +168,7 @@ async def test_depth_counts_in_a_replay_as_it_did(tmp_path: Path) -> None:
     assert Replay(trace, Ordering(PROFILES["balanced"]), ReplaySettings(1)).run().order[0] == 4
 
 
+@pytest.mark.slow
 async def test_a_flipped_comparison_changes_the_live_order_and_that_of_the_replay(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -348,6 +350,7 @@ def replayed(url: str, *, limited: bool = True) -> list[int]:
     return list(Replay(trace, trace.ordering or Ordering(), setting).run().start_us)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
 async def test_a_run_under_limits_replays_to_the_same_microseconds(
     tmp_path: Path, kind: str, request: pytest.FixtureRequest
@@ -359,6 +362,7 @@ async def test_a_run_under_limits_replays_to_the_same_microseconds(
     assert replayed(url, limited=False) != began(url)
 
 
+@pytest.mark.slow
 async def test_limits_that_let_one_more_run_change_the_live_run_and_the_replay(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -373,6 +377,7 @@ async def test_limits_that_let_one_more_run_change_the_live_run_and_the_replay(
     assert replayed(other) != began(other)
 
 
+@pytest.mark.slow
 async def test_a_recorded_run_is_replayed_under_other_limits(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path / 'run.db'}"
     await record_under_limits(url)
@@ -391,6 +396,7 @@ async def test_a_recorded_run_is_replayed_under_other_limits(tmp_path: Path) -> 
     assert was["left_out"]
 
 
+@pytest.mark.slow
 async def test_the_same_bytes_come_out_whatever_the_order_of_sets_is(tmp_path: Path) -> None:
     url, told = f"sqlite:///{tmp_path / 'run.db'}", set()
     await record_under_limits(url)

@@ -44,6 +44,7 @@ async def test_a_result_is_the_argument_of_the_next_handler(scheduler: Scheduler
         assert [await each.result() for each in batch] == [3 * (n + 1) for n in range(100)]
 
 
+@pytest.mark.slow
 async def test_a_slow_handler_holds_a_fast_one_back(url: str) -> None:
     scheduler, gate = Scheduler(url), Gate()
     begun: list[int] = []
@@ -257,6 +258,7 @@ async def test_an_object_gives_arguments_by_name_where_it_has_them(scheduler: Sc
             await task.result(timeout_s=20)
 
 
+@pytest.mark.slow
 async def test_a_function_in_a_process_gets_results_as_well(url: str) -> None:
     scheduler = Scheduler(url)
     scheduler.add_handler("fast", quickly)
@@ -270,6 +272,7 @@ def shout(word: str) -> str:
     return word.upper()
 
 
+@pytest.mark.slow
 async def test_a_key_of_a_handler_is_its_own_and_one_of_a_task_holds_for_all(url: str) -> None:
     together = {"mine": 0, "free": 0}
     most = dict(together)

@@ -120,6 +120,7 @@ async def test_slots_that_are_kept_for_better_classes_are_named_when_they_are_th
         await asyncio.gather(*(task.result(timeout_s=10) for task in (*bulk, default)))
 
 
+@pytest.mark.slow
 async def test_why_says_whether_a_deadline_will_be_met_and_whether_it_was(url: str) -> None:
     scheduler, gate = narrow(url), Gate()
     scheduler.add_handler("gate", gate)

@@ -106,6 +106,7 @@ async def test_nothing_interrupts_a_call_that_did_not_say_it_may_be(url: str) ->
         await asyncio.gather(bulk.result(timeout_s=10), urgent.result(timeout_s=10))
 
 
+@pytest.mark.slow
 async def test_the_time_limit_stands_still_while_a_call_waits_to_go_on(url: str) -> None:
     scheduler, long, gate = narrow(url), Long(), Gate()
     scheduler.add_handler("long", long, preemptible=True, timeout_s=1.5, max_attempts=1)
@@ -298,6 +299,7 @@ async def test_a_call_that_runs_learns_that_its_time_is_limited_from_now_on(url:
         await task.result(timeout_s=10)
 
 
+@pytest.mark.slow
 async def test_tenants_share_the_slot_and_not_the_number_of_their_calls(url: str) -> None:
     scheduler = narrow(url, policy=QUICK, fair_share=True)
     calls = {tenant: [Long() for _ in range(count)] for tenant, count in (("many", 20), ("one", 1))}

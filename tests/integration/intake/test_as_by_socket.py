@@ -1,5 +1,7 @@
 """What clients of a ledger in a file may rely on, they may rely on here: the same tests, with the intake in between."""
 
+import pytest
+
 from tests.integration.transport.test_alone import (
     test_a_batch_without_an_owner_runs_when_one_comes,
     test_a_result_that_nobody_can_make_is_not_waited_for,
@@ -45,6 +47,8 @@ from tests.integration.transport.test_verbs import (
     test_times_that_could_not_be_shown_are_refused,
     test_whoever_waits_is_told_when_the_client_is_closed,
 )
+
+pytestmark = pytest.mark.slow
 
 __all__ = [
     "test_a_batch_without_an_owner_runs_when_one_comes",

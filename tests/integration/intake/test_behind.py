@@ -72,6 +72,7 @@ def rest(monkeypatch: pytest.MonkeyPatch) -> Rest:
     return made
 
 
+@pytest.mark.slow
 async def test_a_batch_that_is_replayed_after_everything_was_cancelled_comes_back_as_a_whole(
     scheduler: Scheduler, client: AsyncClient, rest: Rest
 ) -> None:
@@ -84,6 +85,7 @@ async def test_a_batch_that_is_replayed_after_everything_was_cancelled_comes_bac
         assert (await client.batch_status(batch.id)).ended == {}
 
 
+@pytest.mark.slow
 async def test_who_cancels_a_batch_is_told_of_the_rows_that_have_yet_to_come_in(
     scheduler: Scheduler, client: AsyncClient, rest: Rest
 ) -> None:
@@ -98,6 +100,7 @@ async def test_who_cancels_a_batch_is_told_of_the_rows_that_have_yet_to_come_in(
         assert [view.ended for view in views] == [{}, {"cancelled": 9_000}]
 
 
+@pytest.mark.slow
 async def test_rows_that_were_cancelled_in_the_intake_count_as_ended_when_they_have_come_in_and_none_runs(
     scheduler: Scheduler, client: AsyncClient, rest: Rest
 ) -> None:
@@ -113,6 +116,7 @@ async def test_rows_that_were_cancelled_in_the_intake_count_as_ended_when_they_h
     assert ran == []
 
 
+@pytest.mark.slow
 async def test_a_scheduler_that_submits_under_a_key_that_is_in_the_intake_gets_that_task(
     postgres: PostgresServer, url: str, scheduler: Scheduler, client: AsyncClient, rest: Rest
 ) -> None:
@@ -137,6 +141,7 @@ async def test_a_scheduler_that_submits_under_a_key_that_is_in_the_intake_gets_t
     assert ran == [0, 1]
 
 
+@pytest.mark.slow
 async def test_a_scheduler_cancels_what_it_has_not_taken_in_as_its_clients_do(
     scheduler: Scheduler, client: AsyncClient, rest: Rest
 ) -> None:
@@ -153,6 +158,7 @@ async def test_a_scheduler_cancels_what_it_has_not_taken_in_as_its_clients_do(
         await scheduler.cancel("all")
 
 
+@pytest.mark.slow
 async def test_what_was_cancelled_with_its_lane_ends_under_a_scheduler_that_does_not_know_its_handler(
     url: str, scheduler: Scheduler, client: AsyncClient, rest: Rest
 ) -> None:
@@ -168,6 +174,7 @@ async def test_what_was_cancelled_with_its_lane_ends_under_a_scheduler_that_does
     assert (found.live, found.ended) == ({"pending": 1}, {"cancelled": 7_011})
 
 
+@pytest.mark.slow
 async def test_a_lane_that_is_cancelled_while_the_core_is_rebuilt_is_cancelled_for_later_owners_too(
     url: str, scheduler: Scheduler, client: AsyncClient, rest: Rest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -190,6 +197,7 @@ async def test_a_lane_that_is_cancelled_while_the_core_is_rebuilt_is_cancelled_f
     assert (told, found.live, found.ended) == (7_000, {}, {"cancelled": 7_000})
 
 
+@pytest.mark.slow
 async def test_later_batches_do_not_stand_behind_a_large_one_and_single_tasks_do_not_pass_small_ones(
     scheduler: Scheduler, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -212,6 +220,7 @@ async def test_later_batches_do_not_stand_behind_a_large_one_and_single_tasks_do
     assert last[small.number] < last[0] < last[later.number] < last[large.number]
 
 
+@pytest.mark.slow
 async def test_a_batch_that_is_worked_on_does_not_take_turns_with_those_that_wait(
     scheduler: Scheduler, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -234,6 +243,7 @@ async def test_a_batch_that_is_worked_on_does_not_take_turns_with_those_that_wai
     assert sum(before[each.number] == 400 for each in waiting) <= 8
 
 
+@pytest.mark.slow
 async def test_a_scheduler_depends_on_what_it_has_not_taken_in(
     scheduler: Scheduler, client: AsyncClient, rest: Rest
 ) -> None:
@@ -247,6 +257,7 @@ async def test_a_scheduler_depends_on_what_it_has_not_taken_in(
         assert await child.result(timeout_s=30) == 2
 
 
+@pytest.mark.slow
 async def test_what_ended_before_it_was_taken_in_is_not_replayed_before_its_parents(
     scheduler: Scheduler, client: AsyncClient, rest: Rest
 ) -> None:
@@ -304,6 +315,7 @@ async def test_an_answer_is_left_when_the_server_is_back(
     assert len(cut) == 3
 
 
+@pytest.mark.slow
 async def test_what_hangs_on_something_that_nobody_here_can_read_waits_with_it(
     postgres: PostgresServer, url: str, scheduler: Scheduler, client: AsyncClient
 ) -> None:

@@ -31,6 +31,7 @@ async def scheduler(url: str) -> AsyncIterator[Scheduler]:
         yield made
 
 
+@pytest.mark.slow
 async def test_a_key_in_an_open_transaction_holds_up_nobody_but_who_wants_that_key(
     connection: asyncpg.Connection, schema: str, scheduler: Scheduler
 ) -> None:
@@ -98,6 +99,7 @@ async def test_a_client_submits_other_work_while_it_waits_for_a_key(
     assert (await same).id == first
 
 
+@pytest.mark.slow
 async def test_clients_that_want_the_same_keys_in_another_order_do_not_lock_each_other_out(
     url: str, scheduler: Scheduler, client: AsyncClient
 ) -> None:
@@ -127,6 +129,7 @@ async def test_pruning_does_not_wait_for_a_key_that_an_open_transaction_takes_an
         await asyncio.to_thread(ledger.close)
 
 
+@pytest.mark.slow
 async def test_work_with_a_key_does_not_wait_for_what_others_have_left(
     connection: asyncpg.Connection, schema: str, url: str
 ) -> None:

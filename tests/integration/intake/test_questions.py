@@ -90,6 +90,7 @@ async def test_a_question_has_a_number_of_its_own_after_a_crash_of_the_server(
     assert numbers[0] < numbers[1]
 
 
+@pytest.mark.slow
 async def test_an_event_whose_answer_was_lost_with_the_session_happens_once(
     url: str, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -46,6 +46,7 @@ async def test_it_is_refused_to_all_but_a_scheduler(
         assert await ask(postgres, each, "SELECT 1 FROM intake") == []
 
 
+@pytest.mark.slow
 async def test_a_scheduler_puts_it_right(
     postgres: PostgresServer, url: str, renamed: str, connection: asyncpg.Connection
 ) -> None:

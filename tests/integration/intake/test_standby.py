@@ -39,6 +39,7 @@ async def taken(scheduler: Scheduler, within_s: float = 20.0) -> float:
     return asyncio.get_running_loop().time() - began
 
 
+@pytest.mark.slow
 async def test_an_owner_whose_process_cannot_be_seen_from_here_lives_while_it_has_the_lock(
     postgres: PostgresServer, url: str, owner: Owner, client: AsyncClient
 ) -> None:
@@ -51,6 +52,7 @@ async def test_an_owner_whose_process_cannot_be_seen_from_here_lives_while_it_ha
     assert await client.cancel(held.id) == "cancelled"
 
 
+@pytest.mark.slow
 async def test_verbs_of_a_standby_go_to_the_owner(owner: Owner, url: str) -> None:
     async with second(url) as scheduler:
         assert scheduler.on_standby
@@ -72,6 +74,7 @@ async def test_verbs_of_a_standby_go_to_the_owner(owner: Owner, url: str) -> Non
         assert scheduler.on_standby
 
 
+@pytest.mark.slow
 async def test_who_waits_through_a_standby_is_told_when_that_stops(owner: Owner, url: str) -> None:
     scheduler = second(url)
     await scheduler.start()
@@ -84,6 +87,7 @@ async def test_who_waits_through_a_standby_is_told_when_that_stops(owner: Owner,
         await asyncio.wait_for(waiting, 20)
 
 
+@pytest.mark.slow
 async def test_it_takes_over_at_once_when_the_owner_stops_or_dies(owner: Owner, url: str) -> None:
     async with second(url) as scheduler:
         waiting = await scheduler.submit("echo", {"value": 7}, delay_s=1.0)
@@ -100,6 +104,7 @@ async def test_it_takes_over_at_once_when_the_owner_stops_or_dies(owner: Owner, 
     assert contradictions(url) == []
 
 
+@pytest.mark.slow
 async def test_of_several_one_takes_over_and_the_others_go_on_waiting(owner: Owner, url: str) -> None:
     waiting = [second(url) for _ in range(3)]
     for each in waiting:
@@ -116,6 +121,7 @@ async def test_of_several_one_takes_over_and_the_others_go_on_waiting(owner: Own
         await each.stop()
 
 
+@pytest.mark.slow
 async def test_an_owner_that_stands_still_is_followed_and_commits_nothing_more(
     postgres: PostgresServer, owner: Owner, url: str
 ) -> None:
@@ -145,6 +151,7 @@ async def test_one_that_serves_only_itself_does_not_stand_by(owner: Owner, url: 
         await second(url, serves=False).start()
 
 
+@pytest.mark.slow
 async def test_of_facts_that_both_have_changed_the_later_one_holds(url: str) -> None:
     first, scheduler = second(url), second(url)
     await first.start()
@@ -175,6 +182,7 @@ async def test_of_facts_that_both_have_changed_the_later_one_holds(url: str) -> 
     assert contradictions(url) == []
 
 
+@pytest.mark.slow
 async def test_a_replaced_owner_stands_by_and_takes_over_again_when_that_one_is_gone(
     postgres: PostgresServer, url: str
 ) -> None:
@@ -203,6 +211,7 @@ async def test_a_replaced_owner_stands_by_and_takes_over_again_when_that_one_is_
     assert contradictions(url) == []
 
 
+@pytest.mark.slow
 async def test_tasks_are_followed_on_each_once_when_an_owner_is_replaced_and_when_it_takes_over_again(
     postgres: PostgresServer, url: str
 ) -> None:

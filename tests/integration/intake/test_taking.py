@@ -104,6 +104,7 @@ async def test_nothing_remains_of_a_batch_with_a_bad_row(
     assert (await client.overview()).live == {}
 
 
+@pytest.mark.slow
 async def test_a_batch_whose_client_dies_is_never_seen_and_goes_after_a_day(
     postgres: PostgresServer, url: str, client: AsyncClient, owner: Owner
 ) -> None:
@@ -163,6 +164,7 @@ async def test_what_a_client_refuses_leaves_nothing(postgres: PostgresServer, ur
     assert len(await left(postgres, url)) == 1
 
 
+@pytest.mark.slow
 async def test_a_handler_says_what_the_caller_does_not(url: str, client: AsyncClient) -> None:
     plain = await client.submit("low", {"n": 1})
     chosen = await client.submit("low", {"n": 1}, priority=0)
@@ -185,6 +187,7 @@ async def test_a_handler_says_what_the_caller_does_not(url: str, client: AsyncCl
         assert all(3599 < each.total_seconds() < 3601 for each in waited)
 
 
+@pytest.mark.slow
 async def test_clients_that_race_for_a_key_get_one_task(owner: Owner, url: str, client: AsyncClient) -> None:
     others = [AsyncClient(url) for _ in range(6)]
     tasks = await asyncio.gather(
@@ -207,6 +210,7 @@ async def test_dependencies_may_be_in_the_intake_still(absent: Owner, client: As
         await orphan.result(timeout_s=20)
 
 
+@pytest.mark.slow
 async def test_a_chain_of_tasks_is_taken_in_as_a_whole(absent: Owner, client: AsyncClient) -> None:
     chains = []
     for _ in range(20):
@@ -219,6 +223,7 @@ async def test_a_chain_of_tasks_is_taken_in_as_a_whole(absent: Owner, client: As
         assert [await task.result(timeout_s=30) for task in chain] == [0, 1, 2, 3, 4]
 
 
+@pytest.mark.slow
 async def test_a_batch_is_cancelled_with_the_rows_that_are_in_the_intake(
     postgres: PostgresServer, url: str, absent: Owner, client: AsyncClient
 ) -> None:
@@ -235,6 +240,7 @@ async def test_a_batch_is_cancelled_with_the_rows_that_are_in_the_intake(
     assert contradictions(url) == []
 
 
+@pytest.mark.slow
 async def test_who_cancels_everything_or_a_lane_means_what_waits_in_the_intake_and_nothing_later(
     url: str, absent: Owner, client: AsyncClient
 ) -> None:
@@ -254,6 +260,7 @@ async def test_who_cancels_everything_or_a_lane_means_what_waits_in_the_intake_a
     assert (await elsewhere.status()).state == "pending"
 
 
+@pytest.mark.slow
 async def test_everything_is_cancelled_also_while_more_comes_than_is_taken_in(
     owner: Owner, client: AsyncClient
 ) -> None:
@@ -272,6 +279,7 @@ async def test_everything_is_cancelled_also_while_more_comes_than_is_taken_in(
     assert (await batch.wait(timeout_s=60)).ended == {"cancelled": 10_000}
 
 
+@pytest.mark.slow
 async def test_a_task_of_its_own_does_not_wait_until_all_rows_of_a_batch_are_taken_in(
     postgres: PostgresServer, url: str, owner: Owner, client: AsyncClient
 ) -> None:
@@ -291,6 +299,7 @@ async def test_a_task_of_its_own_does_not_wait_until_all_rows_of_a_batch_are_tak
         assert later > 5_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 async def test_owners_die_again_and_again_and_everything_is_taken_in_once(
     durable_postgres: PostgresServer, seed: int
@@ -332,6 +341,7 @@ async def test_owners_die_again_and_again_and_everything_is_taken_in_once(
     assert contradictions(url) == []
 
 
+@pytest.mark.slow
 async def test_clients_whose_connections_are_cut_leave_everything_once(
     durable_postgres: PostgresServer,
 ) -> None:
@@ -372,6 +382,7 @@ async def test_clients_whose_connections_are_cut_leave_everything_once(
     assert {number for (number,) in found} == set(numbers)
 
 
+@pytest.mark.slow
 async def test_a_row_that_nobody_can_read_is_named_and_holds_up_nobody(
     postgres: PostgresServer, url: str, owner: Owner, client: AsyncClient
 ) -> None:
@@ -405,6 +416,7 @@ async def test_looking_makes_no_ledger(postgres: PostgresServer, url: str, clien
     assert await ask(postgres, url, f"SELECT 1 FROM pg_namespace WHERE nspname = '{schema}'") == []
 
 
+@pytest.mark.slow
 async def test_the_server_is_told_no_more_than_twenty_times_a_second(
     postgres: PostgresServer, url: str, owner: Owner, client: AsyncClient
 ) -> None:

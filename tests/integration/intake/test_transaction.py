@@ -236,6 +236,7 @@ async def test_a_ledger_of_another_version_is_refused_and_the_transaction_goes_o
     assert await ask(postgres, url, "SELECT count(*), (SELECT count(*) FROM idempotency) FROM intake") == [(11, 0)]
 
 
+@pytest.mark.slow
 async def test_a_pool_is_refused_for_it_would_commit_elsewhere(
     postgres: PostgresServer, schema: str, owner: Owner
 ) -> None:
@@ -247,6 +248,7 @@ async def test_a_pool_is_refused_for_it_would_commit_elsewhere(
     assert await ask(postgres, f"x?schema={schema}", "SELECT * FROM intake") == []
 
 
+@pytest.mark.slow
 async def test_another_user_of_the_database_may_submit_with_few_rights(
     postgres: PostgresServer, schema: str, owner: Owner, client: AsyncClient
 ) -> None:
@@ -268,6 +270,7 @@ async def test_another_user_of_the_database_may_submit_with_few_rights(
     await master.close()
 
 
+@pytest.mark.slow
 async def test_a_scheduler_refuses_late_what_it_cannot_run(
     postgres: PostgresServer, schema: str, owner: Owner, client: AsyncClient
 ) -> None:
@@ -278,6 +281,7 @@ async def test_a_scheduler_refuses_late_what_it_cannot_run(
         await client.result(task, timeout_s=20)
 
 
+@pytest.mark.slow
 async def test_ids_are_given_once_whoever_asks(postgres: PostgresServer, schema: str, client: AsyncClient) -> None:
     tasks = [(await client.submit("echo", {"value": 0})).id]
     connections = [await asyncpg.connect(postgres.url()) for _ in range(4)]
@@ -291,6 +295,7 @@ async def test_ids_are_given_once_whoever_asks(postgres: PostgresServer, schema:
         await connection.close()
 
 
+@pytest.mark.slow
 async def test_a_submission_that_is_cancelled_at_any_moment_holds_up_nobody(
     postgres: PostgresServer, schema: str, client: AsyncClient
 ) -> None:
@@ -318,6 +323,7 @@ async def test_a_submission_that_is_cancelled_at_any_moment_holds_up_nobody(
     assert cancelled == 40
 
 
+@pytest.mark.slow
 async def test_of_transactions_that_commit_together_few_notify(
     postgres: PostgresServer, schema: str, owner: Owner
 ) -> None:
@@ -336,6 +342,7 @@ async def test_of_transactions_that_commit_together_few_notify(
     assert heard.qsize() <= 20 * took.total_seconds()
 
 
+@pytest.mark.slow
 async def test_clients_together_notify_no_more_than_one_does(
     postgres: PostgresServer, url: str, schema: str, owner: Owner
 ) -> None:
@@ -355,6 +362,7 @@ async def test_clients_together_notify_no_more_than_one_does(
     assert 0 < len(heard) <= 2 * 20 * took.total_seconds()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("then", ["RESET ALL", "SET TRANSACTION READ ONLY"])
 async def test_what_a_transaction_sets_afterwards_does_not_fail_its_commit(
     postgres: PostgresServer, schema: str, owner: Owner, client: AsyncClient, then: str

@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from tests.integration.transport.owners import Owner
 from tests.integration.transport.test_triggers import (
     test_the_blocking_client_has_the_same_verbs,
@@ -9,6 +11,8 @@ from tests.integration.transport.test_triggers import (
     test_without_an_owner_triggers_and_events_are_kept_for_the_next_one,
 )
 from wsaios import Scheduler
+
+pytestmark = pytest.mark.slow
 
 __all__ = [
     "test_the_blocking_client_has_the_same_verbs",

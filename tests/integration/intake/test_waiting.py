@@ -50,6 +50,7 @@ async def test_an_owner_that_died_is_waited_for(
         assert await asyncio.wait_for(waiting, 60) == 1
 
 
+@pytest.mark.slow
 async def test_an_owner_that_died_is_not_waited_for_longer_than_the_client_was_told(owner: Owner, url: str) -> None:
     await killed(owner, url)
     async with AsyncClient(url, retry_s=0.1) as client:
@@ -95,6 +96,7 @@ async def standby(owner: Owner, url: str, monkeypatch: pytest.MonkeyPatch) -> As
         yield slow
 
 
+@pytest.mark.slow
 async def test_a_result_is_waited_for_until_a_standby_has_taken_over(
     standby: Slow, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -112,6 +114,7 @@ async def test_a_result_is_waited_for_until_a_standby_has_taken_over(
         assert await asyncio.wait_for(task.result(), 60) == 1
 
 
+@pytest.mark.slow
 async def test_a_lane_is_paused_when_a_standby_has_taken_over(
     standby: Slow, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -134,18 +137,21 @@ async def refused(url: str, retry_s: float) -> None:
             await client.pause("lane:default")
 
 
+@pytest.mark.slow
 async def test_a_standby_that_does_not_come_is_not_waited_for_longer_than_the_client_was_told(
     standby: Slow, url: str
 ) -> None:
     await refused(url, retry_s=0.1)
 
 
+@pytest.mark.slow
 async def test_a_standby_that_was_drained_is_not_waited_for(standby: Slow, url: str) -> None:
     await standby.scheduler.drain()
     await standby.round()
     await refused(url, retry_s=3600)
 
 
+@pytest.mark.slow
 async def test_a_standby_of_another_ledger_is_not_waited_for(standby: Slow, postgres: PostgresServer) -> None:
     await refused(postgres.fresh(), retry_s=3600)
 

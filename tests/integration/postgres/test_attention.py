@@ -49,6 +49,7 @@ def in_a_hole(proxy: FaultProxy, for_s: float) -> threading.Thread:
     return healing
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("_impatient")
 @pytest.mark.timeout(END_S)
 def test_a_commit_that_fell_into_a_black_hole_fails_once_the_server_can_be_asked(url: str, proxy: FaultProxy) -> None:
@@ -66,6 +67,7 @@ def test_a_commit_that_fell_into_a_black_hole_fails_once_the_server_can_be_asked
     ledger.close()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("_impatient")
 @pytest.mark.timeout(END_S)
 def test_a_look_that_fell_into_a_black_hole_is_repeated(url: str, proxy: FaultProxy) -> None:
@@ -78,6 +80,7 @@ def test_a_look_that_fell_into_a_black_hole_is_repeated(url: str, proxy: FaultPr
     desk.ledger.close()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("_impatient")
 async def test_a_statement_that_takes_long_is_waited_for(postgres: PostgresServer) -> None:
     session = await Session.open(address_of(postgres.fresh()), {}, "maintenance")
@@ -86,6 +89,7 @@ async def test_a_statement_that_takes_long_is_waited_for(postgres: PostgresServe
     await session.close()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("_impatient")
 async def test_a_large_statement_on_a_slow_way_is_waited_for(
     url: str, proxy: FaultProxy, monkeypatch: pytest.MonkeyPatch
@@ -100,6 +104,7 @@ async def test_a_large_statement_on_a_slow_way_is_waited_for(
     await session.close()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("_impatient")
 async def test_a_server_that_cannot_be_asked_is_waited_for(url: str, proxy: FaultProxy) -> None:
     session = await Session.open(address_of(url), {}, "maintenance")
@@ -122,6 +127,7 @@ async def test_a_client_waits_for_a_server_that_cannot_be_asked_only_so_long(url
     assert session.closed()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("_impatient")
 async def test_the_time_for_an_answer_runs_only_while_no_byte_moves(
     url: str, proxy: FaultProxy, monkeypatch: pytest.MonkeyPatch
@@ -135,6 +141,7 @@ async def test_the_time_for_an_answer_runs_only_while_no_byte_moves(
     assert session.closed()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("then", [None, Fault(black_hole=True)], ids=["moves", "stands"])
 def test_an_owner_whose_commit_is_on_its_way_for_longer_than_the_lease_stays_one_while_that_moves(
     postgres: PostgresServer, url: str, proxy: FaultProxy, then: Fault | None

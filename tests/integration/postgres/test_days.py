@@ -122,6 +122,7 @@ async def test_a_day_that_nobody_made_stands_in_the_rest_and_nothing_fails(place
     assert (await place.days())["rest"] == 3
 
 
+@pytest.mark.slow
 async def test_a_day_that_is_over_is_dropped_and_leaves_no_dead_rows(place: Place) -> None:
     place.desk.write(batches=[batch(50, rows=200, ended={6: 200})])
     place.run(TODAY, *range(300))
@@ -146,6 +147,7 @@ async def test_a_day_that_is_over_is_dropped_and_leaves_no_dead_rows(place: Plac
     assert place.desk.ledger.reads().batch(50) is None
 
 
+@pytest.mark.slow
 async def test_a_large_day_is_counted_a_little_at_a_time(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(partitions, "_STEP", 4)
     place.desk.write(batches=[batch(50, rows=3, ended={6: 3})])

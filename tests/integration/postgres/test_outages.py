@@ -79,6 +79,7 @@ async def restarted(server: PostgresServer, how: str) -> None:
             witness.execute("SELECT pg_sleep(%s)", [LIMIT_S])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["restart", "recovery"])
 async def test_an_owner_has_a_lease_to_come_back_when_the_server_has(
     durable_postgres: PostgresServer, asked: list[str], how: str
@@ -99,6 +100,7 @@ async def test_an_owner_has_a_lease_to_come_back_when_the_server_has(
             await taking
 
 
+@pytest.mark.slow
 async def test_an_owner_that_does_not_come_back_is_replaced_then(durable_postgres: PostgresServer) -> None:
     url = durable_postgres.fresh()
     with closing(PostgresLedger(url)) as first, closing(PostgresLedger(url, lease_s=1)) as second:
@@ -108,6 +110,7 @@ async def test_an_owner_that_does_not_come_back_is_replaced_then(durable_postgre
         assert second.open(1, "second").epoch == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["refused", "held_up"])
 async def test_a_standby_that_was_cut_off_too_gives_the_owner_a_lease(
     postgres: PostgresServer, asked: list[str], how: str
@@ -135,6 +138,7 @@ async def test_a_standby_that_was_cut_off_too_gives_the_owner_a_lease(
         proxy.stop()
 
 
+@pytest.mark.slow
 async def test_what_runs_goes_on_over_an_outage_that_is_longer_than_the_lease(durable_postgres: PostgresServer) -> None:
     url, gate = durable_postgres.fresh(), Gate()
     first, second = Scheduler(url), Scheduler(url)
@@ -201,6 +205,7 @@ async def test_reads_that_fail_beside_an_owner_that_is_well_are_not_made_for_eve
             await anext(scheduler.as_completed(batch))
 
 
+@pytest.mark.slow
 async def test_a_standby_and_the_lock_do_not_both_wait_for_an_owner(
     durable_postgres: PostgresServer, asked: list[str]
 ) -> None:

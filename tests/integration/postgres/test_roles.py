@@ -39,6 +39,7 @@ def _made(url: str) -> Scheduler:
     return scheduler
 
 
+@pytest.mark.slow
 async def test_a_slow_commit_of_a_login_that_is_given_a_role_is_waited_for(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

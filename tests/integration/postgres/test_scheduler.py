@@ -41,6 +41,7 @@ def _scheduler(url: str) -> Scheduler:
     return scheduler
 
 
+@pytest.mark.slow
 async def test_tasks_and_batches_run_and_are_there_after_a_restart(postgres: PostgresServer) -> None:
     url = postgres.fresh()
     async with _scheduler(url) as first:
@@ -124,6 +125,7 @@ async def test_a_second_scheduler_that_serves_nobody_is_told_who_is_the_first(po
     assert await asyncio.to_thread(live_owner, url) is None
 
 
+@pytest.mark.slow
 async def test_a_commit_that_waits_in_the_server_for_longer_than_the_lease_costs_no_ledger(
     postgres: PostgresServer,
 ) -> None:
@@ -160,6 +162,7 @@ def test_a_client_submits_and_reads_while_no_scheduler_lives(postgres: PostgresS
         assert client.result(task.id, timeout_s=30) == 8
 
 
+@pytest.mark.slow
 def test_doctor_looks_at_a_ledger_on_a_server(postgres: PostgresServer) -> None:
     url = postgres.fresh()
     with Client(url) as client:
@@ -176,6 +179,7 @@ def test_doctor_finds_nothing_wrong_with_a_ledger_that_is_not_made_yet(postgres:
     assert health.ledger.endswith(" (not there yet)")
 
 
+@pytest.mark.slow
 async def test_doctor_names_work_that_a_live_scheduler_on_a_server_will_not_do(postgres: PostgresServer) -> None:
     url = postgres.fresh()
     async with _scheduler(url) as scheduler, AsyncClient(url) as client:
@@ -223,6 +227,7 @@ def test_a_lease_that_is_none_is_refused(lease_s: float) -> None:
         Scheduler("work.db", settings=Settings(lease_s=lease_s))
 
 
+@pytest.mark.slow
 async def test_a_standby_says_when_the_owner_keeps_work_for_less_than_it_would(
     postgres: PostgresServer, capsys: pytest.CaptureFixture[str]
 ) -> None:

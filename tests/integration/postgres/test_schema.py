@@ -92,6 +92,7 @@ def test_a_limit_makes_its_ledger_on_both_databases(postgres: PostgresServer, tm
         assert json.loads(done.stdout)["limit"]["running"] == {"tasks": 2.0}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("verb", LOOKS, ids=" ".join)
 async def test_programs_are_told_the_same_of_an_older_schema(
     postgres: PostgresServer, tmp_path: Path, verb: tuple[str, ...]
@@ -218,6 +219,7 @@ async def test_every_statement_fits_the_schema_and_goes_by_index(postgres: Postg
     ledger.close()
 
 
+@pytest.mark.slow
 async def test_a_standby_of_a_newer_version_takes_over_when_the_older_owner_stops(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -41,6 +41,7 @@ def test_a_successor_that_has_not_written_its_name_yet_is_left_alone(
         assert "lock_break" not in looks
 
 
+@pytest.mark.slow
 def test_a_successor_that_stands_still_before_it_has_written_its_name_is_replaced(postgres: PostgresServer) -> None:
     url = postgres.fresh()
     with closing(PostgresLedger(url)) as stopped:
@@ -55,6 +56,7 @@ def test_a_successor_that_stands_still_before_it_has_written_its_name_is_replace
             frozen.execute("SELECT 1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("making", [False, True])
 def test_the_first_one_that_stands_still_before_there_is_a_schema_is_replaced(
     postgres: PostgresServer, making: bool

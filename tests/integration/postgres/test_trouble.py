@@ -166,6 +166,7 @@ def test_what_the_server_can_never_take_is_no_absence_of_it(postgres: PostgresSe
     desk.ledger.close()
 
 
+@pytest.mark.slow
 async def test_a_session_that_was_ended_is_replaced_by_reopen(postgres: PostgresServer) -> None:
     desk = Desk(PostgresLedger(postgres.fresh()))
     desk.write(shards=[shard(1)])
@@ -190,6 +191,7 @@ async def test_reads_go_on_after_their_session_was_ended(postgres: PostgresServe
     desk.ledger.close()
 
 
+@pytest.mark.slow
 async def test_a_commit_outlives_the_server(durable_postgres: PostgresServer) -> None:
     desk = Desk(PostgresLedger(durable_postgres.fresh()))
     desk.write(shards=[shard(1)])
@@ -225,6 +227,7 @@ async def test_a_row_that_cannot_be_read_says_so(postgres: PostgresServer) -> No
     desk.ledger.close()
 
 
+@pytest.mark.slow
 def test_an_owner_knows_how_long_it_surely_owns(postgres: PostgresServer) -> None:
     ledger = PostgresLedger(postgres.fresh(), lease_s=2)
     assert not ledger.holds()

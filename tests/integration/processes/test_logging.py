@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 PROGRAM = """
 import asyncio, logging, logging.config, os, pathlib
 from wsaios import Scheduler, errors

@@ -89,6 +89,7 @@ def logged(folder: Path, logger: str, imported: str = "", started: str = "", run
     return [line for line in ended.stdout.splitlines() if line.endswith("once")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "logger, imported, names",
     [
@@ -115,6 +116,7 @@ def test_the_logger_of_the_program_has_its_name_level_and_handlers(tmp_path: Pat
     assert logged(tmp_path, "__name__", started="hear()", run=run) == [f"{name} once", f"{name}.part once"]
 
 
+@pytest.mark.slow
 def test_a_worker_is_started_as_the_program_was(tmp_path: Path) -> None:
     program, here = tmp_path / "program.py", tmp_path / "here"
     program.write_text(PROGRAM)
@@ -130,6 +132,7 @@ def test_a_worker_is_started_as_the_program_was(tmp_path: Path) -> None:
     assert json.loads(ended.stderr.splitlines()[0]) == [False, 1, ["error::UserWarning"], 4001]
 
 
+@pytest.mark.slow
 def test_output_that_is_read_late_arrives_as_a_whole(tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(PROGRAM)
     command = [sys.executable, "program.py", "talk"]
@@ -141,6 +144,7 @@ def test_output_that_is_read_late_arrives_as_a_whole(tmp_path: Path) -> None:
     assert (told.count("many words\n"), program.returncode) == (20_000, 0)
 
 
+@pytest.mark.slow
 def test_output_that_nobody_reads_holds_back_neither_time_limits_nor_the_end(tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(PROGRAM)
     command = [sys.executable, "program.py", "loud"]

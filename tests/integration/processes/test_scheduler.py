@@ -44,6 +44,7 @@ async def test_short_calls_are_at_hand_beyond_the_slots_and_each_runs_once(tmp_p
         } == {1}
 
 
+@pytest.mark.slow
 async def test_short_calls_behind_one_that_takes_long_are_not_said_to_run(tmp_path: Path) -> None:
     async with scheduler(tmp_path, "double", "hold", slots=1, max_attempts=1) as served:
         await (await served.submit("double", {"i": 0})).result(timeout_s=LIMIT_S)
@@ -57,6 +58,7 @@ async def test_short_calls_behind_one_that_takes_long_are_not_said_to_run(tmp_pa
         assert [await task.result(timeout_s=LIMIT_S) for task in behind] == [2 * i for i in range(20)]
 
 
+@pytest.mark.slow
 async def test_at_a_stop_only_what_a_worker_has_begun_is_lost(tmp_path: Path) -> None:
     lane = LaneSpec("process", 8, "process", Processes(count=1))
     served = Scheduler(f"sqlite:///{tmp_path}/work.db", lanes={"process": lane}, grace_s=0.1)
@@ -90,6 +92,7 @@ async def test_a_batched_handler_gets_its_rows_together(tmp_path: Path) -> None:
         assert await batch[7].result(timeout_s=LIMIT_S) == 70
 
 
+@pytest.mark.slow
 async def test_a_row_that_kills_its_worker_is_found_by_halves_and_the_others_succeed(tmp_path: Path) -> None:
     async with scheduler(tmp_path, "rows_die", batch_size=8) as served:
         batch = await served.submit_many("rows_die", ({"i": i} for i in range(16)))
@@ -98,6 +101,7 @@ async def test_a_row_that_kills_its_worker_is_found_by_halves_and_the_others_suc
             await batch[13].result(timeout_s=LIMIT_S)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "how, slots, cause",
     [("segfault", 50, "died of SIGSEGV"), ("exit", 2, "ended with status 3"), ("kill", 2, "memory ran out")],
@@ -133,6 +137,7 @@ async def test_a_crash_is_tried_again_with_its_checkpoint(tmp_path: Path) -> Non
         assert found == {"saved": {"attempt": 1}, "attempt": 1, "tenant": "t", "batch": None}
 
 
+@pytest.mark.slow
 async def test_a_timeout_kills_and_the_next_attempt_runs_elsewhere(tmp_path: Path) -> None:
     async with scheduler(tmp_path, "sleep", "pid", slots=1) as served:
         task = await served.submit("sleep", {"seconds": 3600}, timeout_s=0.2, max_attempts=2)
@@ -141,6 +146,7 @@ async def test_a_timeout_kills_and_the_next_attempt_runs_elsewhere(tmp_path: Pat
         assert await (await served.submit("pid")).result(timeout_s=LIMIT_S) != os.getpid()
 
 
+@pytest.mark.slow
 async def test_what_waits_behind_a_call_out_of_time_has_its_own_time(tmp_path: Path) -> None:
     async with scheduler(tmp_path, "sleep", slots=1, max_attempts=1, timeout_s=1.0) as served:
         for _ in range(10):
@@ -150,6 +156,7 @@ async def test_what_waits_behind_a_call_out_of_time_has_its_own_time(tmp_path: P
         assert (await batch.wait(timeout_s=LIMIT_S)).ended == {"succeeded": 40, "failed": 2}
 
 
+@pytest.mark.slow
 async def test_what_waits_beyond_the_slots_is_cancelled_paused_and_resumed(tmp_path: Path) -> None:
     async with scheduler(tmp_path, "double", "hold", slots=1) as served:
         for _ in range(10):
@@ -246,6 +253,7 @@ def test_only_a_lane_of_processes_has_settings_of_them(tmp_path: Path) -> None:
         Scheduler(f"sqlite:///{tmp_path}/work.db", lanes={"thread": LaneSpec("thread", 2, "thread", Processes(nice=1))})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("then, timeout_s", [("hang", 1), ("crash", LIMIT_S)])
 async def test_what_a_call_printed_and_logged_stays_with_its_task_however_it_ends(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, then: str, timeout_s: float

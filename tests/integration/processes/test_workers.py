@@ -95,6 +95,7 @@ async def test_workers_start_as_works_come_up_to_their_number(tmp_path: Path) ->
         assert len(lane(served).pids) == 2
 
 
+@pytest.mark.slow
 async def test_workers_that_have_nothing_to_do_end_and_come_back_when_there_is_more(tmp_path: Path) -> None:
     async with workers(slots=4, count=4, idle_s=0.05, least=1) as served:
 
@@ -117,6 +118,7 @@ async def test_workers_that_have_nothing_to_do_end_and_come_back_when_there_is_m
         assert lost(served) == []
 
 
+@pytest.mark.slow
 async def test_a_worker_that_is_at_work_does_not_end_however_long_others_are_idle() -> None:
     async with workers(slots=2, count=2, idle_s=0.02, least=0) as served:
         ends = await served.ends(served.work("sleep", {"seconds": 0.3}), served.work("sleep", {"seconds": 0}))
@@ -276,6 +278,7 @@ async def test_a_crash_of_a_batched_call_loses_all_of_its_rows() -> None:
         assert [report.held for report in lost(served)] == [refs]
 
 
+@pytest.mark.slow
 async def test_a_call_out_of_time_is_killed_with_what_it_started_and_its_worker_replaced(tmp_path: Path) -> None:
     async with workers(slots=1) as served:
         await served.value("pid")
@@ -298,6 +301,7 @@ async def test_a_call_out_of_time_may_end_by_itself_first(tmp_path: Path) -> Non
         assert await served.value("pid") == before
 
 
+@pytest.mark.slow
 async def test_the_time_of_a_call_runs_from_its_beginning() -> None:
     async with workers(slots=8, count=1) as served:
         # The last ones wait for those before them longer than their limit, and for the start of the worker as well.
@@ -335,6 +339,7 @@ async def test_what_waits_in_the_pipe_can_be_cancelled() -> None:
         assert {served.of(Ended, ref)[0].verdict for ref in refs[::2]} == {Verdict.SUCCEEDED}
 
 
+@pytest.mark.slow
 async def test_a_worker_is_replaced_after_so_many_works() -> None:
     async with workers(slots=10, count=1, max_tasks=3) as served:
         ends = await served.ends(*[served.work("pid") for _ in range(10)])
@@ -344,6 +349,7 @@ async def test_a_worker_is_replaced_after_so_many_works() -> None:
         assert lost(served) == []
 
 
+@pytest.mark.slow
 async def test_a_worker_is_replaced_when_it_has_too_much_memory() -> None:
     async with workers(slots=1, max_mib=150) as served:
         first = await served.value("grow", mib=10)
@@ -365,6 +371,7 @@ async def test_a_worker_that_is_let_go_ends_by_itself_and_holds_up_no_other(
         assert (tmp_path / "kept").read_text("ascii") == "a line"
 
 
+@pytest.mark.slow
 async def test_a_worker_that_ran_out_of_memory_gets_no_other_call() -> None:
     async with workers(slots=1) as served:
         first = await served.value("pid")
@@ -428,6 +435,7 @@ async def test_output_and_log_lines_come_out_here(
     ]
 
 
+@pytest.mark.slow
 async def test_a_failure_carries_the_end_of_the_output() -> None:
     async with workers(slots=1) as served:
         end = await served.end("talk", fail=True)

@@ -25,6 +25,7 @@ def deaths(ledger: Path) -> list[int]:
         connection.close()
 
 
+@pytest.mark.slow
 async def test_what_is_submitted_without_an_owner_runs_when_one_comes(absent: Owner, client: AsyncClient) -> None:
     task = await client.submit("shout", {"text": "hi"}, priority=3)
     status = await client.status(task.id)
@@ -59,6 +60,7 @@ async def test_the_place_of_a_task_is_measured_as_the_ledger_says_whoever_takes_
         Scheduler(url, settings=Settings(policy=Priority(point_s=0)))
 
 
+@pytest.mark.slow
 async def test_a_batch_without_an_owner_runs_when_one_comes(absent: Owner, client: AsyncClient) -> None:
     batch = await client.submit_many("echo", ({"value": i} for i in range(5000)))
     assert (len(batch), (await batch.status()).state) == (5000, "sealed")
@@ -73,6 +75,7 @@ async def test_a_bad_row_without_an_owner_leaves_not_even_a_ledger(ledger: Path,
     assert not ledger.exists()
 
 
+@pytest.mark.slow
 async def test_many_submissions_share_the_moments_of_holding_the_ledger(absent: Owner, client: AsyncClient) -> None:
     tasks = await asyncio.gather(*(client.submit("echo", {"value": i}) for i in range(2000)))
     assert len(set(tasks)) == 2000
@@ -179,6 +182,7 @@ async def test_a_limit_is_set_before_there_is_a_ledger_and_holds_for_the_first_o
         assert [view.limit for view in await scheduler.limit()] == [Limit("handler:echo", {"tasks": 2})]
 
 
+@pytest.mark.slow
 async def test_an_owner_that_starts_among_writing_clients_gets_all_of_their_work(absent: Owner, url: str) -> None:
     come = asyncio.Event()
 
@@ -247,6 +251,7 @@ async def test_a_client_that_is_closed_while_it_looks_for_an_owner_writes_nothin
     assert not ledger.exists()
 
 
+@pytest.mark.slow
 def test_a_key_stands_for_its_task_in_every_process_also_where_arguments_are_sets(url: str, absent: Owner) -> None:
     program = """
 import dataclasses, sys

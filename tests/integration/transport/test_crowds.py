@@ -22,6 +22,7 @@ async def test_fifty_clients_at_once(owner: Owner, url: str) -> None:
     assert answers == [[[place, i] for i in range(5)] for place in range(50)]
 
 
+@pytest.mark.slow
 async def test_twenty_thousand_rows_arrive_in_order_and_end_once_each(owner: Owner, client: AsyncClient) -> None:
     batch = await client.submit_many("echo", ({"value": i} for i in range(N_ROWS)))
     assert len(batch) == N_ROWS
@@ -68,6 +69,7 @@ async def test_an_iterable_that_raises_leaves_nothing(owner: Owner, client: Asyn
         await client.flush()
 
 
+@pytest.mark.slow
 async def test_ten_thousand_waits_at_once(owner: Owner, client: AsyncClient) -> None:
     batch = await client.submit_many("echo", ({"value": i} for i in range(10_500)))
     results = await asyncio.gather(*(task.result() for task in batch))

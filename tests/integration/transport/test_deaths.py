@@ -64,6 +64,7 @@ async def test_following_goes_on_with_the_next_owner(owner: Owner, client: Async
     assert len(seen) == len(set(seen)) == 301
 
 
+@pytest.mark.slow
 async def test_submissions_under_way_while_the_owner_dies_are_accepted_once(owner: Owner, client: AsyncClient) -> None:
     first = await client.submit("echo", {"value": -1})
     sending = [asyncio.create_task(client.submit("echo", {"value": i})) for i in range(500)]
@@ -77,6 +78,7 @@ async def test_submissions_under_way_while_the_owner_dies_are_accepted_once(owne
     assert overview.ended == {"succeeded": 501}
 
 
+@pytest.mark.slow
 async def test_an_owner_that_stands_still_is_named_and_goes_on_later(
     owner: Owner, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -93,6 +95,7 @@ async def test_an_owner_that_stands_still_is_named_and_goes_on_later(
     assert await (await client.submit("echo", {"value": 2})).result(timeout_s=30) == 2
 
 
+@pytest.mark.slow
 async def test_waits_go_on_when_another_question_finds_that_the_owner_stands_still(
     owner: Owner, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -140,6 +143,7 @@ async def test_who_asks_when_an_owner_has_just_died_waits_for_the_next_one(owner
         assert await waiting == "a"
 
 
+@pytest.mark.slow
 async def test_a_graceful_stop_answers_what_was_asked_and_loses_nothing(owner: Owner, client: AsyncClient) -> None:
     held = await client.submit("holds", {"name": "a"})
     owner.await_line("holds a")

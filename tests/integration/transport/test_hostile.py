@@ -44,6 +44,7 @@ def served(place: Path) -> Iterator[Client]:
     assert "rebuilt" not in errors.read_text()
 
 
+@pytest.mark.slow
 @settings(max_examples=200)
 @given(data=st.binary(max_size=300))
 def test_any_bytes_are_answered_with_a_reason_or_the_end(place: Path, served: Client, data: bytes) -> None:
@@ -54,6 +55,7 @@ def test_any_bytes_are_answered_with_a_reason_or_the_end(place: Path, served: Cl
     assert served.overview().owned
 
 
+@pytest.mark.slow
 @settings(max_examples=100)
 @given(body=st.binary(max_size=100))
 def test_any_frame_after_the_hello_ends_only_its_connection(place: Path, served: Client, body: bytes) -> None:
@@ -83,6 +85,7 @@ shapes = [b"{}", b'{"value":1}', b"[]", {}, {"priority": 1}, {"lane": "thread"},
 likely = st.sampled_from([*scopes, *words, *shapes, True, False, 0, 1, 2])
 
 
+@pytest.mark.slow
 @settings(max_examples=400)
 @given(
     calls=st.lists(

@@ -31,6 +31,7 @@ def read(*arguments: str) -> object:
     return json.loads(told(*arguments, "--json"))
 
 
+@pytest.mark.slow
 def test_a_trigger_from_its_declaration_to_its_end_without_an_owner(here: str) -> None:
     added = told(
         "trigger",
@@ -80,6 +81,7 @@ def test_a_trigger_from_its_declaration_to_its_end_without_an_owner(here: str) -
     assert "no trigger 'nightly'; known triggers: index, look" in run("trigger", "show", "nightly").output
 
 
+@pytest.mark.slow
 def test_who_changes_a_trigger_by_its_name_is_told_what_it_was_for(here: str) -> None:
     first, same, other = (run("trigger", "add", "shop", "--on-event", event) for event in ("up", "up", "down"))
     assert (first.stderr, same.stderr) == ("", "")

@@ -77,6 +77,7 @@ async def test_without_an_owner_triggers_and_events_are_kept_for_the_next_one(
     assert (await client.triggers.get("late")).fired == 0
 
 
+@pytest.mark.slow
 async def test_events_that_are_emitted_while_owners_die_are_told_once(
     absent: Owner, client: AsyncClient, tmp_path: Path
 ) -> None:

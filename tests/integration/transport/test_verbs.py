@@ -27,6 +27,7 @@ from wsaios.kernel.errors import (
 NOBODY = "task_0000000000001"
 
 
+@pytest.mark.slow
 async def test_a_submitted_task_runs_in_the_owner_and_its_result_comes_back(owner: Owner, client: AsyncClient) -> None:
     task = await client.submit("shout", {"text": "käse 内容"}, priority=5)
     assert await task.result(timeout_s=20) == "KÄSE 内容"
@@ -42,6 +43,7 @@ async def test_a_submitted_task_runs_in_the_owner_and_its_result_comes_back(owne
     assert str(await task.why()).startswith(f"{task.id} is succeeded")
 
 
+@pytest.mark.slow
 async def test_an_asynchronous_client_serves_one_event_loop(owner: Owner, client: AsyncClient) -> None:
     assert await (await client.submit("echo", {"value": 1})).result(timeout_s=20) == 1
     with pytest.raises(NotPossible, match=r"in use on another event loop; create one in each asyncio\.run"):
@@ -57,6 +59,7 @@ def test_an_asynchronous_client_can_be_closed_after_its_event_loop(url: str) -> 
         asyncio.run(client.submit("echo"))
 
 
+@pytest.mark.slow
 async def test_results_go_through_several_handlers_whoever_is_there(absent: Owner, client: AsyncClient) -> None:
     early = await client.submit_many("echo", ({"value": f"row {n}"} for n in range(9)), then=[Stage("shout", buffer=2)])
     absent.start()
@@ -68,12 +71,14 @@ async def test_results_go_through_several_handlers_whoever_is_there(absent: Owne
     assert [await each.result() for each in early] == [f"ROW {n}" for n in range(9)]
 
 
+@pytest.mark.slow
 async def test_results_keep_their_shape_and_size(owner: Owner, client: AsyncClient) -> None:
     value = {"empty": None, "big": 2**80, "nested": [{"a": [1.5, True]}], "text": "x" * 900_000}
     task = await client.submit("echo", {"value": value})
     assert await task.result(timeout_s=20) == value
 
 
+@pytest.mark.slow
 async def test_a_failed_task_raises_with_everything_it_says(owner: Owner, client: AsyncClient) -> None:
     task = await client.submit("fails", {"text": "no such thing"})
     with pytest.raises(TaskFailed) as caught:
@@ -84,6 +89,7 @@ async def test_a_failed_task_raises_with_everything_it_says(owner: Owner, client
     assert str(error) == f"{task.id} failed: ValueError: no such thing"
 
 
+@pytest.mark.slow
 async def test_errors_of_the_owner_are_raised_as_the_same_class_with_their_data(
     owner: Owner, client: AsyncClient
 ) -> None:
@@ -112,6 +118,7 @@ async def test_a_key_stands_for_its_first_task(owner: Owner, client: AsyncClient
     assert (caught.value.key, caught.value.task_id) == ("k", first.id)
 
 
+@pytest.mark.slow
 async def test_handles_and_times_travel_as_options(owner: Owner, client: AsyncClient) -> None:
     parent = await client.submit("echo", {"value": 1}, delay_s=3600)
     child = await client.submit("echo", {"value": 2}, depends_on=[parent])
@@ -237,6 +244,7 @@ async def test_a_stopped_owner_leaves_no_socket(owner: Owner, ledger: Path) -> N
     assert not ledger.with_name("work.db.sock").exists()
 
 
+@pytest.mark.slow
 async def test_an_owner_without_a_door_is_named(ledger: Path, url: str) -> None:
     owner = Owner(ledger, "--no-door").start()
     try:

@@ -29,6 +29,7 @@ def flow(**step: Any) -> dict[str, Any]:
     return {"name": "one", "steps": [{"id": "only", "handler": "echo", **step}]}
 
 
+@pytest.mark.slow
 def test_all_that_could_not_run_is_told_with_its_line(tmp_path: Path) -> None:
     shell = Shell(tmp_path)
     (tmp_path / "flawed.yaml").write_text(FLAWED, encoding="utf-8")
@@ -61,6 +62,7 @@ async def test_a_step_has_the_priority_of_its_handler_and_its_own_deadline(site:
     assert (await scheduler.why(step.task)).deadline == view.created_at + timedelta(seconds=90)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("again, runs", [((), 1), (("--fresh",), 2), (("--input", "n=2"), 2)])
 def test_a_command_that_was_killed_goes_on_with_its_run(tmp_path: Path, again: tuple[str, ...], runs: int) -> None:
     shell, slow = Shell(tmp_path), flow(handler="slow:begin", args={"name": "began"}) | {"input": {"n": {"default": 1}}}
@@ -74,6 +76,7 @@ def test_a_command_that_was_killed_goes_on_with_its_run(tmp_path: Path, again: t
     assert len(shell.json("list")) == runs
 
 
+@pytest.mark.slow
 def test_a_command_is_the_scheduler_for_clients_and_a_folder_until_it_is_stopped(tmp_path: Path) -> None:
     shell = Shell(tmp_path)
     command = [

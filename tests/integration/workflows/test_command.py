@@ -85,6 +85,7 @@ def shell(tmp_path: Path) -> Shell:
     return Shell(tmp_path)
 
 
+@pytest.mark.slow
 def test_a_run_shows_its_steps_and_what_it_gives_back(shell: Shell) -> None:
     told = shell("run", "flow.yaml", "--input", "numbers=[3,4]", "--input", "word=12")
     assert json.loads(told.splitlines()[-1]) == {"sum": 25, "word": "12"}
@@ -99,6 +100,7 @@ def test_a_run_shows_its_steps_and_what_it_gives_back(shell: Shell) -> None:
     assert "NAME=VALUE" in shell("run", "flow.yaml", "--input", "nothing", status=2)
 
 
+@pytest.mark.slow
 def test_what_failed_is_run_again_by_the_command_itself(shell: Shell) -> None:
     (shell.folder / "broken").touch()
     failed = shell.json("run", "flow.yaml", status=1)
@@ -111,6 +113,7 @@ def test_what_failed_is_run_again_by_the_command_itself(shell: Shell) -> None:
     assert shell.json("retry", run_id, "--from", "each")["run"]["tries"] == 2
 
 
+@pytest.mark.slow
 def test_a_run_that_was_left_goes_on_by_its_id(shell: Shell) -> None:
     run_id = shell("run", "flow.yaml", "--detach").split()[0]
     assert f"continue it with: wsaios workflow run {run_id}" in shell.complaint
@@ -127,6 +130,7 @@ def test_a_run_that_was_left_goes_on_by_its_id(shell: Shell) -> None:
         assert '"sum":14' in waits.communicate(timeout=60)[0]
 
 
+@pytest.mark.slow
 def test_the_same_command_goes_on_with_a_run_that_was_left_and_paused(shell: Shell) -> None:
     run_id = shell("run", "flow.yaml", "--detach").split()[0]
     shell("pause", run_id)
@@ -138,6 +142,7 @@ def test_the_same_command_goes_on_with_a_run_that_was_left_and_paused(shell: She
         assert '"sum":14' in waits.communicate(timeout=60)[0]
 
 
+@pytest.mark.slow
 def test_a_run_that_was_left_can_be_cancelled(shell: Shell) -> None:
     run_id = shell("run", "flow.yaml", "--detach").split()[0]
     shell("cancel", run_id)
@@ -190,6 +195,7 @@ async def test_a_client_begins_a_run_of_a_scheduler_in_another_process(
             await client.signal("ok", run=run)
 
 
+@pytest.mark.slow
 async def test_it_says_which_events_are_kept_and_whose_filter_refused_them(shell: Shell) -> None:
     flow = Workflow("asks")
     flow.step("lead", wait_for={"event": "ok", "filter": "event.data == true"})
@@ -211,6 +217,7 @@ async def test_it_says_which_events_are_kept_and_whose_filter_refused_them(shell
         assert (await run.wait(20)).state == "succeeded"
 
 
+@pytest.mark.slow
 def test_versions_are_published_compared_and_taken_back(shell: Shell) -> None:
     assert shell.json("publish", "flow.yaml", "--note", "the first")["number"] == 1
     assert shell.json("run", "squares", "--input", "word=12345")["result"]["word"] == "12345"
@@ -229,6 +236,7 @@ def test_versions_are_published_compared_and_taken_back(shell: Shell) -> None:
     assert "no workflow of this name" in shell("versions", "nobody", status=2)
 
 
+@pytest.mark.slow
 def test_of_two_commands_the_second_goes_on_when_the_first_was_the_scheduler(shell: Shell) -> None:
     (shell.folder / "slow.py").write_text(SLOW, encoding="utf-8")
     for name, more in (("one", ""), ("two", "- {id: b, handler: 'slow:after', args: {name: end}, depends_on: [a]}")):

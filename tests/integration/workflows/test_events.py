@@ -76,6 +76,7 @@ async def test_an_event_without_a_proper_name_is_refused_and_disturbs_nobody(sit
     assert ([type(each) for each in refused], took) == ([InvalidInput] * 3, 0)
 
 
+@pytest.mark.slow
 async def test_a_stop_does_not_wait_for_dear_filters_and_the_next_scheduler_goes_on_with_them(site: Site) -> None:
     first = await site.open()
     site.gate.clear()
@@ -98,6 +99,7 @@ async def test_a_stop_does_not_wait_for_dear_filters_and_the_next_scheduler_goes
     assert await second.run_result(run.id, timeout_s=SOON) == 7
 
 
+@pytest.mark.slow
 async def test_events_of_clients_reach_runs_with_and_without_a_scheduler_also_behind_a_restart(site: Site) -> None:
     first = await site.open()
     runs = [await first.run_workflow(approval(), input={"level": level}) for level in (1, 2, 3)]
@@ -126,6 +128,7 @@ async def test_an_event_that_is_sent_again_in_the_same_moment_is_one_event(site:
     assert (await scheduler.triggers.get("heard")).fired == 2
 
 
+@pytest.mark.slow
 async def test_a_run_that_is_begun_without_a_scheduler_waits_from_its_beginning(site: Site) -> None:
     await (await site.open()).stop()
     flow = Workflow("order", output="${steps.paid.result}")

@@ -217,6 +217,7 @@ def link_dangles(folder: Path) -> None:
     asyncio.get_running_loop().call_later(0.5, folder.with_name("release 3").rename, release)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("replace", [made_again, moved_away, parent_moved_away, link_turned, link_dangles])
 async def test_a_folder_in_the_place_of_the_one_that_was_watched_is_watched(
     tmp_path: Path, replace: Callable[[Path], None]
@@ -242,6 +243,7 @@ async def test_a_folder_in_the_place_of_the_one_that_was_watched_is_watched(
     assert [line["reason"] for line in said.lines if "it was removed" in line["reason"]] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("instead", ["nothing", "a file"])
 async def test_a_folder_that_cannot_be_read_for_a_while_keeps_what_is_published_and_is_found_again(
     tmp_path: Path, instead: str
@@ -302,6 +304,7 @@ async def test_a_folder_that_can_neither_be_read_nor_watched_for_a_while_is_watc
             assert watched._watch.flaw == ""  # noqa: SLF001  # the same
 
 
+@pytest.mark.slow
 def test_the_command_watches_until_it_is_interrupted(tmp_path: Path) -> None:
     folder = tmp_path / "flows"
     folder.mkdir()

@@ -91,6 +91,7 @@ def adding(**http_options: Any) -> Workflow:
     return flow
 
 
+@pytest.mark.slow
 async def test_values_go_into_a_call_and_its_answer_goes_on_after_a_refusal(site: Site, service: Service) -> None:
     service.refusals = 1
     scheduler = await site.open(http_allow_private=True)
@@ -129,6 +130,7 @@ async def test_a_step_that_does_not_ask_for_a_private_address_is_told_how(site: 
     assert service.seen == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("allowed, status", [("1", 0), ("", 1)])
 def test_the_command_line_calls_a_local_service_where_its_environment_allows_it(
     tmp_path: Path, service: Service, allowed: str, status: int

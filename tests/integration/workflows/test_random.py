@@ -12,6 +12,8 @@ from hypothesis import strategies as st
 from wsaios import Scheduler
 from wsaios.sdk.workflows import Workflow
 
+pytestmark = pytest.mark.slow
+
 
 class Part(NamedTuple):
     """One step: what it depends on, and what it does."""

@@ -323,6 +323,7 @@ def model_set(tree: Any, parts: list[str], value: object) -> Any:
     return below
 
 
+@pytest.mark.slow
 @given(WRITES)
 def test_the_tree_is_what_plain_dicts_would_be_and_comes_back_from_its_changes(writes: list[tuple[str, Any]]) -> None:
     changes: list[Change] = []
@@ -336,6 +337,7 @@ def test_the_tree_is_what_plain_dicts_would_be_and_comes_back_from_its_changes(w
     assert restored(facts_of(changes)).snapshot() == model
 
 
+@pytest.mark.slow
 @given(WRITES, WRITES)
 def test_writes_before_loading_end_as_if_they_came_after_it(
     stored: list[tuple[str, Any]], said: list[tuple[str, Any]]

@@ -49,6 +49,7 @@ def workflows(draw: st.DrawFn) -> Workflow:
     return made
 
 
+@pytest.mark.slow
 @given(workflows())
 def test_python_yaml_and_json_have_the_same_version(made: Workflow) -> None:
     plan = made.check()

@@ -50,6 +50,7 @@ def finite(value: Any) -> bool:
     return not isinstance(value, float) or math.isfinite(value)
 
 
+@pytest.mark.slow
 @given(VALUES)
 def test_a_value_is_written_unless_it_holds_nan_or_infinity(value: Any) -> None:
     written = write(value)

@@ -15,6 +15,7 @@ from wsaios.planning.inputs.rows import MAX_ROW_BYTES
 brackets = st.dictionaries(st.text('{}[]",\\:é'), st.text('{}[]",\\:é\n'), max_size=4)
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.one_of(objects, brackets), min_size=1, max_size=6),
     cuts,
@@ -30,6 +31,7 @@ def test_what_was_dumped_comes_back_however_it_is_cut(
     assert values_of(MARK * mark + data, "json", places) == items
 
 
+@pytest.mark.slow
 @given(st.lists(objects, min_size=1, max_size=6), cuts)
 def test_rows_say_the_line_where_they_begin(items: list[dict[str, Any]], places: Sequence[float]) -> None:
     text, starts = "\n[ ", []

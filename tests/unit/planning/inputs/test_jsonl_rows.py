@@ -14,6 +14,7 @@ values = st.recursive(scalars, lambda inner: st.one_of(st.lists(inner), st.dicti
 objects = st.dictionaries(text, values, max_size=5)
 
 
+@pytest.mark.slow
 @given(
     st.lists(objects, min_size=1, max_size=6),
     cuts,

@@ -92,6 +92,7 @@ class Walk:
         return found
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(EXPRESSIONS, st.sampled_from(CHANGES), st.integers(0, 1500))
 @example("*/5 3 * * *", CHANGES[4], 0)
@@ -130,6 +131,7 @@ def day_of_change(zone: str, year: int, which: int) -> datetime:
     return changed[which % len(changed)] if changed else first
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(
     st.sampled_from(sorted(available_timezones())),
@@ -254,6 +256,7 @@ def test_what_cannot_be_read_is_told(expression: str, told: str) -> None:
         Cron(expression, UTC)
 
 
+@pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(st.one_of(st.text(max_size=30), st.lists(st.text("0123456789*,-/L#WMONJA ", max_size=8)).map(" ".join)))
 def test_any_text_is_read_or_refused(text: str) -> None:

@@ -58,6 +58,7 @@ class Rig:
         return tenant
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.sampled_from("abcd"), st.integers(1, 5), min_size=2), st.integers(1, 4))
 def test_tenants_that_always_wait_get_slots_by_their_weights(weights: dict[str, int], slots: int) -> None:
     rig = Rig(slots, FairShare({tenant: float(weight) for tenant, weight in weights.items()}))

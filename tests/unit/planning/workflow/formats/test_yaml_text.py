@@ -67,6 +67,7 @@ def test_what_is_written_as_yaml_or_json_is_read_as_it_was(value: object) -> Non
     assert findings == []
 
 
+@pytest.mark.slow
 @given(VALUES)
 def test_every_part_of_a_text_is_found_where_it_stands(value: object) -> None:
     paths = dict(every(value, ()))

@@ -3,6 +3,7 @@
 import heapq
 from random import Random
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -70,6 +71,7 @@ class Day:
         assert held <= 1_000_000
 
 
+@pytest.mark.slow
 @given(st.integers(0, 1 << 30), st.booleans())
 @settings(max_examples=60, deadline=None)
 def test_a_large_task_starts_when_it_was_promised_or_when_what_ran_then_has_ended(seed: int, honest: bool) -> None:
