@@ -1,57 +1,134 @@
-"""A service on this machine that answers chat completions, and refuses some of them."""
+"""A local OpenAI-compatible server that records requests, and fails in the ways that a test scripts."""
 
 import json
-from collections.abc import Iterator
+import ssl
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import count
 from threading import Thread
+from typing import Any
+from urllib.parse import urlsplit
 
-KEY = "a key"
-ANSWERS = {"France": "Paris", "Japan": "Tokyo", "Peru": "Lima"}
+KEY = "sk-test/0123456789abcdef"
+ANSWERS = {"France": "Paris", "Japan": "Tokyo", "Peru": "Lima", "great": "positive", "awful": "negative"}
+USAGE = {"prompt_tokens": 7, "completion_tokens": 2}
+
+
+@dataclass(frozen=True)
+class Request:
+    path: str
+    headers: dict[str, str]
+    body: dict[str, Any]
+
+
+@dataclass(frozen=True)
+class Reply:
+    """A response. A body of bytes is sent as it is, and anything else as JSON. Status 0 drops the connection."""
+
+    status: int
+    body: object = b""
+    headers: dict[str, str] = field(default_factory=dict)
+
+
+def chat(text: object, finish_reason: str = "stop") -> Reply:
+    choice = {"index": 0, "message": {"role": "assistant", "content": text}, "finish_reason": finish_reason}
+    return Reply(200, {"choices": [choice], "usage": USAGE})
+
+
+def error(status: int, message: str, **headers: str) -> Reply:
+    return Reply(status, {"error": {"message": message}}, headers)
+
+
+def delta(text: str) -> dict[str, Any]:
+    return {"choices": [{"index": 0, "delta": {"content": text}}]}
+
+
+def events(*values: object) -> Reply:
+    """Return a stream of server-sent events. A string is sent as it is, and anything else as JSON."""
+    lines = [f"data: {each if isinstance(each, str) else json.dumps(each)}\r\n\r\n" for each in values]
+    return Reply(200, "".join([": keep-alive\n\n", *lines]).encode(), {"content-type": "text/event-stream"})
 
 
 class ModelService(ThreadingHTTPServer):
-    """Every `refuses`-th call gets status 429."""
+    """Answers from `ANSWERS`, or with the prompt in upper case. A text's vector is its length, then 1.
+
+    Every `refuses`-th call gets status 429. `script` can replace the reply to any request.
+    """
 
     daemon_threads = True
-    request_queue_size = 128
+    request_queue_size = 1024
 
-    def __init__(self, refuses: int) -> None:
+    def __init__(self, refuses: int, tls: ssl.SSLContext | None) -> None:
         super().__init__(("127.0.0.1", 0), _Call)
+        if tls is not None:
+            self.socket = tls.wrap_socket(self.socket, server_side=True)
+        self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.server_port}/v1"
         self.calls = count(1)
         self.refuses = refuses
         self.refused = 0
+        self.requests: list[Request] = []
+        self.script: Callable[[Request], Reply | None] = lambda _: None
 
     @property
     def environment(self) -> dict[str, str]:
-        """What leads clients here."""
-        return {"OPENAI_BASE_URL": f"http://127.0.0.1:{self.server_port}/v1", "OPENAI_API_KEY": KEY}
+        """The variables that direct clients here."""
+        return {"OPENAI_BASE_URL": self.url, "OPENAI_API_KEY": KEY}
+
+    @property
+    def prompts(self) -> list[str]:
+        """The last message of each chat request, sorted."""
+        return sorted(each.body["messages"][-1]["content"] for each in self.requests if "messages" in each.body)
+
+    def handle_error(self, *_: object) -> None:
+        """Ignore clients that disconnect."""
+
+    def reply(self, request: Request) -> Reply:
+        self.requests.append(request)
+        if scripted := self.script(request):
+            return scripted
+        if request.headers.get("authorization") != f"Bearer {KEY}":
+            return error(401, "no such key")
+        if self.refuses and next(self.calls) % self.refuses == 0:
+            self.refused += 1
+            return error(429, "Rate limit reached", **{"retry-after": "1"})
+        return _answer(urlsplit(request.path).path, request.body)
+
+
+def _answer(path: str, body: dict[str, Any]) -> Reply:
+    if path == "/v1/embeddings":
+        data = [{"index": at, "embedding": [len(text), 1]} for at, text in enumerate(body["input"])]
+        return Reply(200, {"data": data[::-1], "usage": USAGE})
+    if path == "/v1/completions":
+        return Reply(200, {"choices": [{"text": body["prompt"].upper(), "finish_reason": "length"}], "usage": USAGE})
+    if path != "/v1/chat/completions":
+        return error(404, "no such path")
+    prompt = body["messages"][-1]["content"]
+    text = next((answer for about, answer in ANSWERS.items() if about in prompt), prompt.upper())
+    if not body.get("stream"):
+        return chat(text)
+    last = {"choices": [{"index": 0, "delta": {}, "finish_reason": "stop"}]}
+    return events(*map(delta, text), last, {"choices": [], "usage": USAGE}, "[DONE]")
 
 
 class _Call(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
     server: ModelService
 
     def do_POST(self) -> None:
         asked = json.loads(self.rfile.read(int(self.headers["content-length"])))
-        if (self.path, self.headers["authorization"]) != ("/v1/chat/completions", f"Bearer {KEY}"):
-            self._answer(401, {"error": {"message": "no such key, or no such address"}})
-        elif next(self.server.calls) % self.server.refuses == 0:
-            self.server.refused += 1
-            self._answer(429, {"error": {"message": "Rate limit reached"}})
-        else:
-            prompt = asked["messages"][-1]["content"]
-            told = next((answer for about, answer in ANSWERS.items() if about in prompt), prompt.upper())
-            self._answer(200, {"choices": [{"index": 0, "message": {"role": "assistant", "content": told}}]})
-
-    def _answer(self, status: int, value: object) -> None:
-        body = json.dumps(value).encode()
-        self.send_response(status)
-        if status == 429:
-            self.send_header("retry-after", "1")
-        self.send_header("content-type", "application/json")
-        self.send_header("content-length", str(len(body)))
+        reply = self.server.reply(
+            Request(self.path, {name.lower(): each for name, each in self.headers.items()}, asked)
+        )
+        if not reply.status:
+            self.close_connection = True
+            return
+        body = reply.body if isinstance(reply.body, bytes) else json.dumps(reply.body).encode()
+        self.send_response(reply.status)
+        for name, value in {"content-type": "application/json", "content-length": len(body), **reply.headers}.items():
+            self.send_header(name, str(value))
         self.end_headers()
         self.wfile.write(body)
 
@@ -60,10 +137,10 @@ class _Call(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def model_service(refuses: int) -> Iterator[ModelService]:
-    """One that runs until the block is left."""
-    with ModelService(refuses) as service:
-        thread = Thread(target=service.serve_forever)
+def model_service(refuses: int = 0, tls: ssl.SSLContext | None = None) -> Iterator[ModelService]:
+    """Run a service until the block ends."""
+    with ModelService(refuses, tls) as service:
+        thread = Thread(target=service.serve_forever, args=(0.01,))
         thread.start()
         try:
             yield service

@@ -1,0 +1,57 @@
+"""Read ``wsaios.toml``."""
+
+import tomllib
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from wsaios.config.convert import check_table, key_path
+from wsaios.config.models import ModelConfig, model_config
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.planning.calls import check_name
+
+FILE_NAME: Final = "wsaios.toml"
+
+
+class Config(msgspec.Struct, frozen=True):
+    """The validated file. `folder` contains it, and is searched first for the modules that it names."""
+
+    folder: Path
+    models: dict[str, ModelConfig] = {}
+
+
+def read_config(path: str | Path | None, folder: Path) -> Config:
+    """Read the file at `path`, relative to `folder`. Without a path, read ``wsaios.toml`` if `folder` has one.
+
+    Raises:
+        InputError: the file cannot be read or is invalid. The error gives the line, or the path of the key.
+    """
+    source = FILE_NAME if path is None else str(path)
+    file = folder / source
+    try:
+        document = tomllib.loads(file.read_text(encoding="utf-8-sig"))
+    except OSError as error:
+        if path is None and isinstance(error, FileNotFoundError):
+            return Config(folder)
+        raise InputError(source, "", f"cannot be read: {error.strerror or error}") from None
+    except UnicodeDecodeError:
+        raise InputError(source, "", "is not valid UTF-8; save the file as UTF-8") from None
+    except tomllib.TOMLDecodeError as error:
+        raise InputError(source, "", f"is not valid TOML: {error}") from None
+    try:
+        check_table("", document, _SECTIONS)
+        return Config(file.parent, **{name: _SECTIONS[name](name, table) for name, table in document.items()})
+    except InvalidInput as error:
+        raise InputError(source, error.field, error.reason) from None
+
+
+def _models(path: str, section: object) -> dict[str, ModelConfig]:
+    return {
+        check_name(key_path(path, name), name): model_config(key_path(path, name), table)
+        for name, table in check_table(path, section).items()
+    }
+
+
+_SECTIONS: Final = {"models": _models}
+"""The parser of each top-level table. Each is a field of `Config`."""

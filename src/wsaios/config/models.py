@@ -1,0 +1,130 @@
+"""The settings of a model: a ``[models.NAME]`` table, or the options of `Scheduler.add_model`."""
+
+import json
+import re
+from collections.abc import Mapping
+from typing import Annotated, Any, Final, Literal, get_args
+from urllib.parse import urlsplit
+
+import msgspec
+
+from wsaios.config.convert import check_table, convert, key_path
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.task import MAX_BATCH_SIZE
+from wsaios.planning.model_inputs import check_params
+
+OPENAI: Final = "openai"
+Api = Literal["chat", "completions", "embeddings"]
+_Name = Annotated[str, msgspec.Meta(min_length=1)]
+_VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_CLASS: Final = re.compile(r"[\w.]+:[\w.]+")
+_OPENAI_KEYS: Final = ("model", "base_url", "api_key_env", "endpoints", "timeout_s")
+_API_PATHS: Final = ("/chat/completions", "/completions", "/embeddings")
+
+
+class EndpointConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """One server of a model. `model` and `api_key_env` default to the model's; weight 0 means only for failover."""
+
+    base_url: str
+    weight: Annotated[float, msgspec.Meta(ge=0, le=1e9)] = 1.0
+    model: _Name | None = None
+    api_key_env: str | None = None
+
+
+class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """The settings of one model. None selects the backend's default.
+
+    Attributes:
+        backend: ``openai``, or ``MODULE:CLASS``.
+        model: The name that the server knows it by.
+        system, params: Defaults for every task.
+        running: Maximum concurrent calls.
+        batch_size: Maximum rows per call.
+        timeout_s: Time limit for one request.
+        options: Keyword arguments for the constructor of a class.
+    """
+
+    backend: str = OPENAI
+    model: _Name | None = None
+    api: Api | None = None
+    base_url: str | None = None
+    api_key_env: str | None = None
+    endpoints: tuple[EndpointConfig, ...] = ()
+    system: str | None = None
+    params: dict[str, Any] = {}
+    running: Annotated[int, msgspec.Meta(ge=1, le=100_000)] | None = None
+    batch_size: Annotated[int, msgspec.Meta(ge=1, le=MAX_BATCH_SIZE)] | None = None
+    timeout_s: Annotated[float, msgspec.Meta(gt=0, le=86_400)] | None = None
+    options: dict[str, Any] = {}
+
+
+def model_config(path: str, table: object) -> ModelConfig:
+    """Validate the settings of a model.
+
+    Raises:
+        InvalidInput: its `field` is the path of the offending key, starting with `path`.
+    """
+    given = dict(check_table(path, table))
+    if isinstance(endpoints := given.get("endpoints"), list | tuple):
+        at = key_path(path, "endpoints")
+        given["endpoints"] = [_endpoint(f"{at}[{index}]", each) for index, each in enumerate(endpoints)]
+    if given.get("api") not in (None, *get_args(Api)):
+        raise InvalidInput(key_path(path, "api"), f"must be one of {', '.join(get_args(Api))}")
+    config = convert(path, given, ModelConfig)
+    _check_backend(path, config, given)
+    _check_server(path, config)
+    if config.endpoints and config.base_url is not None:
+        raise InvalidInput(key_path(path, "base_url"), "give either base_url or endpoints")
+    if config.endpoints and not any(each.weight for each in config.endpoints):
+        raise InvalidInput(key_path(path, "endpoints"), "at least one must have a weight above 0")
+    if config.api == "embeddings" and config.system is not None:
+        raise InvalidInput(key_path(path, "system"), "an embedding model takes no system text")
+    try:
+        json.dumps(check_params(key_path(path, "params"), config.params), allow_nan=False)
+    except InvalidInput:
+        raise
+    except (TypeError, ValueError) as error:
+        raise InvalidInput(key_path(path, "params"), f"must hold only JSON values: {error}") from None
+    return config
+
+
+def check_base_url(field: str, url: str) -> str:
+    """Return `url`, or raise `InvalidInput` unless it is the base URL of an API. The error never quotes it."""
+    try:
+        parts = urlsplit(url)
+        valid = parts.scheme in {"http", "https"} and bool(parts.hostname) and parts.port != 0
+    except ValueError:
+        valid = False
+    if not valid or not url.isprintable() or " " in url:
+        raise InvalidInput(field, "must be an http or https URL, such as http://127.0.0.1:8000/v1")
+    if "@" in parts.netloc:
+        raise InvalidInput(field, "must not contain a user or password; put the key in an environment variable")
+    for ending in _API_PATHS:
+        if parts.path.rstrip("/").endswith(ending):
+            raise InvalidInput(field, f"leave out {ending} at its end; WSAIOS adds that")
+    return url
+
+
+def _endpoint(path: str, table: object) -> EndpointConfig:
+    endpoint = convert(path, table, EndpointConfig)
+    _check_server(path, endpoint)
+    return endpoint
+
+
+def _check_server(path: str, config: ModelConfig | EndpointConfig) -> None:
+    if config.base_url is not None:
+        check_base_url(key_path(path, "base_url"), config.base_url)
+    if config.api_key_env is not None and not _VARIABLE.fullmatch(config.api_key_env):
+        raise InvalidInput(key_path(path, "api_key_env"), "must be the name of an environment variable, not the key")
+
+
+def _check_backend(path: str, config: ModelConfig, given: Mapping[str, object]) -> None:
+    if config.backend == OPENAI:
+        if config.options:
+            raise InvalidInput(key_path(path, "options"), "applies only to a class; request parameters go in params")
+    elif not _CLASS.fullmatch(config.backend):
+        raise InvalidInput(key_path(path, "backend"), f'must be "openai" or "MODULE:CLASS", not {config.backend!r:.80}')
+    else:
+        for key in _OPENAI_KEYS:
+            if key in given:
+                raise InvalidInput(key_path(path, key), "applies only to the openai backend; a class gets options")

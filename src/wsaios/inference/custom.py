@@ -1,0 +1,99 @@
+"""A user's own class as a model."""
+
+import asyncio
+import inspect
+from collections.abc import AsyncIterator, Callable, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from functools import cached_property, partial
+from typing import Any
+
+from wsaios.config.models import Api, ModelConfig
+from wsaios.kernel.errors import ModelUnavailable
+from wsaios.ports.model import ModelInput, ModelOutput, UnusableAnswer
+
+
+class CustomModel:
+    """Implements `Model` with a class, or an instance, that has `generate` or `embed`.
+
+    Its `load` and `unload` are optional, and it may return bare texts or vectors. Its constructor and any plain methods
+    run in up to `threads` threads; coroutines run on the event loop. `find` returns the class or the instance.
+    """
+
+    def __init__(self, name: str, config: ModelConfig, find: Callable[[], Any], threads: int) -> None:
+        self._name = name
+        self._config = config
+        self._find = find
+        self._threads = ThreadPoolExecutor(threads, "wsaios-model")
+        self._busy: set[Future[Any]] = set()
+        self._instance: Any = None
+
+    @cached_property
+    def source(self) -> Any:
+        """The class or instance. It is looked up on first use, so that unused models import nothing."""
+        return self._find()
+
+    @cached_property
+    def api(self) -> Api:
+        """As configured; by default ``chat`` if there is a `generate` method, and otherwise ``embeddings``.
+
+        Raises:
+            ModelUnavailable: the method for that API is missing.
+        """
+        api = self._config.api or ("chat" if hasattr(self.source, "generate") else "embeddings")
+        method = "embed" if api == "embeddings" else "generate"
+        if not callable(getattr(self.source, method, None)):
+            wanted = method if self._config.api else "generate or embed"
+            raise ModelUnavailable(self._name, f"{self._config.backend} has no method {wanted}")
+        return api
+
+    async def load(self) -> None:
+        """Create the instance and call its `load`. Raises `ModelUnavailable` if either fails."""
+        source = self.source
+        try:
+            created = inspect.isclass(source)
+            self._instance = await self._call(partial(source, **self._config.options)) if created else source
+            if hasattr(self._instance, "load"):
+                await self._call(self._instance.load)
+        except Exception as error:
+            raise ModelUnavailable(self._name, f"loading failed: {type(error).__name__}: {error}") from error
+
+    async def unload(self) -> None:
+        """Call the instance's `unload`, unless an abandoned call is still using it in a thread."""
+        if hasattr(self._instance, "unload") and all(call.done() for call in self._busy):
+            await self._call(self._instance.unload)
+        self._instance = None
+        self._threads.shutdown(wait=False)
+
+    async def generate(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
+        """Call the instance's `generate` with a list."""
+        return await self._outputs("generate", inputs)
+
+    async def stream(self, given: ModelInput) -> AsyncIterator[ModelOutput]:
+        """Yield the whole text as one piece."""
+        (output,) = await self.generate([given])
+        if isinstance(output, Exception):
+            raise output
+        yield output
+
+    async def embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
+        """Call the instance's `embed` with a list."""
+        return await self._outputs("embed", inputs)
+
+    async def _outputs(self, method: str, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
+        results = _plain(await self._call(getattr(self._instance, method), list(inputs)))
+        if not isinstance(results, list | tuple) or len(results) != len(inputs):
+            found = f"{len(results)} outputs" if isinstance(results, list | tuple) else type(results).__name__
+            raise UnusableAnswer(f"{method} must return a list of {len(inputs)} outputs, but returned {found}")
+        return [each if isinstance(each, ModelOutput | Exception) else ModelOutput(_plain(each)) for each in results]
+
+    async def _call(self, function: Callable[..., Any], *arguments: object) -> Any:
+        if inspect.iscoroutinefunction(function):
+            return await function(*arguments)
+        call = self._threads.submit(function, *arguments)
+        self._busy = {each for each in self._busy if not each.done()} | {call}
+        return await asyncio.wrap_future(call)
+
+
+def _plain(value: Any) -> Any:
+    """Convert an array or tensor to lists."""
+    return value.tolist() if hasattr(value, "tolist") else value

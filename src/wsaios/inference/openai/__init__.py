@@ -1,0 +1,1 @@
+"""The backend for servers with an OpenAI-compatible API."""

@@ -1,0 +1,94 @@
+"""Extract outputs from the responses of the chat, completions and embeddings APIs."""
+
+from collections.abc import Sequence
+from itertools import accumulate, pairwise
+from typing import Any, TypeVar
+
+import msgspec
+
+from wsaios.ports.model import ModelOutput, UnusableAnswer
+
+T = TypeVar("T")
+
+
+class _Usage(msgspec.Struct):
+    prompt_tokens: int | None = None
+    completion_tokens: int | None = None
+
+
+class _Message(msgspec.Struct):
+    content: str | list[dict[str, Any]] | None = None
+    refusal: str | None = None
+
+
+class _Choice(msgspec.Struct):
+    message: _Message | None = None
+    delta: _Message | None = None
+    text: str | None = None
+    finish_reason: str | None = None
+
+
+class _Completion(msgspec.Struct):
+    choices: list[_Choice] | None = None
+    usage: _Usage | None = None
+
+
+class _Vector(msgspec.Struct):
+    embedding: list[float]
+    index: int | None = None
+
+
+class _Embeddings(msgspec.Struct):
+    data: list[_Vector]
+    usage: _Usage | None = None
+
+
+def piece_of(document: object) -> ModelOutput:
+    """Return the output in a response or in one event of a stream. Its value is None if there is no text.
+
+    Raises:
+        UnusableAnswer: the response has another format, or the model refused to answer.
+    """
+    completion = _convert(document, _Completion)
+    choice, usage = (completion.choices or [_Choice()])[0], completion.usage or _Usage()
+    message = choice.message or choice.delta or _Message(choice.text)
+    if message.refusal:
+        raise UnusableAnswer(f"the model refused to answer: {message.refusal}")
+    text = message.content
+    if isinstance(text, list):
+        text = "".join(str(part.get("text", "")) for part in text if part.get("type") == "text")
+    return ModelOutput(text, choice.finish_reason, usage.prompt_tokens, usage.completion_tokens)
+
+
+def check_answer(finish_reason: str | None, *, has_text: bool) -> None:
+    """Raise `UnusableAnswer` if a complete answer was filtered or has no text. GLM calls its filter ``sensitive``."""
+    if finish_reason in {"content_filter", "sensitive"}:
+        raise UnusableAnswer(f"the provider's content filter stopped the answer (finish reason: {finish_reason})")
+    if not has_text:
+        hint = "; raise the token limit" if finish_reason == "length" else ""
+        raise UnusableAnswer(f"the answer contains no text (finish reason: {finish_reason or 'none'}){hint}")
+
+
+def vectors_of(document: object, texts: Sequence[str]) -> list[ModelOutput]:
+    """Return one output per text. The API counts tokens per request, so they are divided by the texts' lengths.
+
+    Raises:
+        UnusableAnswer: the response has another format, or not exactly one vector per text.
+    """
+    response = _convert(document, _Embeddings)
+    vectors = {at if each.index is None else each.index: each.embedding for at, each in enumerate(response.data)}
+    if len(response.data) != len(texts) or vectors.keys() != set(range(len(texts))):
+        raise UnusableAnswer(f"the response does not have one vector for each of the {len(texts)} texts")
+    total = (response.usage or _Usage()).prompt_tokens
+    ends = list(accumulate((len(text) + 1 for text in texts), initial=0))
+    return [
+        ModelOutput(vectors[at], None, None if total is None else total * end // ends[-1] - total * start // ends[-1])
+        for at, (start, end) in enumerate(pairwise(ends))
+    ]
+
+
+def _convert(document: object, kind: type[T]) -> T:
+    try:
+        return msgspec.convert(document, kind)
+    except msgspec.ValidationError as error:
+        raise UnusableAnswer(f"the response is not in the OpenAI format: {error}") from None

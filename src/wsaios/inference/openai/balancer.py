@@ -1,0 +1,54 @@
+"""Choose among the endpoints of a model by weight, with a circuit breaker for each."""
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+FAILURES_TO_OPEN: Final = 5
+OPEN_S: Final = 10.0
+
+
+class Balancer:
+    """Orders endpoints, identified by their index, for each request.
+
+    A circuit opens after `FAILURES_TO_OPEN` consecutive failures. One request in every `OPEN_S` seconds then probes the
+    endpoint, and a success closes the circuit. Requests are spread by smooth weighted round robin, as in nginx.
+    """
+
+    def __init__(self, weights: Sequence[float], now_s: Callable[[], float]) -> None:
+        self._weights = weights
+        self._now_s = now_s
+        self._credit = [0.0] * len(weights)
+        self._failures = [0] * len(weights)
+        self._probe_at_s = [0.0] * len(weights)
+
+    def order(self) -> tuple[list[int], list[int]]:
+        """Return the available endpoints in the order in which to try them, and those whose circuit is open."""
+        now_s, weights = self._now_s(), self._weights
+        every = sorted(range(len(weights)), key=lambda index: -weights[index])
+        unavailable = [index for index in every if self._is_open(index) and now_s < self._probe_at_s[index]]
+        available = [index for index in every if index not in unavailable]
+        if weighted := [index for index in available if weights[index]]:
+            for index in weighted:
+                self._credit[index] += weights[index]
+            first = max(weighted, key=self._credit.__getitem__)
+            self._credit[first] -= sum(weights[index] for index in weighted)
+            available.sort(key=lambda index: index != first)
+        return available, unavailable
+
+    def started(self, index: int) -> None:
+        """Record that a request is being sent. If it is a probe, other requests keep avoiding the endpoint."""
+        if self._is_open(index):
+            self._probe_at_s[index] = self._now_s() + OPEN_S
+
+    def succeeded(self, index: int) -> None:
+        """Record that an endpoint works, and close its circuit."""
+        self._failures[index] = 0
+
+    def failed(self, index: int) -> bool:
+        """Record a failure, and return whether it opened the circuit."""
+        self._failures[index] += 1
+        self._probe_at_s[index] = self._now_s() + OPEN_S
+        return self._failures[index] == FAILURES_TO_OPEN
+
+    def _is_open(self, index: int) -> bool:
+        return self._failures[index] >= FAILURES_TO_OPEN

@@ -1,0 +1,156 @@
+"""HTTP requests to a model server.
+
+This uses aiohttp because httpx's connection pool spends most of its time on bookkeeping at hundreds of connections.
+"""
+
+import os
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping
+from contextlib import asynccontextmanager, contextmanager
+from http import HTTPStatus
+from typing import Any, Final
+
+import aiohttp
+import msgspec
+
+from wsaios.inference.openai.errors import (
+    ConnectionDropped,
+    ConnectionFailed,
+    ConnectTimeout,
+    ProviderError,
+    ResponseTimeout,
+)
+from wsaios.inference.openai.server import Server
+from wsaios.kernel.version import __version__
+from wsaios.ports.model import UnusableAnswer
+
+_CONNECT_S: Final = 10.0
+_KEEP_ALIVE_S: Final = 4.0
+"""Below the 5 s after which uvicorn and llama.cpp close an idle connection, so that no request races with that."""
+_MESSAGE_CHARS: Final = 1000
+_HEADERS: Final = {"content-type": "application/json", "user-agent": f"wsaios/{__version__}"}
+
+
+class HttpClient:
+    """A connection pool without a size limit; the scheduler limits concurrency. Create it on the event loop.
+
+    Its methods raise the errors of `wsaios.inference.openai.errors`, or `UnusableAnswer` for a body that is not JSON.
+    """
+
+    def __init__(self, timeout_s: float) -> None:
+        self._timeout_s = timeout_s
+        self._session = aiohttp.ClientSession(
+            connector=aiohttp.TCPConnector(limit=0, keepalive_timeout=_KEEP_ALIVE_S),
+            timeout=aiohttp.ClientTimeout(total=timeout_s, sock_connect=_CONNECT_S),
+            cookie_jar=aiohttp.DummyCookieJar(),
+            headers=_HEADERS,
+        )
+
+    async def close(self) -> None:
+        """Close all connections."""
+        await self._session.close()
+
+    async def post(self, server: Server, path: str, body: Mapping[str, Any]) -> Any:
+        """Send a request and return the decoded response."""
+        async with self._response(server, path, body) as response:
+            return _document(server, response, await response.read())
+
+    async def events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any, None]:
+        """Send a request and yield each decoded server-sent event, then None if the stream is known to be complete."""
+        async with self._response(server, path, body) as response:
+            if response.content_type != "text/event-stream":
+                yield _document(server, response, await response.read())
+                yield None
+                return
+            async for data in _event_data(response.content):
+                yield None if data == b"[DONE]" else _document(server, response, data)
+                if data == b"[DONE]":
+                    return
+
+    @asynccontextmanager
+    async def _response(
+        self, server: Server, path: str, body: Mapping[str, Any]
+    ) -> AsyncIterator[aiohttp.ClientResponse]:
+        with self._translating(server):
+            async with self._session.post(
+                server.url(path),
+                data=msgspec.json.encode({"model": server.model, **body}),
+                headers=server.key.headers,
+                proxy=server.proxy,
+                ssl=server.tls or True,
+                allow_redirects=False,
+            ) as response:
+                if response.status >= HTTPStatus.MULTIPLE_CHOICES:
+                    raise _provider_error(server, response, await response.read())
+                yield response
+
+    @contextmanager
+    def _translating(self, server: Server) -> Iterator[None]:
+        """Replace aiohttp's errors, which refer to the request's headers and to the proxy's password."""
+        where = f"{server.label} through the proxy" if server.proxy else server.label
+        try:
+            yield
+        except aiohttp.ConnectionTimeoutError:
+            raise ConnectTimeout(f"cannot connect to {where} within {_CONNECT_S:g} s") from None
+        except TimeoutError:
+            raise ResponseTimeout(f"{where} did not answer within {self._timeout_s:g} s") from None
+        except aiohttp.ClientHttpProxyError as error:
+            raise ConnectionFailed(f"cannot connect to {where}: the proxy answered {error.status}") from None
+        except aiohttp.ClientConnectorCertificateError as error:
+            hint = "to trust a private certificate authority, set SSL_CERT_FILE"
+            raise ConnectionFailed(f"cannot connect to {where}: {error.certificate_error}; {hint}") from None
+        except aiohttp.ClientConnectorError as error:
+            cause = error.os_error
+            reason = os.strerror(cause.errno) if isinstance(cause, ConnectionError) and cause.errno else cause
+            raise ConnectionFailed(f"cannot connect to {where}: {reason}") from None
+        except aiohttp.ClientError as error:
+            raise ConnectionDropped(f"the connection to {where} was dropped ({type(error).__name__})") from None
+
+
+async def _event_data(content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
+    """Yield the data of each server-sent event. Source: the HTML standard, section 9.2.6."""
+    rest, data = b"", list[bytes]()
+    async for chunk in content.iter_any():
+        *lines, rest = (rest + chunk).split(b"\n")
+        for line in lines:
+            if line.startswith(b"data:"):
+                data.append(line.removeprefix(b"data:").strip())
+            elif not line.strip():
+                if any(data):
+                    yield b"\n".join(data)
+                data = []
+
+
+def _document(server: Server, response: aiohttp.ClientResponse, data: bytes) -> Any:
+    document = _decode(data)
+    if not isinstance(document, dict):
+        start = server.key.redact_error(data.decode(errors="replace"))[:200]
+        raise UnusableAnswer(f"{server.label} did not answer with a JSON object; check the base URL: {start!r}")
+    if document.get("error"):
+        raise _provider_error(server, response, data)
+    return document
+
+
+def _provider_error(server: Server, response: aiohttp.ClientResponse, data: bytes) -> ProviderError:
+    body = server.key.redact_error(_decode(data))
+    if isinstance(body, dict):
+        body = body.get("error") or body
+    headers = {name.lower(): server.key.redact(value) for name, value in response.headers.items()}
+    message = body.get("message") if isinstance(body, dict) else body
+    if not isinstance(message, str):
+        message = msgspec.json.encode(body).decode()
+    elif isinstance(body, dict) and (code := body.get("code") or body.get("type")) and code != response.status:
+        message = f"{message} ({code})"
+    if "location" in headers:
+        message = f"it redirects to {headers['location'].partition('?')[0]}; correct the base URL"
+    status = response.status if response.status >= HTTPStatus.MULTIPLE_CHOICES else "with an error"
+    text = f"{server.label} answered {status}: {message.strip()[:_MESSAGE_CHARS] or 'no message'}"
+    return ProviderError(text, response.status, headers, body)
+
+
+def _decode(data: bytes) -> Any:
+    """Return the JSON value in `data`, or else its text."""
+    text = data.decode(errors="replace")
+    try:
+        return msgspec.json.decode(text)
+    except msgspec.MsgspecError:
+        return text

@@ -1,0 +1,38 @@
+"""Errors of requests to a model server. None of them contains the API key."""
+
+from typing import Any
+
+
+class ProviderError(Exception):
+    """The server answered with an error. The attributes are those of the openai library's exceptions.
+
+    Attributes:
+        status_code: The HTTP status; 200 for an error inside a successful response or stream.
+        headers: The response headers, with lower-case names.
+        body: The response's error object, or its text if it is not JSON.
+    """
+
+    def __init__(self, message: str, status_code: int, headers: dict[str, str], body: Any) -> None:
+        super().__init__(message, status_code, headers, body)
+        self.status_code = status_code
+        self.headers = headers
+        self.body = body
+
+    def __str__(self) -> str:
+        return str(self.args[0])
+
+
+class ConnectionFailed(ConnectionError):
+    """No connection could be made, so the request was not sent."""
+
+
+class ConnectTimeout(ConnectionFailed, TimeoutError):
+    """No connection could be made in time, so the request was not sent."""
+
+
+class ConnectionDropped(ConnectionError):
+    """The connection ended before the response was complete."""
+
+
+class ResponseTimeout(TimeoutError):
+    """The response was not complete in time."""

@@ -1,0 +1,135 @@
+"""A model behind an OpenAI-compatible API."""
+
+import asyncio
+from collections.abc import AsyncGenerator, Awaitable, Sequence
+from contextlib import aclosing
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+import msgspec
+
+from wsaios.config.models import Api, ModelConfig
+from wsaios.inference.openai.answers import check_answer, piece_of, vectors_of
+from wsaios.inference.openai.errors import ConnectionDropped
+from wsaios.inference.openai.failover import Failover, Warn
+from wsaios.inference.openai.server import Server, endpoints_of, server_of
+from wsaios.ports.model import ModelInput, ModelOutput, UnusableAnswer
+
+if TYPE_CHECKING:
+    from wsaios.inference.openai.client import HttpClient
+
+T = TypeVar("T")
+TIMEOUT_S: Final = 600.0
+
+
+class OpenAiModel:
+    """Implements `Model` with one request per generated text, and one per list of texts to embed.
+
+    Attributes:
+        endpoints: The endpoints, with the model's defaults applied.
+        api: As configured; by default ``embeddings`` if the model's name contains "embed", and otherwise ``chat``.
+    """
+
+    def __init__(self, name: str, config: ModelConfig, warn: Warn) -> None:
+        self.endpoints = endpoints_of(name, config)
+        self.api: Api = config.api or ("embeddings" if "embed" in str(self.endpoints[0].model).lower() else "chat")
+        self._name = name
+        self._timeout_s = config.timeout_s or TIMEOUT_S
+        self._warn = warn
+        self._client: HttpClient
+        self._failover: Failover
+
+    def servers(self) -> list[Server]:
+        """Read keys, proxies and certificates from the environment. Raises `ModelUnavailable` if one is invalid."""
+        return [server_of(self._name, each) for each in self.endpoints]
+
+    async def load(self) -> None:
+        """Create the connection pool. Sends nothing."""
+        from wsaios.inference.openai.client import HttpClient  # noqa: PLC0415  # aiohttp is slow to import
+
+        self._failover = Failover(self.servers(), [each.weight for each in self.endpoints], self._warn)
+        self._client = HttpClient(self._timeout_s)
+
+    async def unload(self) -> None:
+        """Close the connections."""
+        await self._client.close()
+
+    async def generate(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
+        """Request all texts concurrently. With the parameter ``stream``, a text is streamed and then joined."""
+        calls = [
+            _or_error(self._failover.call(partial(self._generate, given), at_most_once=given.at_most_once))
+            for given in inputs
+        ]
+        return [await calls[0]] if len(calls) == 1 else await asyncio.gather(*calls)
+
+    async def stream(self, given: ModelInput) -> AsyncGenerator[ModelOutput, None]:
+        """Yield a text as it is generated. Failover is possible only before the first piece."""
+
+        async def begin(server: Server) -> tuple[ModelOutput, AsyncGenerator[ModelOutput, None]]:
+            pieces = self._pieces(given, server)
+            return await anext(pieces), pieces
+
+        first, rest = await self._failover.call(begin, at_most_once=given.at_most_once)
+        async with aclosing(rest):
+            yield first
+            async for piece in rest:
+                yield piece
+
+    async def embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
+        """Request the vectors together, if the inputs have the same parameters, and otherwise one by one."""
+        if all(given.params == inputs[0].params for given in inputs):
+            return [*await self._embed(inputs)]
+        results = await asyncio.gather(*(_or_error(self._embed([given])) for given in inputs))
+        return [each if isinstance(each, Exception) else each[0] for each in results]
+
+    async def _embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput]:
+        texts = [given.text for given in inputs]
+        send = partial(self._client.post, path="/embeddings", body={**inputs[0].params, "input": texts})
+        return vectors_of(await self._failover.call(send, at_most_once=inputs[0].at_most_once), texts)
+
+    async def _generate(self, given: ModelInput, server: Server) -> ModelOutput:
+        if given.params.get("stream"):
+            pieces = [piece async for piece in self._pieces(given, server)]
+            return msgspec.structs.replace(pieces[-1], value="".join(piece.value for piece in pieces))
+        output = _piece_of(await self._client.post(server, *self._request(given)), server)
+        cut_off = output.value == "" and output.finish_reason == "length"
+        check_answer(output.finish_reason, has_text=output.value is not None and not cut_off)
+        return msgspec.structs.replace(output, value=server.key.redact(output.value))
+
+    async def _pieces(self, given: ModelInput, server: Server) -> AsyncGenerator[ModelOutput, None]:
+        path, body = self._request(given)
+        body = {"stream_options": {"include_usage": True}, **body, "stream": True}
+        counted, reason, held, complete, has_text = ModelOutput(""), None, "", False, False
+        async with aclosing(self._client.events(server, path, body)) as events:
+            async for event in events:
+                complete = event is None
+                piece = _piece_of(event or {}, server)
+                reason = piece.finish_reason or reason
+                counted = counted if piece.input_tokens is None else piece
+                has_text = has_text or bool(piece.value)
+                text, held = server.key.split(held + (piece.value or ""))
+                if text:
+                    yield ModelOutput(text)
+        if not (complete or reason):
+            raise ConnectionDropped(f"the stream from {server.label} ended before the answer was complete")
+        check_answer(reason, has_text=has_text or reason == "stop")
+        yield ModelOutput(held, reason, counted.input_tokens, counted.output_tokens)
+
+    def _request(self, given: ModelInput) -> tuple[str, dict[str, Any]]:
+        if self.api == "completions":
+            return "/completions", {**given.params, "prompt": given.text}
+        return "/chat/completions", {**given.params, "messages": given.messages}
+
+
+def _piece_of(document: object, server: Server) -> ModelOutput:
+    try:
+        return piece_of(document)
+    except UnusableAnswer as error:
+        raise UnusableAnswer(server.key.redact(str(error))) from None
+
+
+async def _or_error(call: Awaitable[T]) -> T | Exception:
+    try:
+        return await call
+    except Exception as error:  # noqa: BLE001  # it fails only its own input
+        return error

@@ -1,0 +1,73 @@
+"""The interface to a model, and the values that cross it."""
+
+from collections.abc import AsyncIterator, Sequence
+from typing import Any, Protocol
+
+import msgspec
+
+
+class ModelInput(msgspec.Struct, frozen=True):
+    """One input to a model.
+
+    Attributes:
+        messages: A conversation in the OpenAI chat format. A plain prompt is one message with the role ``user``.
+        params: Parameters such as ``temperature``, exactly as the user gave them.
+        at_most_once: Whether a request that may have reached the model must not be sent again.
+    """
+
+    messages: list[dict[str, Any]]
+    params: dict[str, Any] = {}
+    at_most_once: bool = False
+
+    @property
+    def text(self) -> str:
+        """The text of all messages, separated by blank lines, for a model that has no chat format."""
+        texts: list[object] = []
+        for message in self.messages:
+            content = message.get("content")
+            parts = content if isinstance(content, list) else [content]
+            texts += [part.get("text") if isinstance(part, dict) else part for part in parts]
+        return "\n\n".join(text for text in texts if isinstance(text, str))
+
+
+class ModelOutput(msgspec.Struct, frozen=True):
+    """A model's answer to one input, or one piece of a streamed answer.
+
+    Attributes:
+        value: The text or the vector. It becomes the task's result.
+        finish_reason: Why generation ended, such as ``stop`` or ``length``; None if the model does not say.
+        input_tokens: The number of tokens read; None if the model does not say.
+        output_tokens: The number of tokens generated; None if the model does not say.
+    """
+
+    value: Any
+    finish_reason: str | None = None
+    input_tokens: int | None = None
+    output_tokens: int | None = None
+
+
+class UnusableAnswer(Exception):
+    """The model answered, but not with a text or a vector. Asking again would only repeat the cost."""
+
+
+class Model(Protocol):
+    """A language model or an embedding model.
+
+    `generate` and `embed` return one item per input, in order. An exception in place of an output fails only that
+    input. Retries are the scheduler's job.
+    """
+
+    async def load(self) -> None:
+        """Acquire weights or connections. Called once, before the first input."""
+
+    async def unload(self) -> None:
+        """Release what `load` acquired."""
+
+    async def generate(self, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
+        """Generate a text for each input."""
+
+    def stream(self, given: ModelInput) -> AsyncIterator[ModelOutput]:
+        """Yield a text piece by piece. The last piece has the finish reason and the token counts."""
+
+    async def embed(self, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
+        """Compute a vector for each input."""

@@ -1,0 +1,1 @@
+"""Models as handlers: declare them, find them by name, load them once and call them."""

@@ -1,0 +1,101 @@
+"""The handler ``model/NAME`` of a model that implements the `Model` port."""
+
+import asyncio
+from typing import Any, Final, cast
+
+import msgspec
+
+from wsaios.config.models import ModelConfig
+from wsaios.engines.invoke.arguments import Unfit
+from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.execution import Execution
+from wsaios.engines.invoke.verdicts import GiveUp
+from wsaios.inference.custom import CustomModel
+from wsaios.inference.openai.model import OpenAiModel
+from wsaios.kernel.errors import InvalidInput
+from wsaios.planning.model_inputs import model_input
+from wsaios.ports.model import Model, ModelInput, ModelOutput, UnusableAnswer
+
+Backend = OpenAiModel | CustomModel
+_TEXTS_PER_REQUEST: Final = 32
+
+
+class _Unusable(GiveUp):
+    kind = UnusableAnswer.__name__
+
+
+class ServedModel:
+    """A batched handler that loads its model on first use, and returns the bare value of each output.
+
+    Attributes:
+        running: The default limit on concurrent calls.
+        batch_size: The default number of rows per call.
+    """
+
+    def __init__(self, config: ModelConfig, backend: Backend, running: int) -> None:
+        self.config = config
+        self.backend = backend
+        self.running = running
+        batched = isinstance(backend, OpenAiModel) and self.embeds
+        self.batch_size = config.batch_size or (_TEXTS_PER_REQUEST if batched else 1)
+        self._model: Model = backend
+        self._loading: asyncio.Future[None] | None = None
+
+    @property
+    def embeds(self) -> bool:
+        """Whether the model computes vectors rather than texts."""
+        return self.backend.api == "embeddings"
+
+    def input_of(self, row: object) -> ModelInput:
+        """Return the input for a task's arguments. Raises `InvalidInput` if they are not valid."""
+        return model_input(row, embeds=self.embeds, system=self.config.system, params=self.config.params)
+
+    async def __call__(self, rows: list[object], context: Context) -> list[Any]:
+        """Return the text, the vector or the error of each row."""
+        # Coroutine handlers always run in this process, where the call is an `Execution`.
+        once = cast("Execution", context._call).work.at_most_once  # noqa: SLF001
+        checked = [self._checked(row, once=once) for row in rows]
+        inputs = [each for each in checked if isinstance(each, ModelInput)]
+        if not inputs:
+            return checked
+        await self.load()
+        try:
+            outputs = iter(await (self._model.embed if self.embeds else self._model.generate)(inputs))
+        except UnusableAnswer as error:
+            outputs = iter([error] * len(inputs))
+        return [_result(next(outputs)) if isinstance(each, ModelInput) else each for each in checked]
+
+    async def load(self) -> None:
+        """Load the model unless it is loaded. Concurrent callers share one attempt, which outlives their cancellation.
+
+        Raises:
+            ModelUnavailable, UnknownHandler: it cannot be loaded or imported; the next call tries again.
+        """
+        if self._loading is None or (self._loading.done() and not self._is_loaded()):
+            self._loading = asyncio.ensure_future(self._model.load())
+        await asyncio.shield(self._loading)
+
+    async def unload(self) -> None:
+        """Unload the model if it is loaded, or abandon loading it."""
+        if self._is_loaded():
+            await self._model.unload()
+        elif self._loading is not None:
+            self._loading.cancel()
+        self._loading = None
+
+    def _is_loaded(self) -> bool:
+        loading = self._loading
+        return loading is not None and loading.done() and not loading.cancelled() and loading.exception() is None
+
+    def _checked(self, row: object, *, once: bool) -> ModelInput | Unfit:
+        try:
+            given = self.input_of(row)
+        except InvalidInput as error:
+            return Unfit(str(error))
+        return msgspec.structs.replace(given, at_most_once=True) if once else given
+
+
+def _result(output: ModelOutput | Exception) -> Any:
+    if isinstance(output, UnusableAnswer):
+        return _Unusable(str(output))
+    return output if isinstance(output, Exception) else output.value
