@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from wsaios.kernel.trigger import TriggerView
     from wsaios.kernel.version import __version__
     from wsaios.kernel.views import BatchView, RunView, Status, StepView, Transition, Why
+    from wsaios.ports.model import ModelInput, ModelOutput
     from wsaios.scheduler.service.submit import Limits
     from wsaios.sdk.embedded.components import GoalQueue, ParamOptimizer, RelationStore, RuleEngine, StateStore
     from wsaios.sdk.embedded.scheduler import Scheduler
@@ -39,6 +40,8 @@ __all__ = [
     "Limit",
     "LimitView",
     "Limits",
+    "ModelInput",
+    "ModelOutput",
     "ParamOptimizer",
     "Processes",
     "Rate",
@@ -81,6 +84,8 @@ _EXPORTS = {
     "Limit": "wsaios.kernel.limit",
     "LimitView": "wsaios.kernel.limit",
     "Limits": "wsaios.scheduler.service.submit",
+    "ModelInput": "wsaios.ports.model",
+    "ModelOutput": "wsaios.ports.model",
     "ParamOptimizer": "wsaios.sdk.embedded.components",
     "Processes": "wsaios.kernel.task",
     "Rate": "wsaios.kernel.limit",
