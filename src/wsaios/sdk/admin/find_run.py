@@ -1,6 +1,6 @@
 """Find the unfinished run that a killed command left behind, and check that this process can continue it."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from typing import Final
 
@@ -10,6 +10,7 @@ from wsaios.kernel.task import DEFAULT_TENANT, MODEL
 from wsaios.planning.workflow.definition import handler_of
 from wsaios.planning.workflow.inputs import bind_input
 from wsaios.planning.workflow.plan import WorkflowPlan, plan_of
+from wsaios.sdk.models.registry import is_served
 from wsaios.sdk.remote.client import Client
 from wsaios.sdk.remote.owner_lookup import live_owner
 
@@ -36,13 +37,14 @@ def unfinished_run(ledger: str | None, of: WorkflowPlan | str, given: Mapping[st
     return ""
 
 
-def require_models(ledger: str | None, run_id: str, *, retrying: bool = False) -> None:
-    """Check that a stored run's models load, if this process is about to continue the run.
+def require_models(ledger: str | None, run_id: str, declared: Collection[str], *, retrying: bool = False) -> None:
+    """Check that a stored run's models are available, if this process is about to continue the run.
 
     A scheduler only logs such a failure and lets the steps wait, so a command that follows the run would never return.
 
     Raises:
-        MissingExtra, ModelUnavailable: a model is not installed or cannot be loaded.
+        UnknownModel: a model is neither built in nor among the `declared` names.
+        MissingExtra, ModelUnavailable: a built-in model is not installed or cannot be loaded.
     """
     # The caller reports an unknown run or an unreachable ledger when it opens the run.
     with suppress(UnknownRun, LedgerUnavailable), Client(ledger) as client:
@@ -51,4 +53,5 @@ def require_models(ledger: str | None, run_id: str, *, retrying: bool = False) -
             return
         steps = plan_of(client.run_definition(view.version)).steps
         for name in {name for step in steps for name in (handler_of(step), *step.then) if name.startswith(MODEL)}:
-            resolve(name.removeprefix(MODEL))
+            if not is_served(name.removeprefix(MODEL), declared):
+                resolve(name.removeprefix(MODEL))

@@ -16,7 +16,14 @@ from wsaios.ledger.location import locate
 from wsaios.ports.events import Hold, RestrictToBatch, Scope
 from wsaios.scheduler.service.read_retry import read_with_retry
 from wsaios.sdk.batch.blockers import describe_limits, explain_stall, refuse_paused
-from wsaios.sdk.batch.conflicts import owns_out, refuse_foreign, refuse_ledger, refuse_unknown, replaced_batches
+from wsaios.sdk.batch.conflicts import (
+    owns_out,
+    refuse_foreign,
+    refuse_ledger,
+    refuse_unknown,
+    replaced_batches,
+    unless_outdated,
+)
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import result_files
 from wsaios.sdk.batch.summary import Summary, summary_of
@@ -84,6 +91,7 @@ class BatchRun:
             await asyncio.gather(self._work, return_exceptions=True)
         finally:
             await self._wiring.stop()
+            await plan.models.unload()
         if not self._work.cancelled():
             self._work.result()
         return self._summary()
@@ -111,7 +119,7 @@ class BatchRun:
         await wiring.service.control.flush()  # after this, an interrupted submission's rows are discarded
         known = await wiring.service.inspector.batches(_MAX_BATCHES)
         refuse_foreign(plan, known)
-        found = await wiring.service.batch_by_key(plan.key)
+        found = unless_outdated(plan, await wiring.service.batch_by_key(plan.key), self._listener.note)
         if plan.request.fresh or found is None or found.state != BatchState.SEALED:
             if not owns_out(plan, found):
                 refuse_unknown(plan, plan.paths.existing())
@@ -163,6 +171,7 @@ class BatchRun:
     async def _run(self, batch: Batch) -> None:
         wiring, listener = self._wiring, self._listener
         await refuse_paused(wiring, self._url, self._plan, batch)
+        await self._plan.models.load()
         for note in await describe_limits(wiring, self._plan, batch):
             listener.note(note)
         finished = asyncio.ensure_future(wiring.service.waits.batch_end(batch.id))
