@@ -10,6 +10,10 @@ RUN_ID: Final = re.compile(r"run_[0-9][0-9a-z]*")
 LedgerOption = Annotated[
     str | None, typer.Option("--ledger", help="Ledger path or URL. Default: WSAIOS_LEDGER, else sqlite:///wsaios.db.")
 ]
+ConfigOption = Annotated[
+    str | None,
+    typer.Option("--config", metavar="FILE", help="Configuration file. Default: wsaios.toml in the working directory."),
+]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print JSON on one line.")]
 LimitOption = Annotated[int, typer.Option("--limit", min=1, max=1000, help="Maximum number to list.")]
 TaskArgument = Annotated[str, typer.Argument(metavar="ID", help="The id of a task, such as task_0s9vgx7540800.")]

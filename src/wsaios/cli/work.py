@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from wsaios.cli.errors import reporting_errors
-from wsaios.cli.options import LedgerOption
+from wsaios.cli.options import ConfigOption, LedgerOption
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
 
@@ -29,8 +29,11 @@ def work(
         typer.Option("--watch", metavar="FOLDER", help="Publish the workflows in this folder whenever they change."),
     ] = None,
     ledger: LedgerOption = None,
+    config: ConfigOption = None,
 ) -> None:
     """Run a scheduler that executes the ledger's tasks and fires its triggers, until SIGINT or SIGTERM.
+
+    Each model in the configuration file is the handler model/NAME.
 
     A MODULE:FUNCTION named by a workflow or trigger is imported on first use. Restart after changing its module.
     """
@@ -41,10 +44,12 @@ def work(
             raise InputError(watch, "", "there is no such folder")
         if lane is not None and not handler:
             raise InvalidInput("--lane", "it applies only to --handler functions; give at least one --handler")
-        run_loop(_work(handler or [], lane, watch, ledger))
+        run_loop(_work(handler or [], lane, watch, ledger, config))
 
 
-async def _work(handlers: list[str], lane: str | None, folder: str | None, ledger: str | None) -> None:
+async def _work(
+    handlers: list[str], lane: str | None, folder: str | None, ledger: str | None, config: str | None
+) -> None:
     from wsaios.bootstrap.settings import Settings
     from wsaios.ledger.location import locate
     from wsaios.sdk.embedded.scheduler import Scheduler
@@ -52,7 +57,7 @@ async def _work(handlers: list[str], lane: str | None, folder: str | None, ledge
     from wsaios.sdk.working_dir import lanes_from
 
     origin = Path.cwd()
-    scheduler = Scheduler(ledger, settings=Settings(lanes_from(origin), who="wsaios work"))
+    scheduler = Scheduler(ledger, config=config, settings=Settings(lanes_from(origin), who="wsaios work"))
     for name in handlers:
         scheduler.add_handler(name, import_function(name, origin), lane=lane)
     await scheduler.start()

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from wsaios.engines.invoke.handlers import Handler, Handlers
-from wsaios.inference.models import check_model, resolve
+from wsaios.inference.models import resolve
 from wsaios.kernel.errors import CallerError, InvalidInput, UnknownHandler, WsaiosError
 from wsaios.kernel.task import MODEL
 from wsaios.planning.workflow.definition import handler_of
@@ -15,6 +15,7 @@ from wsaios.scheduler.runtime.log import Log
 from wsaios.scheduler.service.triggers import TriggerService
 from wsaios.scheduler.service.workflows import WorkflowService
 from wsaios.sdk.handler_import import import_function
+from wsaios.sdk.models.registry import is_served
 from wsaios.sdk.workflows import Workflow, plan_in, read_plan
 
 Definition = str | Path | Workflow | WorkflowPlan | Mapping[str, Any]
@@ -24,7 +25,7 @@ SUFFIXES = (".yaml", ".yml", ".json")
 
 
 class HasHandlers(Protocol):
-    """The handler registration method of a scheduler."""
+    """The handler registration methods of a scheduler."""
 
     def add_handler(
         self,
@@ -37,6 +38,9 @@ class HasHandlers(Protocol):
         **options: Any,
     ) -> None:
         """Register a function as a handler."""
+
+    def add_model(self, name: str) -> None:
+        """Register a model on an OpenAI-compatible server."""
 
 
 def name_in(definition: Definition) -> str:
@@ -86,8 +90,7 @@ def register_handlers(scheduler: HasHandlers, known: Collection[str], names: Ite
             continue
         try:
             if name.startswith(MODEL):
-                model = resolve(name.removeprefix(MODEL))
-                scheduler.add_handler(name, model.function, lane=model.lane, batch_size=model.batch_size)
+                _register_model(scheduler, known, name.removeprefix(MODEL))
             elif ":" in name:
                 scheduler.add_handler(name, import_function(name, Path.cwd(), "handler"))
             else:
@@ -98,14 +101,25 @@ def register_handlers(scheduler: HasHandlers, known: Collection[str], names: Ite
         raise UnknownHandler(", ".join(missing), "; ".join(dict.fromkeys(missing.values())))
 
 
-def look_up(name: str) -> Handler | None:
+def _register_model(scheduler: HasHandlers, known: Collection[str], name: str) -> None:
+    if is_served(name, [each.removeprefix(MODEL) for each in known if each.startswith(MODEL)]):
+        scheduler.add_model(name)
+    else:
+        model = resolve(name)
+        scheduler.add_handler(f"{MODEL}{name}", model.function, lane=model.lane, batch_size=model.batch_size)
+
+
+def look_up(name: str, models: Collection[str] = ()) -> Handler | None:
     """Import and describe a MODULE:FUNCTION handler without a scheduler; return None for any other name.
+
+    `models` are the names of the declared models.
 
     Raises:
         CallerError: the function or model does not exist.
     """
     if name.startswith(MODEL):
-        check_model(name.removeprefix(MODEL))
+        is_served(name.removeprefix(MODEL), models)
+        return None
     return Handlers().add(name, import_function(name, Path.cwd(), "handler")) if ":" in name else None
 
 

@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 
 from wsaios.cli.connect import open_client
-from wsaios.cli.options import BatchArgument, JsonOption, LedgerOption, LimitOption
+from wsaios.cli.options import BatchArgument, ConfigOption, JsonOption, LedgerOption, LimitOption
 from wsaios.cli.terminal.output import print_json, print_lines
 from wsaios.kernel.views import amount
 
@@ -23,7 +23,50 @@ def run(
     handler: Annotated[
         str | None, typer.Option("--handler", metavar="MODULE:FUNCTION", help="Function to call with each row.")
     ] = None,
-    model: Annotated[str | None, typer.Option("--model", help="Model to run instead of a handler.")] = None,
+    model: Annotated[
+        str | None,
+        typer.Option(
+            "--model",
+            metavar="NAME",
+            help="Model to run instead of a handler: one in wsaios.toml, a built-in one, openai:NAME, "
+            "or any name on the server at --base-url.",
+        ),
+    ] = None,
+    base_url: Annotated[
+        str | None,
+        typer.Option(
+            "--base-url",
+            metavar="URL",
+            help="OpenAI-compatible API, such as http://127.0.0.1:8000/v1. Default: OPENAI_BASE_URL. "
+            "The key is read from OPENAI_API_KEY.",
+        ),
+    ] = None,
+    prompt: Annotated[
+        str | None,
+        typer.Option(
+            "--prompt",
+            metavar="TEMPLATE",
+            help="Prompt with {column} placeholders. If omitted: the prompt or messages column.",
+        ),
+    ] = None,
+    prompt_file: Annotated[
+        str | None, typer.Option("--prompt-file", metavar="FILE", help="Read the --prompt template from a file.")
+    ] = None,
+    system: Annotated[
+        str | None, typer.Option("--system", metavar="TEXT", help="System message for every row.")
+    ] = None,
+    param: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--param",
+            metavar="NAME=VALUE",
+            help="Request parameter such as temperature=0, parsed as JSON if possible. Repeatable.",
+        ),
+    ] = None,
+    config: ConfigOption = None,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Print the first prompts and a token estimate, and call nothing.")
+    ] = False,
     then: Annotated[
         list[str] | None,
         typer.Option(
@@ -66,7 +109,8 @@ def run(
         int | None, typer.Option("--max-attempts", help="Maximum attempts per row (default 3).")
     ] = None,
     running: Annotated[
-        int | None, typer.Option("--running", metavar="NUMBER", help="Maximum concurrent calls of the handler.")
+        int | None,
+        typer.Option("--running", metavar="NUMBER", help="Maximum concurrent calls (default 32 for a model server)."),
     ] = None,
     rate: Annotated[
         str | None,
@@ -96,12 +140,16 @@ def run(
     """
     from wsaios.cli.batch.run import run_batch
     from wsaios.sdk.batch.plan import BatchRequest
+    from wsaios.sdk.batch.prompts import PromptOptions
 
     request = BatchRequest(
         source=source,
         out=out,
         handler=handler,
         model=model,
+        base_url=base_url,
+        config=config,
+        prompt=PromptOptions(template=prompt, file=prompt_file, system=system, params=tuple(param or ())),
         mapping=tuple(mapping or ()),
         id_column=id_column,
         limit=limit,
@@ -117,7 +165,12 @@ def run(
         resume=resume,
         fresh=fresh,
     )
-    run_batch(request, ledger=ledger, grace_s=grace_s, quiet=quiet, as_json=as_json)
+    if dry_run:
+        from wsaios.cli.batch.dry_run import print_preview
+
+        print_preview(request, as_json=as_json)
+    else:
+        run_batch(request, ledger=ledger, grace_s=grace_s, quiet=quiet, as_json=as_json)
 
 
 @batch.command("list")

@@ -2,6 +2,8 @@
 
 import sys
 from contextlib import redirect_stdout
+from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -9,7 +11,7 @@ import typer
 from wsaios.cli.connect import open_client
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import BAD_USAGE
-from wsaios.cli.options import RUN_ID, JsonOption, LedgerOption
+from wsaios.cli.options import RUN_ID, ConfigOption, JsonOption, LedgerOption
 from wsaios.cli.terminal.output import fields, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
 
@@ -34,6 +36,7 @@ def check(
     no_import: Annotated[
         bool, typer.Option("--no-import", help="Do not check that each MODULE:FUNCTION and model exists.")
     ] = False,
+    config: ConfigOption = None,
     as_json: JsonOption = False,
 ) -> None:
     """Validate a definition without running it. Prints each flaw with its line and column, or else a summary.
@@ -42,14 +45,16 @@ def check(
 
     Exit status: 0 (valid) or 2 (invalid).
     """
+    from wsaios.config.file import read_config
     from wsaios.kernel.errors import InvalidDefinition
     from wsaios.sdk.definitions import look_up
     from wsaios.sdk.workflows import read_plan
 
     with reporting_errors(as_json=as_json):
+        find = None if no_import else partial(look_up, models=read_config(config, Path.cwd()).models)
         try:
             with redirect_stdout(sys.stderr):
-                plan = read_plan(file, handler, None if no_import else look_up)
+                plan = read_plan(file, handler, find)
         except InvalidDefinition as error:
             if as_json:
                 print_json({"valid": False, "flaws": [flaw._asdict() for flaw in error.flaws]})

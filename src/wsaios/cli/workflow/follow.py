@@ -43,14 +43,23 @@ Begin = Callable[[Any], Awaitable[Run]]
 
 
 def run_and_follow(
-    ledger: str | None, origin: Path, begin: Begin, *, limit: int, as_json: bool, detach: bool = False
+    ledger: str | None,
+    origin: Path,
+    begin: Begin,
+    *,
+    config: Path | None,
+    limit: int,
+    as_json: bool,
+    detach: bool = False,
 ) -> NoReturn:
     """Start a run, follow it until it finishes, and exit. If no scheduler is running, this process runs one meanwhile.
 
-    `origin` is the working directory in which the command was started.
+    `origin` is the working directory in which the command was started, and `config` the scheduler's configuration file.
     """
     with reporting_errors(as_json=as_json), only_json() if as_json else nullcontext():
-        work = _run_and_follow(ledger_from(origin, ledger), origin, begin, limit, as_json=as_json, detach=detach)
+        work = _run_and_follow(
+            ledger_from(origin, ledger), origin, config, begin, limit, as_json=as_json, detach=detach
+        )
         view, lines, shown = run_loop(work)
     if as_json:
         print_json(shown)
@@ -99,7 +108,7 @@ Report = tuple[RunView, list[str], dict[str, Any]]
 
 
 async def _run_and_follow(
-    ledger: str, origin: Path, begin: Begin, limit: int, *, as_json: bool, detach: bool
+    ledger: str, origin: Path, config: Path | None, begin: Begin, limit: int, *, as_json: bool, detach: bool
 ) -> Report:
     run_id = ""
 
@@ -127,7 +136,7 @@ async def _run_and_follow(
                         print_stderr(f"the scheduler has stopped; continue with: wsaios workflow run {run_id}")
                     raise
             continue
-        scheduler = Scheduler(ledger, settings=Settings(lanes_from(origin), who=_OWNER_NAME))
+        scheduler = Scheduler(ledger, config=config, settings=Settings(lanes_from(origin), who=_OWNER_NAME))
         try:
             await scheduler.start()
         except LedgerOwned:

@@ -2,6 +2,7 @@
 
 import json
 from contextlib import nullcontext
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -10,7 +11,7 @@ import typer
 
 from wsaios.cli.connect import open_client, warn_if_unowned
 from wsaios.cli.errors import reporting_errors
-from wsaios.cli.options import RUN_ID, JsonOption, LedgerOption, LimitOption
+from wsaios.cli.options import RUN_ID, ConfigOption, JsonOption, LedgerOption, LimitOption
 from wsaios.cli.struct_options import command_of
 from wsaios.cli.terminal.output import only_json, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
@@ -46,6 +47,7 @@ class RunOptions(msgspec.Struct, frozen=True, kw_only=True):
         str | None, typer.Option("--callback", metavar="URL", help="URL to notify when the run finishes.")
     ] = None
     ledger: LedgerOption = None
+    config: ConfigOption = None
     detach: Annotated[bool, typer.Option("--detach", help="Submit the run and exit; a scheduler executes it.")] = False
     fresh: Annotated[bool, typer.Option("--fresh", help="Start a new run even if the same one is unfinished.")] = False
     as_json: JsonOption = False
@@ -64,10 +66,13 @@ def _run(request: RunOptions) -> None:
 
     with reporting_errors(as_json=request.as_json), only_json() if request.as_json else nullcontext():
         origin = Path.cwd()
+        config, models = _configured(request.config, origin)
         if RUN_ID.fullmatch(request.file) and not request.detach:
-            require_models(request.ledger, request.file)
-        begin = attach_to(request.file) if RUN_ID.fullmatch(request.file) else _starter(request, origin)
-    run_and_follow(request.ledger, origin, begin, limit=_SHOWN, as_json=request.as_json, detach=request.detach)
+            require_models(request.ledger, request.file, models)
+        begin = attach_to(request.file) if RUN_ID.fullmatch(request.file) else _starter(request, origin, models)
+    run_and_follow(
+        request.ledger, origin, begin, config=config, limit=_SHOWN, as_json=request.as_json, detach=request.detach
+    )
 
 
 runs.command("run")(command_of(_run, RunOptions, "run"))
@@ -163,21 +168,23 @@ def retry(
     limit: StepsOption = 50,
     *,
     detach: Annotated[bool, typer.Option("--detach", help="Exit immediately; a scheduler executes the run.")] = False,
+    config: ConfigOption = None,
     as_json: JsonOption = False,
 ) -> None:
     """Rerun the failed steps of a finished run, and the steps that depend on them. Other results are kept."""
     from wsaios.cli.workflow.follow import handle, run_and_follow
     from wsaios.sdk.admin.find_run import require_models
 
-    if not detach:
-        with reporting_errors(as_json=as_json):
-            require_models(ledger, run_id, retrying=True)
+    with reporting_errors(as_json=as_json):
+        file, models = _configured(config, Path.cwd())
+        if not detach:
+            require_models(ledger, run_id, models, retrying=True)
 
     async def begin(operations: Any) -> "Run":
         await operations.retry(run_id, from_step=start)
         return handle(operations, run_id)
 
-    run_and_follow(ledger, Path.cwd(), begin, limit=limit, as_json=as_json, detach=detach)
+    run_and_follow(ledger, Path.cwd(), begin, config=file, limit=limit, as_json=as_json, detach=detach)
 
 
 @runs.command()
@@ -214,7 +221,16 @@ def signal(
             print_lines([f"{run_id}: {outcome}"])
 
 
-def _starter(request: RunOptions, origin: Path) -> Any:
+def _configured(given: str | None, origin: Path) -> tuple[Path | None, list[str]]:
+    """Return the configuration file, if any, and its models. The path is absolute: an import may change directory."""
+    from wsaios.config.file import FILE_NAME, read_config
+
+    models = list(read_config(given, origin).models)
+    file = origin / (given or FILE_NAME)
+    return file if file.exists() else None, models
+
+
+def _starter(request: RunOptions, origin: Path, models: list[str]) -> Any:
     from wsaios.cli.workflow.follow import attach_to
     from wsaios.sdk.admin.find_run import require_models, unfinished_run
     from wsaios.sdk.definitions import look_up, name_in
@@ -223,13 +239,14 @@ def _starter(request: RunOptions, origin: Path) -> Any:
     from wsaios.sdk.working_dir import ledger_from
 
     here = not request.detach and live_owner(request.ledger) is None
-    plan = None if name_in(request.file) else read_plan(request.file, find=look_up if here else None)
+    find = partial(look_up, models=models) if here else None
+    plan = None if name_in(request.file) else read_plan(request.file, find=find)
     declared = plan or (_published(request) if request.given else None)
     values = dict(_input(declared, each) for each in request.given or ())
     options = {"priority": request.priority, "tenant": request.tenant, "callback": request.callback}
     ledger = ledger_from(origin, request.ledger)
     if here and not request.fresh and (left := unfinished_run(ledger, plan or request.file, values, request.tenant)):
-        require_models(ledger, left)
+        require_models(ledger, left, models)
         print_stderr(f"resuming unfinished {left} with its original options; use --fresh to start a separate run")
         return attach_to(left)
 

@@ -14,6 +14,7 @@ from wsaios.planning.inputs.csv_rows import csv_rows
 from wsaios.planning.inputs.json_rows import json_rows
 from wsaios.planning.inputs.jsonl_rows import jsonl_rows
 from wsaios.planning.inputs.mapping import ColumnMapping, listed, missing_column, row_id
+from wsaios.planning.inputs.prompts import Prompts
 from wsaios.planning.inputs.repeated_ids import IdHashes, repeat_among
 from wsaios.planning.inputs.rows import Kind, Row
 
@@ -37,6 +38,7 @@ class RowSelection(msgspec.Struct, frozen=True):
         limit: the number of rows to read from the start, or None for all.
         required: the arguments that the handler requires.
         accepted: the arguments that the handler accepts, or None if it accepts any.
+        prompts: builds a model's arguments from the mapped columns; None to pass the columns themselves.
     """
 
     source: str
@@ -46,6 +48,7 @@ class RowSelection(msgspec.Struct, frozen=True):
     limit: int | None = None
     required: frozenset[str] = frozenset()
     accepted: frozenset[str] | None = None
+    prompts: Prompts | None = None
 
     def __post_init__(self) -> None:
         if self.limit is not None and not 1 <= self.limit <= MAX_ROWS:
@@ -113,7 +116,10 @@ def entries(chunks: Iterable[bytes], selection: RowSelection) -> Iterator[InputE
     payload = bytearray()
     for row in islice(read_rows(chunks, source=source, kind=selection.kind), selection.limit):
         identity = row.number if id_column is None else row_id(row, id_column, source=source)
-        if mapping.pairs:
+        if selection.prompts is not None:
+            mapped = Row(row.number, row.line, mapping.apply(row, source=source))
+            arguments = selection.prompts.arguments(mapped, source)
+        elif mapping.pairs:
             arguments = mapping.apply(row, source=source)
         else:
             arguments = row.values

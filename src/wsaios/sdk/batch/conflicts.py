@@ -1,13 +1,16 @@
 """Keep a batch run from overwriting files that belong to another batch, the ledger or the user."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import Batch
+from wsaios.kernel.ids import encode
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch, BatchState
 from wsaios.kernel.views import BatchView
 from wsaios.ledger.location import files_of
+from wsaios.sdk.batch.identity import changes
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import errors_beside
 
@@ -23,6 +26,10 @@ _META_LABELS: Final = (
     ("batch_size", "--batch-size"),
     ("max_attempts", "--max-attempts"),
     ("way", "--then, --buffer or --overflow"),
+    ("template", "the prompt template"),
+    ("system", "--system"),
+    ("params", "--param"),
+    ("models", "the model's settings"),
 )
 
 
@@ -38,7 +45,7 @@ def refuse_foreign(plan: BatchPlan, batches: Iterable[BatchView]) -> None:
     for batch in batches:
         shared = mine & _files(batch) if batch.state == _SEALED else None
         if shared:
-            if batch.meta.get("key") != plan.key:
+            if batch.meta.get("key") != plan.key and not _is_false_start(plan, batch, shared):
                 name = plan.request.out if str(plan.paths.results) in shared else plan.paths.errors
                 raise InvalidInput("--out", f"{name} belongs to {_describe_other(batch, plan)}; {_HINT}")
             return
@@ -69,6 +76,25 @@ def refuse_unknown(plan: BatchPlan, existing: Iterable[Path]) -> None:
             raise InvalidInput("--out", f"{reason}; {_HINT}")
 
 
+def unless_outdated(plan: BatchPlan, found: Batch | None, note: Callable[[str], None]) -> Batch | None:
+    """Return the batch with the plan's key, or None if its results must not be reused. Reports changes to `note`.
+
+    After a change to a handler's source or a server's address, the batch continues only with its own output file. That
+    allows fixing a bug and resuming, while a new file never gets old results.
+    """
+    if found is None or found.state != BatchState.SEALED or plan.request.fresh:
+        return found
+    changed = changes(found.meta.get("revisions", {}), plan.revisions)
+    if not changed:
+        return found
+    what = f"{' and '.join(changed)} changed after {encode(found.id, 'batch')} started"
+    if owns_out(plan, found):
+        note(f"{what}; rows that have finished keep their results (use --fresh to run them again)")
+        return found
+    note(f"{what}, so its results are not reused")
+    return None
+
+
 def replaced_batches(plan: BatchPlan, batches: Iterable[BatchView], current: str) -> list[str]:
     """Return the ids of the unfinished batches that `current` replaces: those with the same key or output file."""
     mine = {"key": plan.key, "out": str(plan.paths.results)}
@@ -87,6 +113,12 @@ def owns_out(plan: BatchPlan, batch: Batch | None) -> bool:
     return batch is not None and batch.meta.get("out") == str(plan.paths.results)
 
 
+def _is_false_start(plan: BatchPlan, batch: BatchView, files: Iterable[str]) -> bool:
+    """Return whether a model's batch has produced nothing, as after a misspelt name, so that nothing can be lost."""
+    idle = not batch.ended.get(State.SUCCEEDED.word) and not any(Path(file).exists() for file in files)
+    return idle and bool(plan.models.served) and "models" in batch.meta
+
+
 def _files(batch: BatchView) -> set[str]:
     out = batch.meta.get("out")
     return {out, str(errors_beside(Path(out)))} if isinstance(out, str) and out else set()
@@ -94,7 +126,7 @@ def _files(batch: BatchView) -> set[str]:
 
 def _describe_other(writer: BatchView, plan: BatchPlan) -> str:
     mine, theirs = plan.meta(), writer.meta
-    differences = [label for name, label in _META_LABELS if theirs.get(name) != mine[name]]
+    differences = [label for name, label in _META_LABELS if theirs.get(name) != mine.get(name)]
     source = Path(str(theirs.get("input", "another file")))
     where = f"{writer.id} of {source.name if source.parent == plan.file.path.parent else source}"
     return f"{where}, which differs in {', '.join(differences) or 'its version'}"

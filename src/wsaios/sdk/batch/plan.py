@@ -8,21 +8,30 @@ import msgspec
 
 from wsaios.bootstrap.handlers import check_lane, spec_of
 from wsaios.bootstrap.lanes import lanes_of
+from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings
+from wsaios.config.file import Config, read_config
+from wsaios.config.models import check_base_url
 from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.models import resolve
+from wsaios.inference.openai.model import OpenAiModel
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import REQUESTS, Limit
 from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
 from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
-from wsaios.planning.calls import check_integer, retries, stages_of
+from wsaios.planning.calls import check_integer, check_name, retries, stages_of
 from wsaios.planning.inputs.batch_key import batch_key
 from wsaios.planning.inputs.mapping import ColumnMapping, row_id
+from wsaios.planning.inputs.prompts import Prompts
 from wsaios.planning.inputs.reader import CheckedInput, RowSelection, check, entries, kind_of, read_rows
 from wsaios.planning.limits import of_handler, rate_of
+from wsaios.sdk.batch.identity import fingerprint, model_identity, model_revision, source_revision
 from wsaios.sdk.batch.input_file import InputFile, OnBytes
+from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
 from wsaios.sdk.batch.result_files import Paths, RowId
 from wsaios.sdk.handler_import import import_function
+from wsaios.sdk.models.handler import ServedModel
+from wsaios.sdk.models.registry import Models
 
 MAX_WAIT_S = 0.01
 
@@ -34,6 +43,9 @@ class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
     out: str
     handler: str | None = None
     model: str | None = None
+    base_url: str | None = None
+    config: str | None = None
+    prompt: PromptOptions = PromptOptions()
     mapping: tuple[str, ...] = ()
     id_column: str | None = None
     limit: int | None = None
@@ -70,8 +82,10 @@ class BatchPlan(msgspec.Struct, frozen=True):
 
     Attributes:
         specs: the handlers that each row passes through, in order.
-        key: identifies the batch; equal for the same input, mapping, handlers and options.
+        key: identifies the batch; equal for the same input, mapping, handlers, prompt, model and options.
         folder: the working directory of the command.
+        models: the models among the handlers, apart from built-in ones. They are not loaded yet.
+        revisions: a fingerprint of each handler's source or server address, by handler name.
     """
 
     request: BatchRequest
@@ -83,6 +97,8 @@ class BatchPlan(msgspec.Struct, frozen=True):
     specs: tuple[HandlerSpec, ...]
     key: str
     folder: Path
+    models: Models
+    revisions: dict[str, str]
 
     def meta(self) -> dict[str, Any]:
         """Return the metadata stored with the batch, which distinguishes it from other batches."""
@@ -101,6 +117,8 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "batch_size": request.batch_size,
             "max_attempts": request.max_attempts,
             "way": request.way,
+            "revisions": self.revisions,
+            **_model_fingerprints(self.intake.prompts, self.models),
         }
 
     def arguments(self) -> Iterator[Mapping[str, object]]:
@@ -155,57 +173,121 @@ def prepare(request: BatchRequest, folder: Path, on_size: Callable[[int], None],
     if file.path.resolve() in {paths.results, paths.errors}:
         raise InvalidInput("--out", f"{request.out} would overwrite the input; name another file")
     handlers = Handlers()
-    handler, size, required, accepted = _callee(request, handlers, folder)
+    models = _models(request, folder)
+    handler, size, required, accepted = _callee(request, handlers, models, folder)
+    prompts = _prompts(request, models, folder)
     if request.overflow not in OVERFLOWS:
         raise InvalidInput("--overflow", f"must be one of {', '.join(OVERFLOWS)}, not {request.overflow!r:.80}")
     check_integer("--buffer", request.buffer, 1, MAX_BUFFER)
     stages_of(request.callee, request.way or (), "--then")
-    then_handlers = [_then_handler(each, handlers, folder) for each in request.then]
+    then_handlers = [_then_handler(each, handlers, models, folder) for each in request.then]
     tries = retries({"max_attempts": request.max_attempts} if request.max_attempts is not None else {})
     lanes = lanes_of(Settings())
     specs = tuple(
         spec_of(each, check_lane(each, lanes), rows, MAX_WAIT_S, tries)
         for each, rows in ((handler, size), *then_handlers)
     )
-    specs = (msgspec.structs.replace(specs[0], limit=_limit(request)), *specs[1:])
-    intake = RowSelection(file.source, kind, columns, request.id_column, request.limit, required, accepted)
+    specs = tuple(msgspec.structs.replace(spec, limit=_limit(request, spec.name, models)) for spec in specs)
+    intake = RowSelection(file.source, kind, columns, request.id_column, request.limit, required, accepted, prompts)
     on_size(file.size_bytes)
     checked = check(lambda: file.chunks(on_bytes), intake)
-    return BatchPlan(request, file, intake, checked, paths, handlers, specs, _key(request, columns, checked), folder)
+    key = _key(request, columns, checked, _model_fingerprints(prompts, models))
+    return BatchPlan(request, file, intake, checked, paths, handlers, specs, key, folder, models, _revisions(handlers))
+
+
+def _models(request: BatchRequest, folder: Path) -> Models:
+    """Find the models that ``--model`` and ``--then`` name. The configuration is read only if it can matter."""
+    names = [each.removeprefix(MODEL) for each in request.then if each.startswith(MODEL)]
+    wanted = names or request.model is not None or request.config is not None
+    models = Models(read_config(request.config, folder) if wanted else Config(folder), StderrLog())
+    base_url = None if request.base_url is None else check_base_url("--base-url", request.base_url)
+    for name in names:
+        models.find(name, base_url)
+    if request.model is not None:
+        check_name("--model", request.callee)
+        _limit(request, request.callee, models)  # rejects an invalid --running before the model gets it
+        models.find(request.model, base_url, request.running)
+    if base_url is not None and models.served.keys() <= models.config.models.keys():
+        raise InvalidInput(
+            "--base-url", "applies only to a model that is not declared or built in, such as openai:NAME"
+        )
+    return models
+
+
+def _prompts(request: BatchRequest, models: Models, folder: Path) -> Prompts | None:
+    if request.model is not None:
+        return prompts_of(request.prompt, models.served.get(request.model), folder, mapped=bool(request.mapping))
+    if request.prompt.given:
+        raise InvalidInput(min(request.prompt.given), "applies only to --model, not to --handler")
+    return None
 
 
 def _callee(
-    request: BatchRequest, handlers: Handlers, folder: Path
+    request: BatchRequest, handlers: Handlers, models: Models, folder: Path
 ) -> tuple[Handler, int, frozenset[str], frozenset[str] | None]:
     """Return the first handler, its batch size, and the required and accepted argument names (None: any)."""
     size = request.batch_size
     if size is not None:
         check_integer("--batch-size", size, 1, MAX_BATCH_SIZE)
-    if request.model is not None:
-        model = resolve(request.model)
-        handler = handlers.add(request.callee, model.function, lane=request.lane or model.lane, batched=True)
-        names = frozenset({model.argument})
-        return handler, size or model.batch_size, names, names
-    function = import_function(request.callee, folder)
-    handler = handlers.add(request.callee, function, lane=request.lane, batched=size is not None)
-    return handler, size or 1, frozenset(handler.required if not handler.batched else ()), handler.accepts
+    if request.model is None:
+        function = import_function(request.callee, folder)
+        handler = handlers.add(request.callee, function, lane=request.lane, batched=size is not None)
+        return handler, size or 1, frozenset(handler.required if not handler.batched else ()), handler.accepts
+    if (served := models.served.get(request.model)) is not None:
+        handler = handlers.add(request.callee, served, lane=request.lane, batched=True)
+        columns = frozenset({"text"} if served.embeds else {"prompt", "messages"})
+        return handler, size or served.batch_size, frozenset(), columns
+    model = resolve(request.model)
+    handler = handlers.add(request.callee, model.function, lane=request.lane or model.lane, batched=True)
+    names = frozenset({model.argument})
+    return handler, size or model.batch_size, names, names
 
 
-def _limit(request: BatchRequest) -> Limit | None:
-    """Return the limit on the first handler. It is not part of the batch key, so a later run can change it."""
+def _limit(request: BatchRequest, handler: str, models: Models) -> Limit | None:
+    """Return the limit on a handler. It is not part of the batch key, so a later run can change it."""
+    served = models.served.get(handler.removeprefix(MODEL)) if handler.startswith(MODEL) else None
+    running = None if served is None else served.running
+    if handler != request.callee:
+        return of_handler(handler, running, None, None)
+    if served is None or request.running is not None:
+        running = request.running
+    elif request.learn and isinstance(served.backend, OpenAiModel):
+        running = served.config.running
     rates = None if request.rate is None else {REQUESTS: rate_of("--rate", request.rate)}
-    return of_handler(request.callee, request.running, rates, request.learn)
+    return of_handler(handler, running, rates, request.learn)
 
 
-def _then_handler(stage: str, handlers: Handlers, folder: Path) -> tuple[Handler, int]:
+def _then_handler(stage: str, handlers: Handlers, models: Models, folder: Path) -> tuple[Handler, int]:
     """Register a ``--then`` handler, and return it with its batch size."""
     if not stage.startswith(MODEL):
         return handlers.add(stage, import_function(stage, folder, "--then")), 1
+    if (served := models.served.get(stage.removeprefix(MODEL))) is not None:
+        return handlers.add(stage, served, batched=True), served.batch_size
     model = resolve(stage.removeprefix(MODEL))
     return handlers.add(stage, model.function, lane=model.lane, batched=True), model.batch_size
 
 
-def _key(request: BatchRequest, columns: ColumnMapping, checked: CheckedInput) -> str:
+def _revisions(handlers: Handlers) -> dict[str, str]:
+    found: dict[str, str | None] = {}
+    for handler in handlers:
+        if isinstance(handler.function, ServedModel):
+            found[handler.name] = model_revision(handler.function)
+        elif not handler.name.startswith(MODEL):
+            found[handler.name] = source_revision(handler.name, handler.function)
+    return {name: revision for name, revision in found.items() if revision is not None}
+
+
+def _model_fingerprints(prompts: Prompts | None, models: Models) -> dict[str, str]:
+    """Return the fingerprints of the prompt options and the model settings, for those that are set."""
+    values: dict[str, object] = {} if prompts is None else dict(prompts.shared)
+    if prompts is not None and prompts.template is not None:
+        values["template"] = prompts.template.text
+    if models.served:
+        values["models"] = {name: model_identity(model) for name, model in models.served.items()}
+    return {name: fingerprint(value) for name, value in values.items()}
+
+
+def _key(request: BatchRequest, columns: ColumnMapping, checked: CheckedInput, fingerprints: Mapping[str, str]) -> str:
     return batch_key(
         content_digest=checked.digest,
         mapping=columns,
@@ -216,6 +298,7 @@ def _key(request: BatchRequest, columns: ColumnMapping, checked: CheckedInput) -
             "batch_size": request.batch_size,
             "max_attempts": request.max_attempts,
             "way": request.way,
+            **fingerprints,
         },
         limit=request.limit,
     )

@@ -22,6 +22,8 @@ from wsaios.components.optimizer import ParamOptimizer
 from wsaios.components.relations import RelationStore
 from wsaios.components.rules import RuleEngine
 from wsaios.components.state import StateStore
+from wsaios.config.file import read_config
+from wsaios.config.models import ModelConfig
 from wsaios.engines.callback import CALLBACK_OPTIONS, Callback
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.slot_release import releasing_slot
@@ -30,7 +32,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare
 from wsaios.kernel.states import State
-from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MAX_BATCH_SIZE, HandlerSpec, LaneSpec
+from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MAX_BATCH_SIZE, MODEL, HandlerSpec, LaneSpec
 from wsaios.ledger.location import locate
 from wsaios.planning.calls import (
     ATTEMPT_OPTIONS,
@@ -66,6 +68,7 @@ from wsaios.sdk.embedded.startup import Startup, restart_error
 from wsaios.sdk.embedded.triggers import TriggerDeclarations
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
+from wsaios.sdk.models.registry import Models, declaration
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.triggers import Declarations, Triggers
 from wsaios.sdk.workflows import check_arguments
@@ -90,7 +93,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         grace_s: how long `stop` waits for running tasks.
         policy: the scheduling policy, such as ``"deadline"``; None keeps the stored one.
         fair_share: fair share between tenants; None keeps the stored setting.
-        settings: all settings in one value; it cannot be combined with any argument but `ledger`.
+        settings: all settings in one value; it cannot be combined with any argument but `ledger` and `config`.
+        config: a configuration file that declares models. Defaults to ``wsaios.toml`` in the working directory, if any.
 
     Raises:
         InvalidInput: names the invalid setting.
@@ -106,6 +110,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         policy: str | AnyPolicy | None = None,
         fair_share: bool | FairShare | None = None,
         settings: Settings | None = None,
+        config: str | Path | None = None,
     ) -> None:
         super().__init__()
         self.url = ledger_url(ledger)
@@ -120,6 +125,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             policy=policy,
             fair_share=fair_share,
         )
+        configured = read_config(config, Path.cwd())
         self._handlers = Handlers()
         self._specs: dict[str, HandlerSpec] = {}
         self._wiring = Wiring(self.url, chosen, self._handlers, self._specs)
@@ -140,6 +146,9 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         self._callback = Callback(self._wiring.callback_keys, allow_private=allows_private(chosen))
         if self._wiring.callback_keys:
             self.add_handler(CALLBACK_HANDLER, self._callback, lane=CALLBACK_LANE, **CALLBACK_OPTIONS)
+        self._models = Models(configured, self._wiring.log)
+        for name, model in configured.models.items():
+            self._add_model(name, model)
         self._service.workflows.ready = self._ready
         self._service.triggers.importing = lambda name: register_handlers(self, self._specs, (name,))
         recall = partial(restore_run_handlers, self, self._specs, self._service.workflows, self._wiring.log)
@@ -238,6 +247,32 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         self._specs[name] = spec
         if self._wiring.loop.running():
             self._wiring.register_handler(spec)
+
+    def add_model(self, name: str, backend: object = "openai", **options: Any) -> None:
+        """Register a model as the handler ``model/NAME``. It is loaded for its first task, and unloaded by `stop`.
+
+        A task gives `prompt` or `messages`, and optionally `system` and `params`; its result is the answer's text. A
+        task of an embedding model gives `text`, and its result is the vector.
+
+        Args:
+            name: also the default for `model`, the name that the server knows it by.
+            backend: ``"openai"`` for any OpenAI-compatible server, or your own model as a class, an instance or
+                ``"MODULE:CLASS"``. That needs `generate` or `embed`, which takes a list of `ModelInput` and returns a
+                text, a vector or a `ModelOutput` for each. `load` and `unload` are optional.
+            **options: the keys of a ``[models.NAME]`` table: `model`, `api`, `base_url`, `api_key_env`, `endpoints`,
+                `system`, `params`, `running`, `batch_size`, `timeout_s`, and `options` for a class's constructor.
+
+        Raises:
+            InvalidInput: an option is invalid, or the name is in use.
+        """
+        self._add_model(check_name("name", name), *declaration(backend, options))
+
+    def _add_model(self, name: str, config: ModelConfig, source: object = None) -> None:
+        handler = check_name("name", f"{MODEL}{name}")
+        if handler in self._handlers:
+            raise InvalidInput("name", f"the model {name!r} is already declared, in code or in the configuration file")
+        model = self._models.add(name, config, source)
+        self.add_handler(handler, model, batch_size=model.batch_size, running=model.running)
 
     async def start(self) -> None:
         """Acquire the ledger, recover the work of a crashed owner, and start running tasks.
@@ -362,6 +397,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         await self._ownership.end()
         await self._api.close()
         await self._callback.close()
+        await self._models.unload()
         self.home.unbind()
 
     @property

@@ -1,0 +1,45 @@
+"""``wsaios batch run --dry-run``: show what would be sent to the model."""
+
+import json
+from collections.abc import Iterator
+from contextlib import nullcontext
+from pathlib import Path
+
+from wsaios.cli.errors import reporting_errors
+from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.views import amount
+from wsaios.sdk.batch.plan import BatchRequest, prepare
+from wsaios.sdk.batch.prompts import Preview, preview
+
+
+def print_preview(request: BatchRequest, *, as_json: bool) -> None:
+    """Validate the request and its input, and print the first prompts and a token estimate. Opens no ledger."""
+    with reporting_errors(as_json=as_json):
+        if request.model is None:
+            raise InvalidInput("--dry-run", "applies only to --model; to try a handler, use --limit")
+        with only_json() if as_json else nullcontext():
+            plan = prepare(request, Path.cwd(), lambda _size: None, lambda _done: None)
+        found = preview(plan.arguments(), plan.models.served.get(request.model))
+        if as_json:
+            print_json(plain(found))
+        else:
+            print_lines(map(printable, _lines(found, request.model)))
+
+
+def _lines(found: Preview, model: str) -> Iterator[str]:
+    for number, row in enumerate(found.first, 1):
+        yield f"row {number}"
+        for message in row["messages"]:
+            content = message.get("content")
+            first, *rest = (content if isinstance(content, str) else json.dumps(content, ensure_ascii=False)).split(
+                "\n"
+            )
+            yield f"  {message['role']}: {first}"
+            yield from (f"    {line}" for line in rest)
+    if params := found.first[0]["params"]:
+        yield f"parameters: {json.dumps(params, ensure_ascii=False)}"
+    yield f"dry run: {amount(found.rows, 'row')} for {model}; nothing was sent"
+    yield f"input: about {amount(found.estimated_input_tokens, 'token')} (a rough estimate from the character count)"
+    if found.max_output_tokens is not None:
+        yield f"output: at most {amount(found.max_output_tokens, 'token')}"

@@ -1,0 +1,63 @@
+"""A model with several endpoints."""
+
+import pytest
+
+from tests.acceptance.model_service import Reply, chat, error
+from tests.integration.models.backend import ask, loaded, question, refusing_url
+from wsaios.inference.openai import balancer
+
+
+def primary_and_standby(first, second):
+    return [{"base_url": first}, {"base_url": second, "weight": 0}]
+
+
+async def test_requests_are_shared_by_weight_with_each_endpoints_model_and_key(service, spare, monkeypatch):
+    monkeypatch.setenv("CANARY_KEY", "another key")
+    spare.script = lambda _: chat("canary")
+    canary = {"base_url": spare.url, "weight": 10, "model": "next", "api_key_env": "CANARY_KEY"}
+    async with loaded(endpoints=[{"base_url": service.url, "weight": 90}, canary]) as model:
+        await model.generate([question()] * 20)
+    assert [each.body["model"] for each in service.requests] == ["small"] * 18
+    sent = [(each.body["model"], each.headers["authorization"]) for each in spare.requests]
+    assert sent == [("next", "Bearer another key")] * 2
+
+
+@pytest.mark.parametrize("reply", [error(429, "busy"), error(500, "bug"), error(401, "revoked"), Reply(0)])
+async def test_a_failing_endpoint_is_replaced_and_then_avoided(service, spare, reply, monkeypatch):
+    monkeypatch.setattr(balancer, "OPEN_S", 3600.0)
+    service.script = lambda _: reply
+    warnings = []
+    endpoints = primary_and_standby(service.url, spare.url)
+    async with loaded(lambda _, reason: warnings.append(reason), endpoints=endpoints) as model:
+        outputs = [(await model.generate([question()]))[0].value for _ in range(8)]
+    assert (outputs, len(service.requests)) == (["TEA"] * 8, balancer.FAILURES_TO_OPEN)
+    assert [service.url in each for each in warnings] == [True]
+
+
+async def test_a_bad_request_is_not_sent_to_another_endpoint(service, spare):
+    service.script = lambda _: error(400, "too long")
+    assert (await ask(endpoints=primary_and_standby(service.url, spare.url))).status_code == 400
+    assert not spare.requests
+
+
+async def test_a_temporary_error_is_preferred_to_an_account_error(service, spare):
+    service.script, spare.script = lambda _: error(401, "revoked"), lambda _: error(503, "loading")
+    async with loaded(endpoints=primary_and_standby(service.url, spare.url)) as model:
+        assert [(await model.generate([question()]))[0].status_code for _ in range(7)] == [503] * 7
+        spare.script = lambda _: None
+        assert (await model.generate([question()]))[0].value == "TEA"
+
+
+async def test_an_at_most_once_request_fails_over_only_if_it_was_not_sent(service, spare):
+    service.script = lambda _: Reply(0)
+    once = question(at_most_once=True)
+    assert isinstance(await ask(once, endpoints=primary_and_standby(service.url, spare.url)), ConnectionError)
+    assert not spare.requests
+    with refusing_url() as url:
+        assert (await ask(once, endpoints=primary_and_standby(url, spare.url))).value == "TEA"
+
+
+async def test_a_stream_fails_over_before_its_first_piece(spare):
+    with refusing_url() as url:
+        async with loaded(endpoints=primary_and_standby(url, spare.url)) as model:
+            assert "".join([piece.value async for piece in model.stream(question())]) == "TEA"
