@@ -34,7 +34,7 @@ async def test_configured_models_serve_tasks_stages_and_workflows(service, monke
     Path("wsaios.toml").write_text('[models.chat]\n[models.vectors]\napi = "embeddings"\n')
     steps = [
         {"id": "first", "model": "chat", "args": {"prompt": "France"}},
-        {"id": "second", "model": "openai:large", "args": {"prompt": "${steps.first.result}"}},
+        {"id": "second", "depends_on": ["first"], "model": "openai:large", "args": {"prompt": "${steps.first.result}"}},
     ]
     async with Scheduler(LEDGER) as scheduler:
         assert await answer(scheduler, "chat", {"prompt": "Peru"}, then=["model/vectors"]) == [4, 1]

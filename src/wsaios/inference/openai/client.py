@@ -13,10 +13,10 @@ import aiohttp
 import msgspec
 
 from wsaios.inference.openai.errors import (
+    ApiError,
     ConnectionDropped,
     ConnectionFailed,
     ConnectTimeout,
-    ProviderError,
     ResponseTimeout,
 )
 from wsaios.inference.openai.server import Server
@@ -80,7 +80,7 @@ class HttpClient:
                 allow_redirects=False,
             ) as response:
                 if response.status >= HTTPStatus.MULTIPLE_CHOICES:
-                    raise _provider_error(server, response, await response.read())
+                    raise _api_error(server, response, await response.read())
                 yield response
 
     @contextmanager
@@ -126,11 +126,11 @@ def _document(server: Server, response: aiohttp.ClientResponse, data: bytes) -> 
         start = server.key.redact_error(data.decode(errors="replace"))[:200]
         raise UnusableAnswer(f"{server.label} did not answer with a JSON object; check the base URL: {start!r}")
     if document.get("error"):
-        raise _provider_error(server, response, data)
+        raise _api_error(server, response, data)
     return document
 
 
-def _provider_error(server: Server, response: aiohttp.ClientResponse, data: bytes) -> ProviderError:
+def _api_error(server: Server, response: aiohttp.ClientResponse, data: bytes) -> ApiError:
     body = server.key.redact_error(_decode(data))
     if isinstance(body, dict):
         body = body.get("error") or body
@@ -144,7 +144,7 @@ def _provider_error(server: Server, response: aiohttp.ClientResponse, data: byte
         message = f"it redirects to {headers['location'].partition('?')[0]}; correct the base URL"
     status = response.status if response.status >= HTTPStatus.MULTIPLE_CHOICES else "with an error"
     text = f"{server.label} answered {status}: {message.strip()[:_MESSAGE_CHARS] or 'no message'}"
-    return ProviderError(text, response.status, headers, body)
+    return ApiError(text, response.status, headers, body)
 
 
 def _decode(data: bytes) -> Any:

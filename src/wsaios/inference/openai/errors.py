@@ -3,7 +3,7 @@
 from typing import Any
 
 
-class ProviderError(Exception):
+class ApiError(Exception):
     """The server answered with an error. The attributes are those of the openai library's exceptions.
 
     Attributes:

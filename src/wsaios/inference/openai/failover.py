@@ -6,7 +6,7 @@ from http import HTTPStatus
 from typing import Final, TypeVar
 
 from wsaios.inference.openai.balancer import Balancer
-from wsaios.inference.openai.errors import ConnectionFailed, ProviderError
+from wsaios.inference.openai.errors import ApiError, ConnectionFailed
 from wsaios.inference.openai.server import Server
 
 T = TypeVar("T")
@@ -38,7 +38,7 @@ class Failover:
             self._balancer.started(index)
             try:
                 result = await send(self._servers[index])
-            except (ProviderError, ConnectionError, TimeoutError) as error:
+            except (ApiError, ConnectionError, TimeoutError) as error:
                 if _is_request_error(error):
                     self._balancer.succeeded(index)
                     raise
@@ -54,16 +54,14 @@ class Failover:
 
 
 def _is_account_error(error: Exception) -> bool:
-    return isinstance(error, ProviderError) and error.status_code in _ACCOUNT
+    return isinstance(error, ApiError) and error.status_code in _ACCOUNT
 
 
 def _is_request_error(error: Exception) -> bool:
-    if not isinstance(error, ProviderError) or error.status_code in _NOT_PROCESSED:
+    if not isinstance(error, ApiError) or error.status_code in _NOT_PROCESSED:
         return False
     return HTTPStatus.BAD_REQUEST <= error.status_code < HTTPStatus.INTERNAL_SERVER_ERROR
 
 
 def _was_not_processed(error: Exception) -> bool:
-    return (
-        error.status_code in _NOT_PROCESSED if isinstance(error, ProviderError) else isinstance(error, ConnectionFailed)
-    )
+    return error.status_code in _NOT_PROCESSED if isinstance(error, ApiError) else isinstance(error, ConnectionFailed)
