@@ -119,7 +119,7 @@ CASES = {
         {"in.jsonl": '{"text": "a"}\n'},
     ),
     "an out of another kind": Case(
-        ("--out", "JSON lines", "r.jsonl, not r.CSV"), ("in.csv", "--handler", "work:shout", "--out", "r.CSV")
+        ("--out", "as .TSV", ".jsonl", ".csv"), ("in.csv", "--handler", "work:shout", "--out", "r.TSV")
     ),
     "a file that is not ours": Case(
         ("--out", "r.jsonl exists", "--fresh"), files={"in.csv": GOOD, "r.jsonl": "precious"}

@@ -1,10 +1,13 @@
 """Write the results file and the errors file of a batch, each atomically."""
 
+import asyncio
 import os
-from collections.abc import Iterator, Sequence
+import tempfile
+import threading
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import IO, Final, TypeVar
 
 import msgspec
 
@@ -13,11 +16,16 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Outcome
 from wsaios.ports.failpoints import Failpoint
 from wsaios.sdk.batch.input_file import is_text
+from wsaios.sdk.batch.output.formats import check_extension, writer_for
+from wsaios.sdk.batch.output.jsonl_file import write_jsonl
+from wsaios.sdk.batch.output.kept_columns import KeptColumns
+from wsaios.sdk.batch.output.table import RESULT_COLUMNS, Table
 
 _BUFFER_BYTES: Final = 1 << 20
-_OTHER_KINDS: Final = (".csv", ".tsv", ".json")
+_ERROR_COLUMNS: Final = ("id", "row", "type", "message")
 _SUCCEEDED: Final = int(State.SUCCEEDED)
 _encode: Final = msgspec.json.Encoder().encode
+_T = TypeVar("_T")
 RowId = str | int
 
 
@@ -32,7 +40,7 @@ class Paths(msgspec.Struct, frozen=True):
         """Return the absolute paths for ``--out``, following symlinks.
 
         Raises:
-            InvalidInput: the file cannot be created there, or its extension suggests another format.
+            InvalidInput: the file cannot be created there, or its extension names an unsupported format.
         """
         results = Path(os.path.realpath(out))
         if not out or out.endswith(os.sep) or results.is_dir():
@@ -41,14 +49,21 @@ class Paths(msgspec.Struct, frozen=True):
             raise InvalidInput("--out", f"there is no folder {results.parent}; create it, or name another")
         if results.exists() and not results.is_file():
             raise InvalidInput("--out", f"{out} is not a regular file, so it cannot be replaced atomically")
-        if results.suffix.lower() in _OTHER_KINDS:
-            reason = f"results are JSON lines, an object for each row: call it {results.stem}.jsonl, not {results.name}"
-            raise InvalidInput("--out", reason)
+        check_extension(results)
         if not os.access(results.parent, os.W_OK):
             raise InvalidInput("--out", f"the folder {results.parent} cannot be written")
         if not is_text(str(results)):
             raise InvalidInput("--out", f"{str(results)!a} is not UTF-8; name another")
         return cls(results, errors_beside(results))
+
+    def check_format(self, rows: int, kept: KeptColumns | None) -> None:
+        """Check that the results of this many rows can be written in the format that the extension names.
+
+        Raises:
+            MissingExtra: the format's library is not installed.
+            InvalidInput: the format cannot hold that many rows or columns.
+        """
+        writer_for(self.results, rows, len(_result_columns(kept)))
 
     def existing(self) -> list[Path]:
         """Return those of the two paths that exist."""
@@ -59,19 +74,28 @@ class ResultFiles:
     """Writes row outcomes, in input order, to temporary files, which `install` moves into place.
 
     `stages` are the handlers that a row passes through. If there are several, an error names the one that failed.
+    `results` and `errors` collect JSON lines, which `finish` converts if the output has another format.
     """
 
-    def __init__(self, paths: Paths, stages: Sequence[str], results: BinaryIO, errors: BinaryIO) -> None:
+    def __init__(
+        self, paths: Paths, stages: Sequence[str], results: IO[bytes], errors: IO[bytes], kept: KeptColumns | None
+    ) -> None:
         self._paths = paths
         self._stages = stages
         self._results = results
         self._errors = errors
         self._failed = False
+        self._columns = _result_columns(kept)
+        self._inputs = None if kept is None else kept.values()
+        self._write_table = writer_for(paths.results)
+        self._stop = threading.Event()
 
     def add(self, number: int, row_id: RowId, outcome: Outcome, result: bytes) -> None:
         """Write the outcome of data row `number` (counted from 1)."""
+        kept = None if self._inputs is None else next(self._inputs, None)
         if outcome.state == _SUCCEEDED:
-            self._results.write(b'{"id":%b,"result":%b}\n' % (_encode(row_id), result))
+            more = b"," + _encode(kept)[1:-1] if kept else b""
+            self._results.write(b'{"id":%b,"result":%b%b}\n' % (_encode(row_id), result, more))
             return
         failure, word = outcome.failure, State(outcome.state).word
         kind = failure.kind if failure is not None else word.capitalize()
@@ -82,15 +106,38 @@ class ResultFiles:
         self._errors.write(_encode(error) + b"\n")
         self._failed = True
 
-    def sync(self) -> None:
-        """Flush the temporary files to disk."""
-        for file in (self._results, self._errors):
-            file.flush()
-            os.fsync(file.fileno())
+    async def finish(self) -> list[str]:
+        """Call `sync` without blocking the event loop."""
+        return await self._in_thread(self.sync)
+
+    def sync(self) -> list[str]:
+        """Complete the temporary files and flush them to disk. Return warnings for the user.
+
+        Raises:
+            InputError: columns are kept, and the input has changed since it was validated.
+        """
+        if self._inputs is not None:
+            next(self._inputs, None)  # reading past the last row verifies the input
+        outputs = [(self._paths.results, self._results, self._columns)]
+        if self._failed:
+            handler = ("handler",) if len(self._stages) > 1 else ()
+            outputs.append((self._paths.errors, self._errors, (*_ERROR_COLUMNS, *handler)))
+        warnings = []
+        for path, lines, columns in outputs:
+            lines.flush()
+            if self._write_table is not None:
+                found = self._write_table(Table(columns, lines, self._stop), temp_path(path))
+                warnings += [f"{path.name}: {warning}" for warning in found]
+            _fsync(temp_path(path))
+        return warnings
 
     def differ(self) -> bool:
         """Return whether the existing output files differ from the temporary ones."""
         return not (_equal(self._paths.results, temp_path(self._paths.results)) and self._errors_equal())
+
+    async def only_add_columns(self) -> bool:
+        """Return whether the existing files are exactly what this batch writes without the kept columns."""
+        return self._columns != RESULT_COLUMNS and await self._in_thread(self._equal_without_kept_columns)
 
     def install(self, failpoint: Failpoint) -> None:
         """Move both files into place, errors first, so that results never exist without their errors."""
@@ -99,11 +146,28 @@ class ResultFiles:
         else:
             self._paths.errors.unlink(missing_ok=True)
         _replace(self._paths.results, failpoint)
-        folder = os.open(self._paths.results.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        _fsync(self._paths.results.parent)
+
+    async def _in_thread(self, work: Callable[[], _T]) -> _T:
+        """Run a conversion, which can take minutes, while the loop renews the lease and handles signals."""
+        future = asyncio.get_running_loop().run_in_executor(None, work)
         try:
-            os.fsync(folder)
+            return await asyncio.shield(future)
+        except asyncio.CancelledError:
+            # The thread must end before its files are closed and deleted.
+            self._stop.set()
+            await asyncio.gather(future, return_exceptions=True)
+            raise
+
+    def _equal_without_kept_columns(self) -> bool:
+        if not (self._paths.results.exists() and self._errors_equal()):
+            return False
+        plain = temp_path(temp_path(self._paths.results))
+        try:
+            (self._write_table or write_jsonl)(Table(RESULT_COLUMNS, self._results, self._stop), plain)
+            return _equal(self._paths.results, plain)
         finally:
-            os.close(folder)
+            plain.unlink(missing_ok=True)
 
     def _errors_equal(self) -> bool:
         if self._failed:
@@ -112,7 +176,9 @@ class ResultFiles:
 
 
 @contextmanager
-def result_files(paths: Paths, stages: Sequence[str], rerun_suffix: str = "") -> Iterator[ResultFiles]:
+def result_files(
+    paths: Paths, stages: Sequence[str], rerun_suffix: str = "", kept: KeptColumns | None = None
+) -> Iterator[ResultFiles]:
     """Open the temporary output files, and delete on exit those that were not installed.
 
     `rerun_suffix` is appended to the "run the same command again" hint of an error.
@@ -121,11 +187,8 @@ def result_files(paths: Paths, stages: Sequence[str], rerun_suffix: str = "") ->
         InvalidInput: the disk is full or the folder cannot be written.
     """
     try:
-        with (
-            temp_path(paths.results).open("wb", buffering=_BUFFER_BYTES) as results,
-            temp_path(paths.errors).open("wb", buffering=_BUFFER_BYTES) as errors,
-        ):
-            yield ResultFiles(paths, stages, results, errors)
+        with _open_lines(paths.results) as results, _open_lines(paths.errors) as errors:
+            yield ResultFiles(paths, stages, results, errors, kept)
     except OSError as error:
         hint = f"nothing is lost, run the same command again{rerun_suffix}"
         reason = f"{paths.results} cannot be written: {error.strerror or error}; {hint}"
@@ -144,6 +207,25 @@ def errors_beside(results: Path) -> Path:
 def temp_path(path: Path) -> Path:
     """Return the hidden temporary file, in the same folder, that is renamed to `path` when complete."""
     return path.with_name(f".{path.name}.tmp")
+
+
+def _result_columns(kept: KeptColumns | None) -> tuple[str, ...]:
+    return RESULT_COLUMNS if kept is None else (*RESULT_COLUMNS, *kept.names)
+
+
+def _open_lines(path: Path) -> IO[bytes]:
+    """Open the file that collects the JSON lines for `path`: its temporary file, or an unnamed one to convert."""
+    if writer_for(path) is None:
+        return temp_path(path).open("w+b", buffering=_BUFFER_BYTES)
+    return tempfile.TemporaryFile(buffering=_BUFFER_BYTES, dir=path.parent)
+
+
+def _fsync(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
 
 
 def _replace(path: Path, failpoint: Failpoint) -> None:

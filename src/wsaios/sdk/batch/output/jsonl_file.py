@@ -1,0 +1,16 @@
+"""Write a table as JSON Lines."""
+
+from pathlib import Path
+
+import msgspec
+
+from wsaios.sdk.batch.output.table import Table
+
+
+def write_jsonl(table: Table, path: Path) -> list[str]:
+    """Write one object for each row. There are never warnings, because every value fits."""
+    encoder = msgspec.json.Encoder()
+    with path.open("wb") as file:
+        for chunk in table.chunks():
+            file.write(encoder.encode_lines([{name: row.get(name) for name in table.columns} for row in chunk]))
+    return []

@@ -1,0 +1,45 @@
+"""The rows that a format's writer receives."""
+
+import threading
+from collections.abc import Iterator, Sequence
+from concurrent.futures import CancelledError
+from typing import IO, Any, Final
+
+import msgspec
+
+RESULT_COLUMNS: Final = ("id", "result")
+_CHUNK_BYTES: Final = 1 << 18
+_decode: Final = msgspec.json.Decoder(dict[str, Any]).decode
+_encode: Final = msgspec.json.Encoder().encode
+
+
+class Table:
+    """A file of JSON lines, read as a table as often as needed. Setting `stop` interrupts the reader."""
+
+    def __init__(self, columns: Sequence[str], lines: IO[bytes], stop: threading.Event) -> None:
+        self.columns = columns
+        self._lines = lines
+        self._stop = stop
+
+    def chunks(self) -> Iterator[list[dict[str, Any]]]:
+        """Yield all rows in order, about 256 KiB of JSON at a time. A row may lack columns or have others.
+
+        Raises:
+            CancelledError: `stop` was set.
+        """
+        self._lines.seek(0)
+        while lines := self._lines.readlines(_CHUNK_BYTES):
+            if self._stop.is_set():
+                raise CancelledError
+            yield list(map(_decode, lines))
+
+    def rows(self) -> Iterator[list[Any]]:
+        """Yield each row's values in column order, with None for a missing one."""
+        for chunk in self.chunks():
+            for row in chunk:
+                yield list(map(row.get, self.columns))
+
+
+def json_text(value: object) -> str:
+    """Return the value as compact JSON."""
+    return _encode(value).decode()
