@@ -18,8 +18,11 @@ def run(
     *,
     out: Annotated[
         str,
-        typer.Option("--out", help="Results file (JSON Lines). Failed rows go to NAME.errors.jsonl next to it."),
+        typer.Option("--out", help="Results file: .jsonl, .csv, .xlsx or .parquet. Failed rows go to NAME.errors.EXT."),
     ],
+    keep_columns: Annotated[
+        bool, typer.Option("--keep-columns", help="Copy the input's columns into the results file.")
+    ] = False,
     handler: Annotated[
         str | None, typer.Option("--handler", metavar="MODULE:FUNCTION", help="Function to call with each row.")
     ] = None,
@@ -164,6 +167,7 @@ def run(
         learn=learn,
         resume=resume,
         fresh=fresh,
+        keep_columns=keep_columns,
     )
     if dry_run:
         from wsaios.cli.batch.dry_run import print_preview

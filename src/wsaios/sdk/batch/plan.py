@@ -27,6 +27,7 @@ from wsaios.planning.inputs.reader import CheckedInput, RowSelection, check, ent
 from wsaios.planning.limits import of_handler, rate_of
 from wsaios.sdk.batch.identity import fingerprint, model_identity, model_revision, source_revision
 from wsaios.sdk.batch.input_file import InputFile, OnBytes
+from wsaios.sdk.batch.output.kept_columns import KeptColumns
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
 from wsaios.sdk.batch.result_files import Paths, RowId
 from wsaios.sdk.handler_import import import_function
@@ -60,6 +61,7 @@ class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
     learn: bool = False
     resume: bool = False
     fresh: bool = False
+    keep_columns: bool = False
 
     @property
     def callee(self) -> str:
@@ -86,6 +88,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         folder: the working directory of the command.
         models: the models among the handlers, apart from built-in ones. They are not loaded yet.
         revisions: a fingerprint of each handler's source or server address, by handler name.
+        kept: the input columns to copy into the results, or None without ``--keep-columns``.
     """
 
     request: BatchRequest
@@ -99,6 +102,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     folder: Path
     models: Models
     revisions: dict[str, str]
+    kept: KeptColumns | None = None
 
     def meta(self) -> dict[str, Any]:
         """Return the metadata stored with the batch, which distinguishes it from other batches."""
@@ -191,8 +195,12 @@ def prepare(request: BatchRequest, folder: Path, on_size: Callable[[int], None],
     intake = RowSelection(file.source, kind, columns, request.id_column, request.limit, required, accepted, prompts)
     on_size(file.size_bytes)
     checked = check(lambda: file.chunks(on_bytes), intake)
+    kept = KeptColumns(file, intake, checked) if request.keep_columns else None
+    paths.check_format(checked.rows, kept)
     key = _key(request, columns, checked, _model_fingerprints(prompts, models))
-    return BatchPlan(request, file, intake, checked, paths, handlers, specs, key, folder, models, _revisions(handlers))
+    return BatchPlan(
+        request, file, intake, checked, paths, handlers, specs, key, folder, models, _revisions(handlers), kept
+    )
 
 
 def _models(request: BatchRequest, folder: Path) -> Models:

@@ -212,7 +212,7 @@ class BatchRun:
         self._listener.phase("write", batch.rows)
         ranges = [IdRange(*part) for part in batch.ranges]
         expected_rows = zip(walk(ranges), plan.row_ids(), strict=True)
-        with result_files(plan.paths, (plan.request.callee, *plan.request.then), self.rerun_suffix) as files:
+        with result_files(plan.paths, (plan.request.callee, *plan.request.then), self.rerun_suffix, plan.kept) as files:
             number = 0
             async for outcome, result in wiring.service.waits.outcomes(batch.ranges):
                 task, row_id = next(expected_rows)
@@ -224,9 +224,10 @@ class BatchRun:
                     self._listener.advance(number)
             if next(expected_rows, None) is not None:
                 raise LedgerBroken(self._url, f"row {number + 1} of {encode(batch.id, 'batch')} has no outcome")
-            files.sync()
+            for warning in await files.finish():
+                self._listener.note(warning)
             if files.differ():
-                if not owns_out(plan, batch):
+                if not (owns_out(plan, batch) or await files.only_add_columns()):
                     refuse_unknown(plan, plan.paths.existing())
                 files.install(wiring.failpoint)
 
