@@ -124,6 +124,15 @@ def run(
     learn: Annotated[
         bool, typer.Option("--learn", help="Adapt concurrency automatically when the service rate-limits calls.")
     ] = False,
+    outage_timeout_s: Annotated[
+        float,
+        typer.Option(
+            "--outage-timeout", metavar="SECONDS", min=0.0, help="How long to wait for a provider that is down."
+        ),
+    ] = 600.0,
+    keep_going: Annotated[
+        bool, typer.Option("--keep-going", help="Fail rows on an outage or account error, instead of stopping.")
+    ] = False,
     grace_s: Annotated[
         float,
         typer.Option(
@@ -139,7 +148,8 @@ def run(
 
     If the command is stopped or killed, run it again without --fresh to resume.
 
-    Exit status: 0 (success), 1 (some rows failed), 2 (bad usage or input), 130 or 143 (stopped by SIGINT or SIGTERM).
+    Exit status: 0 (success), 1 (some rows failed), 2 (bad usage or input, or the provider rejects the account),
+    75 (the provider is down), 130 or 143 (stopped by SIGINT or SIGTERM).
     """
     from wsaios.cli.batch.run import run_batch
     from wsaios.sdk.batch.plan import BatchRequest
@@ -168,6 +178,8 @@ def run(
         resume=resume,
         fresh=fresh,
         keep_columns=keep_columns,
+        outage_timeout_s=outage_timeout_s,
+        keep_going=keep_going,
     )
     if dry_run:
         from wsaios.cli.batch.dry_run import print_preview

@@ -62,6 +62,8 @@ class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
     resume: bool = False
     fresh: bool = False
     keep_columns: bool = False
+    outage_timeout_s: float = 600.0
+    keep_going: bool = False
 
     @property
     def callee(self) -> str:
