@@ -75,7 +75,7 @@ class Verdict(IntEnum):
     """How an attempt ended, according to its engine.
 
     REFUSED means that a service which the handler called rejected it with a rate-limit error. FAILED_TOGETHER means
-    that a metered micro-batch raised, and it is unknown which row caused that.
+    that a micro-batch raised and the engine did not split it, so it is unknown which row caused that.
     """
 
     SUCCEEDED = 0
@@ -86,6 +86,26 @@ class Verdict(IntEnum):
     CANCELLED = 5
     REFUSED = 6
     FAILED_TOGETHER = 7
+
+
+class Cause(IntEnum):
+    """Why a service that the handler called did not answer, as far as the handler's exception shows.
+
+    Attributes:
+        NONE: The exception is not a known provider error.
+        RATE_LIMIT: The service asked for fewer calls.
+        OVERLOAD: It is unavailable and named no time to wait.
+        OUTAGE: No complete response arrived, or a gateway answered in its place.
+        ACCOUNT: It rejected the key, the account or the model.
+        REQUEST: It rejected this request, and would do so again.
+    """
+
+    NONE = 0
+    RATE_LIMIT = 1
+    OVERLOAD = 2
+    OUTAGE = 3
+    ACCOUNT = 4
+    REQUEST = 5
 
 
 class Started(msgspec.Struct):
@@ -105,6 +125,7 @@ class Ended(msgspec.Struct, gc=False):
         freed: False if the slot stays occupied, as it does when a thread outlives its timeout.
         ran_us: The call's run time, if the engine measured it. A prefetched call holds its slot longer than that.
         output: The tail of what the call printed, if it was captured.
+        cause: The kind of provider error, if the failure is one.
     """
 
     task: int
@@ -116,6 +137,7 @@ class Ended(msgspec.Struct, gc=False):
     freed: bool = True
     ran_us: int | None = None
     output: str = ""
+    cause: Cause = Cause.NONE
 
 
 class Freed(msgspec.Struct):

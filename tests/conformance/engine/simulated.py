@@ -46,13 +46,17 @@ class SimulatedRig(Rig):
         if name in ("rows_raise", "rows_mixed") and value == "bad":
             return ScriptedOutcome(1, Verdict.FAILED, failure=BAD_ROW)
         if name == "large" and value + 2 > MAX_RESULT_BYTES:
-            return _failed("ResultTooLarge", f"result has {value + 2} bytes, the limit is {MAX_RESULT_BYTES}")
+            return _unusable("ResultTooLarge", f"result has {value + 2} bytes, the limit is {MAX_RESULT_BYTES}")
         if name in ("rows_short", "rows_no_list"):
             rows = len(work.attempts)
             gave = f"{rows - 1} results" if name == "rows_short" else "dict instead of a list"
-            return _failed("WrongResults", f"it was given {rows} rows and returned {gave}")
+            return _unusable("WrongResults", f"it was given {rows} rows and returned {gave}")
         result = "x" * value if name == "large" else value
         return msgspec.structs.replace(answer, result=msgspec.json.encode(result))
+
+
+def _unusable(kind: str, message: str) -> ScriptedOutcome:
+    return ScriptedOutcome(1, Verdict.GIVEN_UP, failure=Failure(kind, message))
 
 
 def _failed(kind: str, message: str) -> ScriptedOutcome:
@@ -79,8 +83,8 @@ _ANSWERS = {
     "give_up": _GIVE_UP,
     "give_up_returned": _GIVE_UP,
     "refused": _REFUSED,
-    "nan": _failed("ResultNotJson", "result['scores'][2] is nan"),
-    "object": _failed("ResultNotJson", "result['thing'][0] is of type object"),
+    "nan": _unusable("ResultNotJson", "result['scores'][2] is nan"),
+    "object": _unusable("ResultNotJson", "result['thing'][0] is of type object"),
     "large": ScriptedOutcome(),
     "rows": ScriptedOutcome(),
     "rows_hold": ScriptedOutcome(**_HELD),

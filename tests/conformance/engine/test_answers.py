@@ -72,7 +72,7 @@ async def test_a_result_that_is_not_json_is_a_failure_that_names_the_place(
     exact: Rig, lane: str, name: str, place: str
 ) -> None:
     end = await one(exact, name, lane)
-    assert end.verdict == Verdict.FAILED
+    assert end.verdict == Verdict.GIVEN_UP
     assert end.failure is not None
     assert end.failure.kind == "ResultNotJson"
     assert place in end.failure.message
@@ -86,7 +86,7 @@ async def test_a_result_at_the_limit_is_kept(exact: Rig, lane: str) -> None:
 
 async def test_a_result_above_the_limit_is_a_failure_that_names_both_sizes(exact: Rig, lane: str) -> None:
     end = await one(exact, "large", lane, MAX_RESULT_BYTES - 1)
-    assert end.verdict == Verdict.FAILED
+    assert end.verdict == Verdict.GIVEN_UP
     assert end.failure is not None
     assert end.failure.kind == "ResultTooLarge"
     assert str(MAX_RESULT_BYTES + 1) in end.failure.message

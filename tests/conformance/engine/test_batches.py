@@ -42,7 +42,7 @@ async def test_an_answer_of_the_wrong_shape_fails_every_row_and_says_so(
     exact: Rig, lane: str, name: str, gave: str
 ) -> None:
     ends = await exact.ends(await exact.submit(exact.work(name, lane, "a", "b", "c")))
-    assert [end.verdict for end in ends] == [BAD] * 3
+    assert [end.verdict for end in ends] == [Verdict.GIVEN_UP] * 3
     for end in ends:
         assert end.failure is not None
         assert "3 rows" in end.failure.message

@@ -6,7 +6,7 @@ import httpx
 import msgspec
 
 from wsaios.engines.http.errors import ReplyRefused, StatusFailed, TooManyRequests
-from wsaios.engines.refusal import RETRY_AFTER_STATUSES, TOO_MANY, parse_retry_after
+from wsaios.engines.provider.retry_after import RETRY_AFTER_STATUSES, TOO_MANY, parse_retry_after
 
 ERROR_BODY_BYTES: Final = 2_000
 KEPT_HEADERS: Final = (

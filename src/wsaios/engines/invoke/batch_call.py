@@ -4,14 +4,15 @@ import inspect
 from collections.abc import Sequence
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from wsaios.engines.invoke.arguments import arguments_of
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.outcomes import failed, raised, returned, stopped, unawaited
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
-from wsaios.engines.refusal import refused_s
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
-from wsaios.ports.engine import Attempt, Ended, Verdict
+from wsaios.ports.engine import Attempt, Cause, Ended, Verdict
 
 MISMATCH: Final = "WrongResults"
 
@@ -22,7 +23,8 @@ class BatchCall:
     """Chooses the rows for each call of a batched handler and collects their outcomes. The lane makes the calls.
 
     A call that raises is repeated in halves, in row order, down to single rows. It is not split if a service refused
-    it, if its rows may run at most once, or if it is metered (counted by a rate limit).
+    it or if its rows may run at most once. Splitting is left to the core, which waits between calls, if the call is
+    metered (counted by a rate limit) or met an outage or an account error.
     """
 
     def __init__(self, run: Execution, writer: JsonWriter) -> None:
@@ -54,22 +56,22 @@ class BatchCall:
         elif not isinstance(results, list):
             kind = type(results).__name__
             message = f"{name} was given {rows} rows and returned {kind} instead of a list of {rows} results"
-            self._ended += failed(part, MISMATCH, message)
+            self._ended += failed(part, MISMATCH, message, permanent=True)
         elif len(results) != rows:
             message = f"{name} was given {rows} rows and returned {len(results)} results; return one per row, in order"
-            self._ended += failed(part, MISMATCH, message)
+            self._ended += failed(part, MISMATCH, message, permanent=True)
         else:
             writer = self._writer
             self._ended += [returned(attempt, value, writer) for attempt, value in zip(part, results, strict=True)]
 
     def raised(self, part: Part, error: BaseException) -> None:
         """Record that the call for `part` raised, or queue its two halves to be called again."""
-        answered = isinstance(error, (RetryAfter, GiveUp)) or refused_s(error) is not None
+        ends = raised(part, error)
+        answered = isinstance(error, RetryAfter | GiveUp) or ends[0].verdict == Verdict.REFUSED
         if len(part) == 1 or self._run.work.at_most_once or answered:
-            self._ended += raised(part, error)
-        elif self._run.work.metered:
-            together = Verdict.FAILED_TOGETHER
-            self._ended += [Ended(end.task, end.fence, together, failure=end.failure) for end in raised(part, error)]
+            self._ended += ends
+        elif self._run.work.metered or ends[0].cause in {Cause.OUTAGE, Cause.ACCOUNT}:
+            self._ended += [replace(end, verdict=Verdict.FAILED_TOGETHER) for end in ends]
         else:
             middle = len(part) // 2
             self._parts += [part[middle:], part[:middle]]

@@ -5,23 +5,43 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final
 
-from wsaios.engines.refusal import response_body_of
+from wsaios.engines.provider.response import read_body
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.task import Failure
 
 MAX_MESSAGE_CHARS: Final = 2_000
 MAX_TRACEBACK_CHARS: Final = 4_000
 MAX_FRAMES: Final = 20
+_BODY_CHARS: Final = 1_000
 
 _OWN: Final = tuple(str(Path(__file__).parents[1] / package) for package in ("invoke", "local"))
 
 
-def failure_of(error: BaseException) -> Failure:
-    """Return the `Failure` to store for an exception. Never raises, even if the exception's own methods do."""
-    message, answer = message_of(error), response_body_of(error)
+def failure_of(error: BaseException, source: BaseException | None = None) -> Failure:
+    """Return the `Failure` to store for an exception. Never raises, even if the exception's own methods do.
+
+    `source` is the provider's error that `error` is or wraps. Its message is added if the wrapper hides it.
+    """
+    source = error if source is None else source
+    message, inner, answer = message_of(error), message_of(source), response_body_of(source)
+    if inner not in message:
+        message = shortened(f"{message}\nCaused by {_kind(source)}: {inner}", MAX_MESSAGE_CHARS)
     if answer:
         message = shortened(f"{message}\nResponse body: {answer}", MAX_MESSAGE_CHARS)
     return Failure(_kind(error), message, _traceback(error))
+
+
+def response_body_of(error: BaseException) -> str:
+    """Return the start of the response body attached to `error`, or "" if there is none to add to its message.
+
+    Model clients already put the body in their message; HTTP clients give only the status. Never raises.
+    """
+    try:
+        if hasattr(error, "body") or hasattr(error, "details"):
+            return ""
+        return read_body(getattr(error, "response", None))[:_BODY_CHARS].strip()
+    except BaseException:  # noqa: BLE001  # the exception's attributes run third-party code
+        return ""
 
 
 def message_of(error: BaseException) -> str:

@@ -7,12 +7,13 @@ from typing import Any, Final
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.failures import failure_of, message_of
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
-from wsaios.engines.refusal import refused_s
+from wsaios.engines.provider.classify import ProviderError, classify
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.task import Failure
-from wsaios.ports.engine import Attempt, Ended, Verdict
+from wsaios.ports.engine import Attempt, Cause, Ended, Verdict
 
 _SUCCEEDED: Final = Verdict.SUCCEEDED
+_VERDICTS: Final = {Cause.RATE_LIMIT: Verdict.REFUSED, Cause.OVERLOAD: Verdict.REFUSED, Cause.REQUEST: Verdict.GIVEN_UP}
 _CANCELLED: Final = Failure("Cancelled", "cancellation was requested")
 
 
@@ -24,7 +25,8 @@ def returned(attempt: Attempt, value: object, writer: JsonWriter) -> Ended:
     if isinstance(data, Failure):
         if inspect.iscoroutine(value):
             return unawaited((attempt,), value)[0]
-        return Ended(attempt.task, attempt.fence, Verdict.FAILED, failure=data)
+        # Another call would cost as much and return the same kind of value.
+        return Ended(attempt.task, attempt.fence, Verdict.GIVEN_UP, failure=data)
     return Ended(attempt.task, attempt.fence, _SUCCEEDED, data)
 
 
@@ -37,17 +39,18 @@ def unawaited(attempts: Iterable[Attempt], value: Coroutine[Any, Any, Any]) -> l
 
 def raised(attempts: Iterable[Attempt], error: BaseException) -> list[Ended]:
     """Return the same outcome for every attempt of a call that raised `error`."""
-    verdict, wait_s = Verdict.FAILED, 0.0
+    cause, wait_s = Cause.NONE, 0.0
     if isinstance(error, RetryAfter):
         verdict, wait_s = Verdict.RETRY_AFTER, error.seconds
         failure = Failure("RetryAfter", message_of(error))
     elif isinstance(error, GiveUp):
         verdict, failure = Verdict.GIVEN_UP, Failure(error.kind, message_of(error))
     else:
-        failure, refusal_s = failure_of(error), refused_s(error)
-        if refusal_s is not None:
-            verdict, wait_s = Verdict.REFUSED, refusal_s
-    return [Ended(each.task, each.fence, verdict, failure=failure, retry_after_s=wait_s) for each in attempts]
+        cause, source, wait_s = classify(error) or ProviderError(Cause.NONE, error)
+        verdict, failure = _VERDICTS.get(cause, Verdict.FAILED), failure_of(error, source)
+    return [
+        Ended(each.task, each.fence, verdict, failure=failure, retry_after_s=wait_s, cause=cause) for each in attempts
+    ]
 
 
 def failed(attempts: Iterable[Attempt], kind: str, message: str, *, permanent: bool = False) -> list[Ended]:

@@ -358,7 +358,7 @@ def _import_failure(ref: FunctionRef, error: BaseException) -> Failure:
 
 
 def _end(end: Ended) -> RowOutcome:
-    return RowOutcome(end.task, end.fence, end.verdict, end.result, end.failure, end.retry_after_s)
+    return RowOutcome(end.task, end.fence, end.verdict, end.result, end.failure, end.retry_after_s, end.cause)
 
 
 _NULL_LANE: Final = NullLane()

@@ -9,7 +9,7 @@ import msgspec
 
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.task import Failure
-from wsaios.ports.engine import Attempt
+from wsaios.ports.engine import Attempt, Cause
 
 _HEAD: Final = struct.Struct("<I")
 TURN: Final = struct.Struct("<Q")
@@ -109,6 +109,7 @@ class RowOutcome(msgspec.Struct, array_like=True, gc=False):
     result: bytes = b""
     failure: Failure | None = None
     retry_after_s: float = 0.0
+    cause: Cause = Cause.NONE
 
 
 class JobFinished(msgspec.Struct, array_like=True, tag=0, gc=False):

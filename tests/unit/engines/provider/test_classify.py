@@ -1,4 +1,4 @@
-"""What exceptions of other libraries tell of a refusal."""
+"""Classification of the exceptions of HTTP and model clients."""
 
 from email.message import Message
 from email.utils import formatdate
@@ -10,8 +10,10 @@ import httpx
 import pytest
 
 from wsaios.engines.http import StatusFailed, TooManyRequests
-from wsaios.engines.invoke.failures import failure_of
-from wsaios.engines.refusal import parse_retry_after, refused_s, response_body_of
+from wsaios.engines.invoke.failures import failure_of, response_body_of
+from wsaios.engines.provider.classify import classify
+from wsaios.engines.provider.retry_after import parse_retry_after
+from wsaios.ports.engine import Cause
 
 
 class Carrying(Exception):
@@ -60,7 +62,7 @@ def answer(status: int, **headers: str) -> httpx.Response:
         (Carrying(answer(429)), 0.0),
         (Carrying(answer(429, retry_after="soon")), 0.0),
         (Carrying(answer(503, retry_after="7")), 7.0),
-        (Carrying(answer(503)), None),
+        (Carrying(answer(503)), 0.0),
         (Carrying(answer(500, retry_after="7")), None),
         (Carrying(httpx.Response(429, headers={"retry-after": "7"}, content=EMPTY)), None),
         (Carrying(httpx.Response(429, stream=httpx.ByteStream(EMPTY))), 0.0),
@@ -86,7 +88,83 @@ def answer(status: int, **headers: str) -> httpx.Response:
 def test_a_refusal_is_told_from_everything_else_and_nothing_is_raised(
     error: BaseException, wait_s: float | None
 ) -> None:
-    assert refused_s(error) == wait_s
+    found = classify(error)
+    assert (found.wait_s if found and found.cause in {Cause.RATE_LIMIT, Cause.OVERLOAD} else None) == wait_s
+
+
+def api(status, headers=None, **error):
+    """An exception of a model client, which has the parsed body."""
+    return Bare("an API error", status_code=status, headers=headers or {}, body={"error": error})
+
+
+def aws(status, code, message=""):
+    """An exception of botocore, whose response is a dict."""
+    return Carrying({"Error": {"Code": code, "Message": message}, "ResponseMetadata": {"HTTPStatusCode": status}})
+
+
+def wrapped(inner, link="__cause__"):
+    outer = RuntimeError("the step failed")
+    setattr(outer, link, inner)
+    return outer
+
+
+def circular():
+    error = RuntimeError()
+    error.__cause__ = error
+    return error
+
+
+@pytest.mark.parametrize(
+    "error, cause",
+    [
+        (api(429, code="insufficient_quota", message="see /error-code#token-limit"), Cause.RATE_LIMIT),
+        (api(429, code="insufficient_quota", message="Allocated quota exceeded"), Cause.RATE_LIMIT),
+        (api(429, code="insufficient_quota", message="Free allocated quota exceeded."), Cause.ACCOUNT),
+        (api(429, code="insufficient_quota"), Cause.ACCOUNT),
+        (api(429, code="1113"), Cause.ACCOUNT),
+        (api(429, code="1302", message="1113 requests"), Cause.RATE_LIMIT),
+        (api(429, details={"error_code": "enforced_spend_limit_reached"}), Cause.ACCOUNT),
+        (api(400, message="Your credit balance is too low"), Cause.ACCOUNT),
+        (api(401, {"x-should-retry": "false"}), Cause.ACCOUNT),
+        (api(403), Cause.ACCOUNT),
+        (api(404, message="The model `gpt-x` does not exist."), Cause.ACCOUNT),
+        (api(404, message='model "llama" not found, try pulling it first'), Cause.ACCOUNT),
+        (api(404, type="not_found_error", message="model: claude-x"), Cause.ACCOUNT),
+        (api(404, message="no such page"), None),
+        (api(429, {"x-should-retry": "false"}), Cause.REQUEST),
+        (api(500, {"x-should-retry": "false"}), Cause.REQUEST),
+        (api(403, code="content_policy_violation"), Cause.REQUEST),
+        (api(500, message="the request exceeds the available context size"), Cause.REQUEST),
+        (api(504), Cause.OUTAGE),
+        (api(200, type="overloaded_error"), Cause.OVERLOAD),
+        (api(None, code="server_is_overloaded"), Cause.OVERLOAD),
+        (api(200, code=429), Cause.RATE_LIMIT),
+        (api(200, code="content_filter"), Cause.REQUEST),
+        (api(200, type="server_error"), None),
+        (aws(400, "ThrottlingException"), Cause.RATE_LIMIT),
+        (aws(400, "ValidationException"), Cause.REQUEST),
+        (aws(400, "ValidationException", "The provided model identifier is invalid."), Cause.ACCOUNT),
+        (TimeoutError(), Cause.OUTAGE),
+        (httpx.ReadTimeout("slow"), Cause.OUTAGE),
+        (httpx.ConnectError("[SSL: CERTIFICATE_VERIFY_FAILED]"), Cause.ACCOUNT),
+        (httpx.UnsupportedProtocol("no scheme"), None),
+        (ValueError("the model is overloaded: insufficient_quota"), None),
+        (wrapped(wrapped(api(401))), Cause.ACCOUNT),
+        (wrapped(api(401), "__context__"), None),
+        (ExceptionGroup("calls", [api(429)]), Cause.RATE_LIMIT),
+        (circular(), None),
+        (StatusFailed("http://a", 400, ""), None),
+        (StatusFailed("http://a", 401, ""), None),
+    ],
+)
+def test_the_cause_follows_from_the_status_the_body_and_the_headers(error, cause):
+    found = classify(error)
+    assert (found and found.cause) == cause
+
+
+def test_google_names_the_wait_in_the_body():
+    error = Bare("429", code=429, status="RESOURCE_EXHAUSTED", details={"error": {"details": [{"retryDelay": "7s"}]}})
+    assert classify(error) == (Cause.RATE_LIMIT, error, 7.0)
 
 
 def test_the_answer_is_told_where_the_exception_does_not_and_nothing_is_read_for_it() -> None:

@@ -1,0 +1,169 @@
+"""Classify the exceptions of HTTP and model clients by what the scheduler should do about them.
+
+The clients covered are openai, anthropic, httpx, requests, aiohttp, urllib, botocore and google-genai, and any other
+whose exceptions have the attributes `status_code`, `headers` and `body`.
+"""
+
+import re
+import time
+from typing import Final, NamedTuple
+
+from wsaios.engines.provider.response import Response, causes, response_of
+from wsaios.engines.provider.retry_after import (
+    MAX_WAIT_S,
+    RETRY_AFTER_STATUSES,
+    parse_retry_after,
+    parse_retry_after_ms,
+)
+from wsaios.ports.engine import Cause
+
+
+def _any_of(*patterns: str) -> re.Pattern[str]:
+    return re.compile("|".join(patterns), re.IGNORECASE)
+
+
+_ERRORS_FROM: Final = 400
+_BY_STATUS: Final = {
+    400: Cause.REQUEST,
+    401: Cause.ACCOUNT,
+    402: Cause.ACCOUNT,
+    403: Cause.ACCOUNT,
+    413: Cause.REQUEST,
+    422: Cause.REQUEST,
+    429: Cause.RATE_LIMIT,
+    502: Cause.OUTAGE,
+    503: Cause.OVERLOAD,
+    504: Cause.OUTAGE,
+    529: Cause.RATE_LIMIT,
+}
+_BY_AWS_CODE: Final = {
+    "accessdeniedexception": Cause.ACCOUNT,
+    "expiredtokenexception": Cause.ACCOUNT,
+    "provisionedthroughputexceededexception": Cause.RATE_LIMIT,
+    "serviceunavailableexception": Cause.OVERLOAD,
+    "throttling": Cause.RATE_LIMIT,
+    "throttlingexception": Cause.RATE_LIMIT,
+    "toomanyrequestsexception": Cause.RATE_LIMIT,
+    "unrecognizedclientexception": Cause.ACCOUNT,
+}
+"""AWS reports many of these with status 400, or inside a stream."""
+_BY_TEXT: Final = (
+    # Qwen gives its per-minute token limit the code that OpenAI uses for an empty account, so this comes first.
+    (Cause.RATE_LIMIT, _any_of(r"error-code#token-limit", r"(?<!free )allocated quota exceeded")),
+    (
+        Cause.ACCOUNT,
+        _any_of(
+            r"insufficient_quota|exceeded_current_quota|billing_hard_limit|invalid_api_key|model_not_found",  # OpenAI
+            r"credit balance is too low|spend_limit_reached|specified (workspace )?API usage limits",  # Anthropic
+            r"API key not valid|API key expired|spending cap",  # Gemini
+            r"""code['"]: ?['"]?(1113|1211)\b""",  # GLM: no credit, unknown model
+            r"\bArrearage\b|free allocated quota exceeded",  # Qwen
+            r"model identifier is invalid",  # Bedrock
+            r"DeploymentNotFound",  # Azure
+            r"""\bmodels?[ /]\S+ (does not exist|(is )?not found)|not_found_error.{0,20}['"]model: """,
+        ),
+    ),
+    (
+        Cause.REQUEST,
+        _any_of(
+            r"context_length_exceeded|maximum context length|exceeds the available context size|request too large",
+            r"content_filter|content_policy_violation|data_inspection_failed|requires moderation",
+        ),
+    ),
+)
+"""Phrases that overrule the status: providers report an empty account as 400 or 429, and a content filter as 403."""
+_IN_STREAM: Final = (
+    (Cause.RATE_LIMIT, _any_of(r"rate_limit", r"RESOURCE_EXHAUSTED", r"""code['"]: ?['"]?429\b""")),
+    (Cause.OVERLOAD, _any_of(r"overloaded", r"service_unavailable", r"""code['"]: ?['"]?(503|529)\b""")),
+)
+"""Phrases in the error object of a response that began with status 200."""
+_RETRY_DELAY: Final = re.compile(r"""retryDelay['"]: ?['"]([0-9]+(?:\.[0-9]+)?)s""")
+"""Google names the wait in the body."""
+_CONNECTION_ERRORS: Final = frozenset(
+    {
+        *("ConnectionError", "TimeoutError", "IncompleteRead", "gaierror"),  # standard library; the first also requests
+        "APIConnectionError",  # openai, anthropic
+        *("NetworkError", "ProxyError", "RemoteProtocolError", "TimeoutException"),  # httpx
+        *("ChunkedEncodingError", "Timeout"),  # requests
+        *("ClientConnectionError", "ClientPayloadError"),  # aiohttp
+        "HTTPClientError",  # botocore
+    }
+)
+"""Names of the base classes of errors that mean that no complete response arrived."""
+
+
+class ProviderError(NamedTuple):
+    """A classified exception.
+
+    Attributes:
+        cause: What went wrong.
+        source: The exception that shows it, which may be wrapped in the one that was raised.
+        wait_s: The wait that the provider asked for, or 0.
+    """
+
+    cause: Cause
+    source: BaseException
+    wait_s: float = 0.0
+
+
+def classify(error: BaseException) -> ProviderError | None:
+    """Classify an exception by the first provider error in its chain of causes; return None if there is none.
+
+    Never raises, even if the exception's attributes do.
+    """
+    try:
+        for source in causes(error):
+            response = response_of(source)
+            if found := _classify_response(source, response) or _classify_connection(source):
+                return found
+            if response.status >= _ERRORS_FROM:
+                break
+    except BaseException:  # noqa: BLE001  # the exception's attributes run third-party code
+        return None
+    return None
+
+
+def _classify_response(error: BaseException, response: Response) -> ProviderError | None:
+    cause, wait_s = _cause(error, response), _wait_s(error, response)
+    if cause == Cause.OVERLOAD and wait_s is not None:
+        cause = Cause.RATE_LIMIT
+    # HTTP steps and callbacks decide for themselves which other statuses they retry.
+    own = type(error).__module__.startswith("wsaios.engines.http")
+    if cause is None or (own and not (cause == Cause.RATE_LIMIT and response.status in RETRY_AFTER_STATUSES)):
+        return None
+    return ProviderError(cause, error, wait_s or 0.0)
+
+
+def _cause(error: BaseException, response: Response) -> Cause | None:
+    rejected = response.status >= _ERRORS_FROM
+    text = f"{response.body} {error}" if rejected else response.body
+    patterns = _BY_TEXT if rejected else (*_BY_TEXT, *_IN_STREAM)
+    cause = (
+        next((cause for cause, pattern in patterns if pattern.search(text)), None)
+        or _BY_AWS_CODE.get(response.code)
+        or _BY_STATUS.get(response.status)
+    )
+    final = rejected and response.headers.get("x-should-retry", "").lower() == "false"
+    return Cause.REQUEST if final and cause != Cause.ACCOUNT else cause
+
+
+def _wait_s(error: BaseException, response: Response) -> float | None:
+    known = getattr(error, "retry_after_s", None)
+    if isinstance(known, float):
+        return known
+    wait_s = parse_retry_after_ms(response.headers.get("retry-after-ms", ""))
+    if wait_s is None:
+        wait_s = parse_retry_after(response.headers.get("retry-after", ""), time.time())
+    if wait_s is None and (delay := _RETRY_DELAY.search(response.body)):
+        wait_s = min(float(delay[1]), MAX_WAIT_S)
+    return wait_s
+
+
+def _classify_connection(error: BaseException) -> ProviderError | None:
+    if _CONNECTION_ERRORS.isdisjoint(base.__name__ for base in type(error).__mro__):
+        return None
+    for source in causes(error):
+        # Like a wrong key, an untrusted certificate needs a change of configuration.
+        if "CERTIFICATE_VERIFY_FAILED" in str(source):
+            return ProviderError(Cause.ACCOUNT, source)
+    return ProviderError(Cause.OUTAGE, error)
