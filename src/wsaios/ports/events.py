@@ -225,9 +225,14 @@ class Hold(msgspec.Struct):
 
 
 class RestrictToBatch(msgspec.Struct):
-    """Start only the tasks of this batch; 0 removes the restriction."""
+    """Start only the tasks of this batch; 0 removes the restriction.
+
+    With `outage_timeout_s`, hold the batch for up to that long while its provider is down, and stop it on an account
+    error. Without it, such errors are ordinary failures.
+    """
 
     batch: int
+    outage_timeout_s: float | None = None
 
 
 class RequeueRunning(msgspec.Struct):

@@ -83,7 +83,7 @@ class Core:
         self._batches = Batches(table, self.reordering)
         self.limit_settings = LimitSettings(table)
         self.limit_settings.recover(opening.facts)
-        self._reports = Reports(table, rng)
+        self._reports = Reports(table, rng, self.cycle.breakers)
         self._dependencies = Dependencies(table)
         self._control = TaskControl(table, opening.facts)
         self._shard_cleanup = ShardCleanup(table)
@@ -398,7 +398,9 @@ class Core:
 
     def _restrict_to_batch(self, event: ev.RestrictToBatch) -> None:
         self.cycle.only = event.batch
+        self.cycle.breakers.watch(event.batch, event.outage_timeout_s)
         self.cycle.wake("only")
+        self.cycle.wake("provider")
         free_keys(self.table)
 
     def _timers(self) -> None:

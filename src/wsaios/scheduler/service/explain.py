@@ -32,6 +32,7 @@ _PARKED: Final = {
     "pause": ("pause", "its batch is paused"),
     "seal": ("seal", "its batch is not sealed yet"),
     "only": ("pause", "this process is restricted to another batch"),
+    "provider": ("pause", "its batch is held because the provider fails"),
     "fill": ("order", "its micro-batch is still filling"),
 }
 

@@ -12,6 +12,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Effective, Flag, Shard, Task
 from wsaios.ports.engine import AttemptRef, Resumed, Work
 from wsaios.scheduler.core.dispatch.batch_budget import BatchBudget
+from wsaios.scheduler.core.dispatch.breakers import Breakers
 from wsaios.scheduler.core.dispatch.priority_inheritance import PriorityInheritance
 from wsaios.scheduler.core.dispatch.quarantine import Quarantine, pause_oversized
 from wsaios.scheduler.core.state.stage_counts import Key
@@ -56,6 +57,7 @@ class Cycle:
         self.only = 0
         self.first = 0
         self.quarantine = Quarantine(table, self._start_alone, self._resume, self._allows)
+        self.breakers = Breakers(table)
         self._halted = self._waits = False
         self._inheritance = PriorityInheritance(table)
         self._limiters, self._arbiter = self._executor.slots.limiters, self._executor.arbiter
@@ -72,8 +74,8 @@ class Cycle:
         if self._halted:
             return
         executor = self._executor
-        if self._fills:
-            self._end_fill_waits()
+        if self._fills or self.breakers.active:
+            self._end_waits()
         first = self._lanes_freed()
         if self._limiters.any:
             first += self._woken()
@@ -100,17 +102,17 @@ class Cycle:
             self._fill(lane)
 
     def next_us(self) -> int | None:
-        """Return the earliest time at which a micro-batch wait, limit, preemption or quarantine timer expires.
+        """Return the earliest time at which a micro-batch wait, limit, preemption, probe or quarantine timer expires.
 
         While dispatch is held or quarantined, only the quarantine timer counts.
         """
         if self._halted:
             return self.quarantine.again_us
-        if not (self._fills or self._limiters.any or self._executor.preemption.any):
+        if not (self._fills or self._limiters.any or self._executor.preemption.any or self.breakers.active):
             return self.quarantine.again_us
         asked = self._executor.preemption.next_us() if self._executor.preemption.any else None
         freed = self._arbiter.next_us() if self._limiters.any else None
-        times = [each for each in (asked, freed, self.quarantine.again_us) if each is not None]
+        times = [each for each in (asked, freed, self.quarantine.again_us, self.breakers.again_us) if each is not None]
         return min((*self._fills.values(), *times), default=None)
 
     def fills_until_us(self, number: int) -> int | None:
@@ -375,6 +377,8 @@ class Cycle:
             window.parked = "only"
         elif not self._stage_room:
             window.parked = "queue"
+        elif self.breakers.active and self._breaker_holds(shard):
+            window.parked = "provider"
         elif self._limiters.any and self._key_is_taken(window):
             # Check the key first: checking the limits is expensive when many windows wait.
             self._wait_for_key(window)
@@ -391,6 +395,11 @@ class Cycle:
         if window.parked != "limit":
             self._arbiter.left(shard.id)
         return True
+
+    def _breaker_holds(self, shard: Shard) -> bool:
+        """Return whether the shard's circuit breaker lets no row start, and narrow the room to what it does allow."""
+        self._stage_room = self.breakers.rows_allowed(shard.id, self._stage_room)
+        return not self._stage_room
 
     def _park_blocked_class(self, lane: str) -> bool:
         """Park the first window of a priority class if it cannot start. Return whether the lane must choose again."""
@@ -580,7 +589,11 @@ class Cycle:
         self._arbiter.left(window.shard.id)
         return True
 
-    def _end_fill_waits(self) -> None:
+    def _end_waits(self) -> None:
+        """Unpark the windows whose micro-batch has waited long enough, and those that a circuit breaker holds."""
+        if self.breakers.active:
+            self.breakers.run()
+            self.wake("provider")
         now = self._table.now_us
         for number in [number for number, until in self._fills.items() if until <= now]:
             del self._fills[number]

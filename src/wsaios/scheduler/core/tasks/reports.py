@@ -6,6 +6,8 @@ Reports with a stale fence are counted and ignored.
 from collections.abc import Sequence
 from typing import Final
 
+from msgspec.structs import replace
+
 from wsaios.components.executor.reservation import Reservation
 from wsaios.components.executor.values import HUNG
 from wsaios.kernel.clock import Rng
@@ -13,6 +15,8 @@ from wsaios.kernel.codec.text import storable
 from wsaios.kernel.limit import REFUSALS, millionths
 from wsaios.kernel.policy import Mlfq
 from wsaios.kernel.retry import (
+    MIN_REFUSED_WAIT_S,
+    OVERLOADS_AN_ATTEMPT,
     POISON_LOSSES,
     SUSPECT_DEATHS,
     backoff_s,
@@ -26,6 +30,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Effective, Failure, Flag, Task
 from wsaios.ports.engine import (
     AttemptRef,
+    Cause,
     Delayed,
     Ended,
     Freed,
@@ -43,11 +48,13 @@ from wsaios.ports.engine import (
 )
 from wsaios.ports.events import Event, Reported
 from wsaios.ports.ledger import Payload
+from wsaios.scheduler.core.dispatch.breakers import Breakers, ProviderFault
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.stages import Stages
 
 _SUCCEEDED: Final = Verdict.SUCCEEDED
 _ASKED_TO_WAIT: Final = frozenset({Verdict.RETRY_AFTER, Verdict.REFUSED})
+_FOR_ALL_ROWS: Final = frozenset({Cause.OUTAGE, Cause.ACCOUNT})
 _DONE: Final = State.SUCCEEDED
 _RUNNING: Final = int(State.RUNNING)
 _INTERRUPTED: Final = "its program was interrupted"
@@ -83,15 +90,16 @@ class Reports:
     `sizes` holds the micro-batch sizes of attempts whose reservations a previous core freed in a commit that failed.
     """
 
-    def __init__(self, table: TaskTable, rng: Rng) -> None:
+    def __init__(self, table: TaskTable, rng: Rng, breakers: Breakers) -> None:
         self._table = table
+        self._breakers = breakers
         self._stages = Stages(table)
         self._jitter = SharedJitter(rng)
         self.sizes: dict[AttemptRef, int] = {}
 
     def take(self, reports: Sequence[Report]) -> None:
         """Apply reports. A slot is freed exactly once, and an outcome counts only under the task's current fence."""
-        table = self._table
+        table, breakers = self._table, self._breakers
         for report in reports:
             if type(report) is not Ended:
                 self._other(report)
@@ -103,6 +111,8 @@ class Reports:
                 task = self._holder(ref)
                 if task is None:
                     continue
+                if breakers.active:
+                    breakers.answered(task, succeeded=True)
                 if task.body.then:
                     self._stages.pass_on(task, report.result)
                 else:
@@ -178,7 +188,11 @@ class Reports:
         self._charge(task, reservation, report.ran_us)
         self._jitter.of(reservation)
         size = self.sizes.pop(AttemptRef(*ref), 1) if reservation is None else reservation.size
-        if report.verdict == Verdict.FAILED:
+        excused = self._excuse(task, report, failure)
+        if report.verdict == Verdict.FAILED and excused:
+            task.body.attempts -= 1
+            self._retry(task, MIN_REFUSED_WAIT_S, f"the provider failed: {failure}")
+        elif report.verdict == Verdict.FAILED:
             # The next attempt may join a full-size micro-batch again.
             task.body.cap = 0
             self._failed(task, options, failure)
@@ -191,7 +205,7 @@ class Reports:
         elif report.verdict == Verdict.RETRY_AFTER:
             task.body.attempts -= 1
             self._retry(task, report.retry_after_s, f"the handler asked to be called again: {failure.message}")
-        elif report.verdict == Verdict.REFUSED and not options.at_most_once and not refusal_counts(task.fence):
+        elif report.verdict == Verdict.REFUSED and not options.at_most_once and not self._refusal_counts(task, report):
             task.body.attempts -= 1
             wait_s = refused_wait_s(report.retry_after_s, task.fence, self._jitter)
             self._retry(task, wait_s, f"a service was overloaded: {failure.message}")
@@ -199,6 +213,32 @@ class Reports:
             self._table.close(task, State.FAILED, f"given up: {failure.message}", failure=failure)
         else:
             self._failed(task, options, failure if report.failure else _SELF_CANCELLED)
+
+    def _excuse(self, task: Task, report: Ended, failure: Failure) -> bool:
+        """Pass an unsuccessful outcome to the circuit breakers, and return whether the task keeps its attempt.
+
+        If so, the task moves to the back of the queue.
+        """
+        if report.cause not in _FOR_ALL_ROWS:
+            if report.verdict not in {Verdict.TIMED_OUT, Verdict.CANCELLED}:
+                self._breakers.answered(task, succeeded=False)
+            return False
+        fault, alone = ProviderFault(report.cause, failure), report.verdict != Verdict.FAILED_TOGETHER
+        if not self._breakers.failed(task, fault, alone=alone) or self._options(task).at_most_once:
+            return False
+        self._move_to_back(task)
+        return True
+
+    def _move_to_back(self, task: Task) -> None:
+        """Give a task that is not ready the sort key of a new task, and in any case a later one than it had."""
+        table = self._table
+        new = table.executor.place(table.shards[task.shard], replace(task.body, accepted_us=table.now_us), table.now_us)
+        task.key = max(new, task.key + 1)
+
+    def _refusal_counts(self, task: Task, report: Ended) -> bool:
+        if report.cause == Cause.OVERLOAD and not self._breakers.watches(task):
+            return task.fence % OVERLOADS_AN_ATTEMPT == 0
+        return refusal_counts(task.fence)
 
     def _charge(self, task: Task, reservation: Reservation | None, ran_us: int | None) -> None:
         """Under MLFQ, update a task's sort key by the run time that it used. Coroutines already track their level."""

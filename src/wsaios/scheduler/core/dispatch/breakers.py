@@ -1,0 +1,229 @@
+"""Circuit breakers that hold a batch while its provider fails for all rows alike."""
+
+from typing import Final, NamedTuple
+
+import msgspec
+
+from wsaios.kernel.retry import wait_us
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Failure, Task
+from wsaios.ports.engine import Cause
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+OPENING_FAILURES: Final = 3
+"""Consecutive failures that open a breaker."""
+ACCOUNT_PROBES: Final = 3
+"""Failed probes after which an account error stops the batch."""
+LAST_ROWS_WAIT_US: Final = 15_000_000
+"""How long the last rows of a batch wait for an outage to end before they are taken to be its cause."""
+LAST_ROWS: Final = 3
+"""How many of those may have begun to fail after the last success. More than that indicates a real outage."""
+_PROBE_DELAYS_US: Final = (1, 250_000, 500_000, 1_000_000, 2_000_000, 4_000_000, 5_000_000)
+"""The wait before each probe; the last one repeats."""
+
+
+class ProviderFault(NamedTuple):
+    """Why a batch is held or stopped: an outage or an account error, and the latest failure that shows it."""
+
+    cause: Cause
+    failure: Failure
+
+
+class _FailedRow(msgspec.Struct, gc=False):
+    """A row whose last `failures` calls failed for the same cause, the first of them at `first_us`.
+
+    `alone` is False if the last call was a micro-batch, which another row may have caused to fail.
+    """
+
+    cause: Cause
+    first_us: int
+    failures: int = 0
+    alone: bool = True
+
+
+class _Breaker(msgspec.Struct):
+    """The state of one shard's provider.
+
+    Attributes:
+        fault: The latest failure.
+        rows: The rows that the provider failed and has not answered since.
+        failures: The number of consecutive failures.
+        since_us: When those began, or when the last success was, if that is later.
+        opened_us: When the breaker opened; 0 while it is closed. Calls that start later are probes.
+        probes: The number of probes that have failed.
+        probe_us: The earliest time for the next probe.
+        success_us: When the latest successful call ended.
+        success_began_us: The latest start of a successful call.
+    """
+
+    fault: ProviderFault
+    rows: dict[int, _FailedRow] = {}
+    failures: int = 0
+    since_us: int = 0
+    opened_us: int = 0
+    probes: int = 0
+    probe_us: int = 0
+    success_us: int = 0
+    success_began_us: int = 0
+
+    def close(self) -> None:
+        """Let calls start again, and end the series of failures."""
+        self.failures = self.opened_us = self.probes = 0
+
+    @property
+    def rejected(self) -> bool:
+        """Whether enough probes have confirmed an account error."""
+        return self.fault.cause == Cause.ACCOUNT and self.probes >= ACCOUNT_PROBES
+
+
+class Breakers:
+    """One circuit breaker for each handler of the batch that a process is restricted to.
+
+    A row that meets an outage or an account error keeps its attempt and moves to the back of the queue, so probes try
+    other rows. While a breaker is open, one row runs at a time. When only failed rows remain and the provider has
+    served other rows meanwhile, those rows are blamed: their failures count from then on, so the batch can end.
+
+    Nothing here is stored. A new core finds the outage again.
+
+    Attributes:
+        active: The breakers by shard; empty until a provider fails.
+        stop: Why the batch cannot continue, or None. Nothing starts once it is set.
+        again_us: When `run` has to be called again, if no event arrives.
+    """
+
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
+        self._batch = 0
+        self._timeout_us = 0
+        self._blamed: dict[tuple[int, int], int] = {}
+        self.active: dict[int, _Breaker] = {}
+        self.stop: ProviderFault | None = None
+        self.again_us: int | None = None
+
+    def watch(self, batch: int, outage_timeout_s: float | None) -> None:
+        """Protect this batch and no other; with a timeout of None, protect none."""
+        self._batch = 0 if outage_timeout_s is None else batch
+        self._timeout_us = wait_us(outage_timeout_s or 0.0)
+        self._blamed, self.active, self.stop, self.again_us = {}, {}, None, None
+
+    def watches(self, task: Task) -> bool:
+        """Return whether a task belongs to the protected batch."""
+        return self._batch != 0 and self._table.shards[task.shard].batch == self._batch
+
+    def holding(self) -> ProviderFault | None:
+        """Return the fault of a breaker that is open and has had a probe fail, or None."""
+        return next((breaker.fault for breaker in self.active.values() if breaker.probes), None)
+
+    def failed(self, task: Task, fault: ProviderFault, *, alone: bool) -> bool:
+        """Record that the provider failed a running task. Return False if it is blamed or is not protected."""
+        if not self.watches(task):
+            return False
+        if (task.shard, task.id) in self._blamed:
+            # Its earlier failures count too.
+            options = self._table.executor.options(task, self._table.shards[task.shard].handler)
+            task.body.attempts = min(options.max_attempts, task.body.attempts + self._blamed[task.shard, task.id])
+            self._blamed[task.shard, task.id] = 0
+            return False
+        now_us = self._table.now_us
+        breaker = self.active.setdefault(task.shard, _Breaker(fault))
+        row = breaker.rows.get(task.id)
+        if row is None or row.cause != fault.cause:
+            row = breaker.rows[task.id] = _FailedRow(fault.cause, now_us)
+        row.failures, row.alone = row.failures + 1, alone
+        if not breaker.failures:
+            breaker.since_us = now_us
+        breaker.fault = fault
+        breaker.failures += 1
+        if _is_probe(task, breaker):
+            breaker.probes += 1
+            breaker.probe_us = now_us + _PROBE_DELAYS_US[min(breaker.probes, len(_PROBE_DELAYS_US) - 1)]
+        elif not breaker.opened_us and breaker.failures >= OPENING_FAILURES:
+            breaker.opened_us, breaker.probe_us = now_us, now_us + _PROBE_DELAYS_US[0]
+            self._table.effects.recalls = True
+        return True
+
+    def answered(self, task: Task, *, succeeded: bool) -> None:
+        """Record that a running task's call ended with neither an outage nor an account error."""
+        breaker = self.active.get(task.shard)
+        if breaker is None:
+            return
+        breaker.rows.pop(task.id, None)
+        if succeeded:
+            breaker.success_us = breaker.since_us = self._table.now_us
+            breaker.success_began_us = max(breaker.success_began_us, _began_us(task))
+        # A call that began before the breaker opened says nothing about new calls.
+        if not breaker.opened_us or _is_probe(task, breaker):
+            breaker.close()
+
+    def rows_allowed(self, shard: int, most: int) -> int:
+        """Return how many of `most` rows of a shard may start now: all, one as a probe, or none."""
+        if self.stop is not None:
+            return 0
+        breaker = self.active.get(shard)
+        if breaker is None or not breaker.opened_us:
+            return most
+        if breaker.rejected or self._table.now_us < breaker.probe_us:
+            return 0
+        return 0 if any(_is_probe(task, breaker) for task in self._running(shard)) else min(most, 1)
+
+    def run(self) -> None:
+        """Blame the last rows or stop the batch, if it is time to, and set `again_us`."""
+        self.again_us = None
+        for shard, breaker in self.active.items():
+            if breaker.failures and self.stop is None:
+                self._decide(shard, breaker)
+
+    def _decide(self, shard: int, breaker: _Breaker) -> None:
+        only_failed_rows = self._only_failed_rows_remain()
+        if breaker.fault.cause == Cause.ACCOUNT:
+            all_tried = only_failed_rows and all(row.alone for row in breaker.rows.values())
+            # Calls that began before the credit ran out may still succeed, so only later calls clear the account.
+            if all_tried and self._rows_are_at_fault(breaker, breaker.success_began_us, 1):
+                self._blame(shard, breaker)
+            elif (all_tried or breaker.rejected) and not self._running(shard):
+                self.stop = breaker.fault
+        elif (
+            only_failed_rows
+            and self._reached(breaker.since_us + min(LAST_ROWS_WAIT_US, self._timeout_us))
+            and self._rows_are_at_fault(breaker, breaker.success_us, LAST_ROWS)
+        ):
+            self._blame(shard, breaker)
+        elif breaker.opened_us and self._reached(breaker.since_us + self._timeout_us):
+            self.stop = breaker.fault
+        if breaker.opened_us:
+            self._reached(breaker.probe_us)
+
+    def _only_failed_rows_remain(self) -> bool:
+        batch = self._table.batches.get(self._batch)
+        failed = sum(len(breaker.rows) for breaker in self.active.values())
+        return batch is not None and failed >= batch.rows - sum(batch.ended.values())
+
+    def _rows_are_at_fault(self, breaker: _Breaker, served_us: int, most: int) -> bool:
+        """Return whether any row has succeeded, and all but `most` failed rows first failed before `served_us`."""
+        if not self._table.batches[self._batch].ended.get(State.SUCCEEDED):
+            return False
+        return sum(row.first_us >= served_us for row in breaker.rows.values()) <= most
+
+    def _blame(self, shard: int, breaker: _Breaker) -> None:
+        self._blamed |= {(shard, number): row.failures for number, row in breaker.rows.items()}
+        breaker.rows.clear()
+        breaker.close()
+
+    def _reached(self, at_us: int) -> bool:
+        """Return whether it is `at_us` or later, and if not, set a timer for it."""
+        if at_us > self._table.now_us:
+            self.again_us = min(at_us, self.again_us or at_us)
+        return at_us <= self._table.now_us
+
+    def _running(self, shard: int) -> list[Task]:
+        tasks = (self._table.tasks.get(number) for number, _ in self._table.executor.slots)
+        return [task for task in tasks if task is not None and task.shard == shard and task.state == State.RUNNING]
+
+
+def _is_probe(task: Task, breaker: _Breaker) -> bool:
+    return 0 < breaker.opened_us < _began_us(task)
+
+
+def _began_us(task: Task) -> int:
+    """Return when a running task was dispatched."""
+    return task.body.history[-1][1]

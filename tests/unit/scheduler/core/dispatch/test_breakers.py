@@ -1,0 +1,158 @@
+"""A batch whose provider fails, in simulated time."""
+
+from collections import Counter
+
+import pytest
+
+from tests.unit.scheduler.rig import NOW_US, Rig
+from wsaios.kernel.retry import OVERLOADS_AN_ATTEMPT
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.ports.engine import Cause, Ended, Verdict
+from wsaios.ports.events import OpenBatch, Reported, RestrictToBatch, SealBatch, StageRows
+from wsaios.scheduler.core.dispatch.breakers import ACCOUNT_PROBES, OPENING_FAILURES
+
+SLOTS = 4
+CALL_US = 100_000
+FAULTS = pytest.mark.parametrize("cause", [Cause.OUTAGE, Cause.ACCOUNT], ids=["outage", "account"])
+
+
+class Job(Rig):
+    """One batch whose calls take 0.1 s each. `calls` counts them by row number."""
+
+    def __init__(self, rows, *, size=1, timeout_s=600.0, options=None):
+        super().__init__((LaneSpec("default", SLOTS), HandlerSpec("ask", "default", size, 10_000)))
+        self.batch = self.ask(lambda token: OpenBatch(token, Batch(0, BatchState.STAGING, "ask", "default", 0)))
+        payloads = [b"{}"] * rows
+        self.ask(lambda token: StageRows(token, self.batch, NewTask("ask", b"", options=options), payloads))
+        self.step(RestrictToBatch(self.batch, timeout_s))
+        self.ask(lambda token: SealBatch(token, self.batch))
+        self.rows = {}
+        self.calls = Counter()
+
+    @property
+    def seconds(self):
+        return (self.now_us - NOW_US) / 1e6
+
+    @property
+    def stop(self):
+        return self.core.cycle.breakers.stop
+
+    @property
+    def ended(self):
+        return Counter(State(outcome.state).word for outcome in self.ledger.tables.outcomes.values())
+
+    def run(self, answer):
+        """Run until nothing more happens; `answer(row)` is the cause of a failure, or None for a success."""
+        while self.works or (self.stop is None and self.core.wake_us() is not None):
+            assert self.seconds < 3600
+            works, self.works = self.works, []
+            self.now_us = self.now_us + CALL_US if works else max(self.now_us, self.core.wake_us())
+            self.step(Reported(None, [end for work in works for end in self._call(work, answer)]))
+
+    def _call(self, work, answer):
+        rows = [self.rows.setdefault(each.task, len(self.rows)) for each in work.attempts]
+        self.calls.update(rows)
+        cause = next(filter(None, map(answer, rows)), None)
+        if cause is None:
+            return [Ended(each.task, each.fence, Verdict.SUCCEEDED, b"1") for each in work.attempts]
+        verdict = Verdict.FAILED if len(rows) == 1 else Verdict.FAILED_TOGETHER
+        verdict = Verdict.REFUSED if cause == Cause.OVERLOAD else verdict
+        failure = Failure("Error", "from the provider")
+        return [Ended(each.task, each.fence, verdict, failure=failure, cause=cause) for each in work.attempts]
+
+
+@pytest.mark.parametrize("size", [1, 8])
+@pytest.mark.parametrize("begins_s", [0, 0.25])
+def test_no_row_fails_in_an_outage_and_only_probes_are_sent(size, begins_s):
+    job = Job(200, size=size, options=Options(max_attempts=1))
+    job.run(lambda _: Cause.OUTAGE if begins_s < job.seconds < 120 else None)
+    assert job.ended == {"succeeded": 200}
+    assert job.calls.total() < 200 + SLOTS * size + 40
+
+
+def test_an_outage_near_the_end_fails_no_row_although_probes_try_them_all():
+    job = Job(20)
+    job.run(lambda _: Cause.OUTAGE if 0.25 < job.seconds < 300 else None)
+    assert job.ended == {"succeeded": 20}
+
+
+def test_repeated_outages_fail_no_row():
+    job = Job(400)
+    job.run(lambda _: Cause.OUTAGE if job.seconds % 10 > 2 else None)
+    assert job.ended == {"succeeded": 400}
+
+
+def test_a_long_outage_stops_the_batch_and_the_next_run_finishes_it():
+    job = Job(50, timeout_s=60)
+    job.run(lambda _: Cause.OUTAGE if job.seconds > 0.25 else None)
+    assert job.stop.cause == Cause.OUTAGE
+    assert 60 < job.seconds < 61
+    assert job.ended == {"succeeded": 2 * SLOTS}
+    job.restart()
+    job.run(lambda _: None)
+    assert job.ended == {"succeeded": 50}
+
+
+def test_an_account_error_stops_the_batch_and_leaves_the_other_rows_untried():
+    job = Job(100, options=Options(max_attempts=1))
+    job.run(lambda _: Cause.ACCOUNT)
+    assert job.stop == (Cause.ACCOUNT, Failure("Error", "from the provider"))
+    assert job.calls.total() == max(SLOTS, OPENING_FAILURES) + ACCOUNT_PROBES
+    assert not job.ended
+    job.restart()
+    job.run(lambda _: None)
+    assert job.ended == {"succeeded": 100}
+
+
+def test_credit_that_runs_out_in_the_last_round_fails_no_row():
+    job = Job(SLOTS)
+    job.run(lambda row: Cause.ACCOUNT if row >= 2 else None)
+    assert (job.stop.cause, job.ended) == (Cause.ACCOUNT, {"succeeded": 2})
+
+
+@pytest.mark.parametrize("cause, size", [(Cause.OUTAGE, 1), (Cause.OUTAGE, 8), (Cause.ACCOUNT, 1)])
+@pytest.mark.parametrize(
+    "bad", [{0}, {99}, {10, 11, 12, 13, 14}, set(range(0, 90, 7))], ids=["first", "last", "adjacent", "spread"]
+)
+def test_rows_that_always_fail_do_so_in_the_end_and_the_others_succeed(cause, bad, size):
+    job = Job(100, size=size)
+    job.run(lambda row: cause if row in bad else None)
+    assert job.stop is None
+    assert job.ended == {"succeeded": 100 - len(bad), "failed": len(bad)}
+
+
+@pytest.mark.parametrize("bad", [0, 99])
+def test_a_micro_batch_is_split_to_find_the_one_row_that_is_forbidden(bad):
+    job = Job(100, size=8)
+    job.run(lambda row: Cause.ACCOUNT if row == bad else None)
+    assert job.ended == {"succeeded": 99, "failed": 1}
+
+
+@FAULTS
+def test_at_most_once_rows_are_not_repeated_and_the_others_are_spared(cause):
+    job = Job(100, timeout_s=5, options=Options(delivery="at_most_once"))
+    job.run(lambda _: cause)
+    assert job.stop.cause == cause
+    assert set(job.calls.values()) == {1}
+    assert job.ended["failed"] == len(job.calls) < 15
+
+
+@FAULTS
+def test_without_a_timeout_these_are_ordinary_failures(cause):
+    job = Job(10, timeout_s=None)
+    job.run(lambda _: cause)
+    assert (job.ended, set(job.calls.values())) == ({"failed": 10}, {3})
+
+
+def test_an_overload_uses_no_attempt_in_a_protected_batch():
+    job = Job(1, options=Options(max_attempts=1))
+    job.run(lambda row: Cause.OVERLOAD if job.calls[row] < 3 * OVERLOADS_AN_ATTEMPT else None)
+    assert job.ended == {"succeeded": 1}
+
+
+def test_an_endless_overload_fails_any_other_task_soon():
+    job = Job(1, timeout_s=None)
+    job.run(lambda _: Cause.OVERLOAD)
+    assert job.ended == {"failed": 1}
+    assert job.calls[0] <= 3 * OVERLOADS_AN_ATTEMPT
