@@ -14,15 +14,16 @@ from typing import Final, NoReturn
 import typer
 
 from wsaios.cli.errors import reporting_errors
-from wsaios.cli.exit_codes import INTERRUPTED, OK, SOME_FAILED
+from wsaios.cli.exit_codes import BAD_USAGE, INTERRUPTED, OK, SOME_FAILED, TRY_AGAIN
 from wsaios.cli.terminal.eta import speed
-from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines
+from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.progress import progress_for
+from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.views import amount
 from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
 from wsaios.sdk.batch.plan import BatchRequest, prepare
 from wsaios.sdk.batch.run import BatchRun
-from wsaios.sdk.batch.summary import Summary
+from wsaios.sdk.batch.summary import Stop, Summary
 from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.remote.owner_lookup import refuse_owned
 
@@ -70,12 +71,26 @@ def run_batch(request: BatchRequest, *, ledger: str | None, grace_s: float, quie
         with asyncio.Runner(loop_factory=loop_factory()) as runner:
             with only_json() if as_json else nullcontext():
                 summary, interrupt = _run(request, runner, ledger, grace_s, quiet=quiet)
+            if summary.stopped is not None:
+                print_stderr(_stop_message(summary.stopped, request))
             _print_summary(summary, request, quiet=quiet, as_json=as_json)
             if interrupt is not None:
                 # A handler may have left threads that cannot be stopped, and a normal exit would wait for them.
                 sys.stderr.flush()
                 os._exit(128 + interrupt)
-        raise typer.Exit(SOME_FAILED if summary.unsuccessful else OK)
+        raise typer.Exit(_exit_status(summary))
+
+
+def _exit_status(summary: Summary) -> int:
+    if summary.stopped is not None:
+        return BAD_USAGE if summary.stopped.reason == "account" else TRY_AGAIN
+    return SOME_FAILED if summary.unsuccessful else OK
+
+
+def _stop_message(stop: Stop, request: BatchRequest) -> str:
+    if stop.reason == "account":
+        return f"wsaios: the provider rejects every call; check the key, the credit and the model: {stop.message}"
+    return f"wsaios: the provider has been down for {request.outage_timeout_s:g} s (--outage-timeout): {stop.message}"
 
 
 def _run(
@@ -124,9 +139,13 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     parts = ", ".join(f"{count:,} {word}" for word, count in counts if count or word in {"succeeded", "failed"})
     if not summary.finished:
         yield f"{name} stopped: {parts}, {summary.rows - summary.ended:,} to go of {amount(summary.rows, 'row')}"
+        yield from _error_lines(summary)
         yield f"run the same command again{suffix} to resume"
+        if summary.stopped is not None:
+            yield "if the error concerns only some rows, add --keep-going to let them fail"
         return
     yield f"{name}: {amount(summary.rows, 'row')}, {parts}"
+    yield from _error_lines(summary)
     if summary.ran:
         before = f", {summary.ended - summary.ran:,} finished earlier" if summary.ended > summary.ran else ""
         yield f"{amount(summary.ran, 'row')} in {summary.seconds:.1f} s ({speed(summary.rate)} rows/s){before}"
@@ -140,3 +159,11 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         where = " from the stage that failed" if request.then else ""
         out = f" with --out {quote(summary.first_out)}" if summary.first_out != summary.out else ""
         yield f"to run them again{where}: wsaios batch replay {summary.id}, then the same command{suffix}{out}"
+
+
+def _error_lines(summary: Summary) -> Iterator[str]:
+    for error in summary.top_errors:
+        yield printable(f"  {amount(error.rows, 'row')}: {error.type}{': ' if error.message else ''}{error.message}")
+    others = summary.unsuccessful - sum(error.rows for error in summary.top_errors)
+    if summary.top_errors and others > 0:
+        yield f"  {amount(others, 'row')}: other errors"

@@ -3,19 +3,23 @@
 import asyncio
 import time
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Final, Literal, Protocol
+
+from msgspec.structs import replace
 
 from wsaios.bootstrap.settings import GRACE_S, Settings
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import Interrupted, LedgerBroken, LedgerUnavailable, Unacknowledged
 from wsaios.kernel.ids import IdRange, decode, encode, walk
-from wsaios.kernel.states import State
+from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, BatchState
 from wsaios.kernel.views import BatchView
 from wsaios.ledger.location import locate
 from wsaios.ports.events import Hold, RestrictToBatch, Scope
 from wsaios.scheduler.service.read_retry import read_with_retry
 from wsaios.sdk.batch.blockers import describe_limits, explain_stall, refuse_paused
+from wsaios.sdk.batch.committed import read_committed
 from wsaios.sdk.batch.conflicts import (
     owns_out,
     refuse_foreign,
@@ -24,9 +28,11 @@ from wsaios.sdk.batch.conflicts import (
     replaced_batches,
     unless_outdated,
 )
+from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.plan import BatchPlan
+from wsaios.sdk.batch.provider_watch import ProviderWatch
 from wsaios.sdk.batch.result_files import result_files
-from wsaios.sdk.batch.summary import Summary, summary_of
+from wsaios.sdk.batch.summary import Stop, Summary, summary_of
 from wsaios.sdk.working_dir import lanes_from, ledger_from
 
 Phase = Literal["check", "accept", "run", "write"]
@@ -64,11 +70,14 @@ class BatchRun:
         self._stopping = False
         self._batch: Batch | None = None
         self._before = 0
+        self._stopped: Stop | None = None
         self._wiring: Wiring
         self._grace_s = grace_s
 
     async def go(self) -> Summary:
         """Acquire the ledger, run the remaining rows and write the files. After `stop`, return a partial summary.
+
+        The run also stops by itself if the provider rejects the account or stays down; the summary then says so.
 
         Raises:
             InvalidInput, InputError: ``--out`` belongs to another batch or to the ledger, or the input has changed.
@@ -94,7 +103,7 @@ class BatchRun:
             await plan.models.unload()
         if not self._work.cancelled():
             self._work.result()
-        return self._summary()
+        return await self._summary()
 
     @property
     def rerun_suffix(self) -> str:
@@ -112,7 +121,8 @@ class BatchRun:
         self._before = sum(batch.ended.values())
         if not _is_finished(batch):
             await self._run(batch)
-        await self._write(self._batch)
+        if self._stopped is None:
+            await self._write(self._batch)
 
     async def _find_or_submit(self) -> Batch:
         plan, wiring = self._plan, self._wiring
@@ -176,10 +186,13 @@ class BatchRun:
             listener.note(note)
         finished = asyncio.ensure_future(wiring.service.waits.batch_end(batch.id))
         listener.phase("run", batch.rows)
-        wiring.loop.post(RestrictToBatch(batch.id))
+        request = self._plan.request
+        wiring.loop.post(RestrictToBatch(batch.id, None if request.keep_going else request.outage_timeout_s))
         wiring.loop.post(Hold(held=False))
         try:
             await self._report_progress(batch, finished)
+            if self._stopped is not None:
+                return
             await finished
         finally:
             finished.cancel()
@@ -189,11 +202,16 @@ class BatchRun:
     async def _report_progress(self, batch: Batch, finished: "asyncio.Future[BatchView]") -> None:
         wiring, listener = self._wiring, self._listener
         done, since_s, stall_s, unavailable = -1, time.monotonic(), STALL_S, False
+        provider = ProviderWatch(wiring, self._plan, listener.note)
         while not finished.done():
+            self._stopped = provider.check()
+            if self._stopped is not None:
+                return
             try:
                 view = await wiring.service.inspector.batch(batch.id)
+                self._batch = replace(batch, ended={state: view.ended.get(state.word, 0) for state in ENDED})
                 listener.advance(view.done, view.done - view.ended.get(State.SUCCEEDED.word, 0))
-                if view.done != done:
+                if view.done != done or provider.held:
                     done, since_s, stall_s = view.done, time.monotonic(), STALL_S
                 elif time.monotonic() - since_s > stall_s:
                     if why := await explain_stall(wiring, batch):
@@ -231,13 +249,16 @@ class BatchRun:
                     refuse_unknown(plan, plan.paths.existing())
                 files.install(wiring.failpoint)
 
-    def _summary(self) -> Summary:
-        batch, core = self._batch, self._wiring.loop.core
-        if batch is not None and core is not None:
-            batch = core.table.batches.get(batch.id, batch)
-        completed = self._work is not None and not self._work.cancelled()
-        seconds = time.monotonic() - self._began_s
-        return summary_of(self._plan, batch, self._before, completed=completed, seconds=seconds, ledger=self._url)
+    async def _summary(self) -> Summary:
+        batch, seconds = self._batch, time.monotonic() - self._began_s
+        errors: tuple[ErrorCount, ...] = ()
+        if batch is not None and batch.ended.get(State.SUCCEEDED, 0) < batch.rows:
+            # If the ledger cannot be read now, the last counts that were read from it stand.
+            with suppress(LedgerUnavailable, LedgerBroken):
+                batch, errors = await asyncio.to_thread(read_committed, self._wiring.ledger, batch)
+        completed = self._work is not None and not self._work.cancelled() and self._stopped is None
+        summary = summary_of(self._plan, batch, self._before, completed=completed, seconds=seconds, ledger=self._url)
+        return replace(summary, top_errors=errors, stopped=self._stopped)
 
 
 def _is_finished(batch: Batch) -> bool:

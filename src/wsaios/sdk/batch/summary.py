@@ -1,15 +1,23 @@
 """The summary of a batch run."""
 
-from typing import Final
+from typing import Any, Final, Literal
 
 import msgspec
 
 from wsaios.kernel.ids import encode
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
+from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.plan import BatchPlan
 
 _TERMINAL_STATES: Final = (State.SUCCEEDED, State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST)
+
+
+class Stop(msgspec.Struct, frozen=True):
+    """Why a run stopped by itself, with the provider's last error."""
+
+    reason: Literal["account", "outage"]
+    message: str
 
 
 class Summary(msgspec.Struct, frozen=True):
@@ -19,6 +27,8 @@ class Summary(msgspec.Struct, frozen=True):
         ran: the rows that finished in this run rather than in an earlier one.
         first_out: the batch's original results file; only there are files replaced after rows have run again.
         errors: the errors file, or None if no row failed.
+        top_errors: the most frequent errors of the rows that finished without a result.
+        stopped: why the run stopped by itself, or None.
     """
 
     id: str | None
@@ -35,6 +45,8 @@ class Summary(msgspec.Struct, frozen=True):
     first_out: str
     errors: str | None
     ledger: str
+    top_errors: tuple[ErrorCount, ...] = ()
+    stopped: Stop | None = None
 
     @property
     def ended(self) -> int:
@@ -59,6 +71,7 @@ def summary_of(
     ended = {} if batch is None else batch.ended
     done, succeeded = sum(ended.values()), ended.get(State.SUCCEEDED, 0)
     finished = completed and batch is not None and done >= batch.rows
+    counts: dict[str, Any] = {state.word: ended.get(state, 0) for state in _TERMINAL_STATES}
     return Summary(
         id=None if batch is None else encode(batch.id, "batch"),
         finished=finished,
@@ -69,5 +82,5 @@ def summary_of(
         first_out=str(plan.paths.results if batch is None else batch.meta["out"]),
         errors=str(plan.paths.errors) if finished and done > succeeded else None,
         ledger=ledger,
-        **{state.word: ended.get(state, 0) for state in _TERMINAL_STATES},
+        **counts,
     )

@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from wsaios.cli.batch.run import summary_lines
+from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.plan import BatchRequest
 from wsaios.sdk.batch.summary import Summary
 
@@ -85,3 +86,11 @@ def test_rows_that_a_queue_gave_up_are_not_said_to_come_back_by_a_replay() -> No
     dropping = replace(IN, then=("work:next",), overflow="drop_oldest")
     assert "replay" not in list(summary_lines(replace(DONE, cancelled=9), dropping))[-1]
     assert "replay" in list(summary_lines(replace(DONE, cancelled=9, failed=1), dropping))[-1]
+
+
+def test_the_most_frequent_errors_follow_the_counts() -> None:
+    errors = (ErrorCount("KeyError", "'text'", 1100), ErrorCount("TimeoutError", "", 1))
+    summary = replace(DONE, succeeded=90, failed=1110, top_errors=errors)
+    expected = ["  1,100 rows: KeyError: 'text'", "  1 row: TimeoutError", "  9 rows: other errors"]
+    assert list(summary_lines(summary, IN))[1:4] == expected
+    assert list(summary_lines(replace(summary, finished=False), IN))[1:4] == expected

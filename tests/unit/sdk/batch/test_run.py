@@ -4,8 +4,11 @@ import pytest
 
 from tests.unit.sdk.batches import Bench, Listener
 from wsaios import Limit, Rate, Scheduler
-from wsaios.kernel.errors import InputError, NotPossible
+from wsaios.kernel.errors import InputError, LedgerUnavailable, NotPossible
+from wsaios.ledger.sqlite.ledger import SqliteLedger
+from wsaios.scheduler.runtime import recovery
 from wsaios.sdk.batch import run as batch_run
+from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.run import BatchRun
 from wsaios.sdk.remote.client import AsyncClient
 
@@ -160,3 +163,31 @@ async def test_a_ledger_whose_work_is_paused_says_how_to_go_on(bench: Bench, tar
     async with Scheduler(bench.ledger) as scheduler:
         await scheduler.resume(target)
     assert (await bench.run(bench.plan())).succeeded == 3
+
+
+async def test_a_stopped_run_names_the_errors_so_far(bench: Bench) -> None:
+    listener = Listener()
+    run = BatchRun(bench.plan("picky"), listener, ledger=bench.ledger)
+    listener.at["write"] = run.stop
+    summary = await run.go()
+    assert (summary.finished, summary.top_errors) == (False, (ErrorCount("ValueError", "b", 1),))
+
+
+async def test_the_summary_counts_no_row_whose_commit_failed(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    run = BatchRun(bench.plan(), Listener(), ledger=bench.ledger, grace_s=0.1)
+    prepare = SqliteLedger.prepare
+
+    def no_space() -> None:
+        raise LedgerUnavailable(bench.ledger, "the disk is full")
+
+    def fail_outcomes(ledger, commit):
+        if not commit.ended:
+            return prepare(ledger, commit)
+        run.stop()
+        return no_space
+
+    monkeypatch.setattr(SqliteLedger, "prepare", fail_outcomes)
+    monkeypatch.setattr(recovery, "_REBUILD_WAITS_S", (0.0,) * 6)
+    summary = await run.go()
+    assert bench.calls
+    assert (summary.finished, summary.succeeded, summary.ran) == (False, 0, 0)

@@ -1,0 +1,36 @@
+"""The state of a batch as its ledger holds it, which can be behind what the scheduler had in memory."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from wsaios.kernel.ids import IdRange
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch, Outcome
+from wsaios.ports.ledger import EndedAfter, Ledger, Reads
+from wsaios.sdk.batch.error_counts import ErrorCount, top_errors
+
+_UNSUCCESSFUL: Final = tuple(int(state) for state in (State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST))
+_PAGE: Final = 1000
+
+
+def read_committed(ledger: Ledger, batch: Batch) -> tuple[Batch, tuple[ErrorCount, ...]]:
+    """Return the stored record of a batch and its most frequent errors, from a ledger that is closed. Blocks.
+
+    Raises:
+        LedgerUnavailable, LedgerBroken: the ledger cannot be read.
+    """
+    try:
+        reads = ledger.reads()
+        stored = reads.batch(batch.id) or batch
+        any_failed = any(stored.ended.get(state) for state in _UNSUCCESSFUL)
+        return stored, top_errors(_unsuccessful(reads, stored)) if any_failed else ()
+    finally:
+        ledger.close()
+
+
+def _unsuccessful(reads: Reads, batch: Batch) -> Iterator[Outcome]:
+    for ids in (IdRange(*each) for each in batch.ranges):
+        after = ids.first - 1
+        while page := reads.asked(EndedAfter(after, ids.last, _UNSUCCESSFUL, _PAGE)).outcomes:
+            yield from (outcome for outcome in page if ids.place_of(outcome.id) is not None)
+            after = page[-1].id

@@ -1,0 +1,49 @@
+"""The most frequent errors of a batch."""
+
+import re
+from collections import Counter
+from collections.abc import Iterable
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Outcome
+
+TOP_ERRORS: Final = 5
+_MAX_GROUPS: Final = 1000
+_MESSAGE_CHARS: Final = 400
+_NOISE: Final = re.compile(r"For more information check: \S+|[\x00-\x1f\x7f-\x9f]")
+"""The link that httpx adds to every status error, and control characters."""
+_VARIABLE: Final = re.compile(r"\b(?![45][0-9][0-9]\b)\w*[0-9]\w*")
+"""Numbers and ids, which differ between rows with the same error. HTTP error statuses do not match."""
+
+
+class ErrorCount(msgspec.Struct, frozen=True):
+    """An error and the number of rows that ended with it. `message` is that of the first row, on one line."""
+
+    type: str
+    message: str
+    rows: int
+
+
+def top_errors(outcomes: Iterable[Outcome]) -> tuple[ErrorCount, ...]:
+    """Return the most frequent errors of unsuccessful rows. Messages that differ only in numbers count as one."""
+    counts = Counter[tuple[str, str]]()
+    examples: dict[tuple[str, str], str] = {}
+    for outcome in outcomes:
+        failure, state = outcome.failure, State(outcome.state).word
+        kind = state.capitalize() if failure is None else failure.kind
+        message = one_line(outcome.body.reason or state if failure is None else failure.message)
+        group = kind, _VARIABLE.sub("", message)
+        if group not in counts and len(counts) >= _MAX_GROUPS:
+            group, message = (kind, "\n"), "various messages"
+        counts[group] += 1
+        examples.setdefault(group, message)
+    return tuple(ErrorCount(group[0], examples[group], rows) for group, rows in counts.most_common(TOP_ERRORS))
+
+
+def one_line(message: str) -> str:
+    """Shorten an error message to one line without control characters."""
+    line = " ".join(_NOISE.sub(" ", message).split())
+    return line if len(line) <= _MESSAGE_CHARS else f"{line[: _MESSAGE_CHARS - 1]}…"
