@@ -48,7 +48,7 @@ class Learn(msgspec.Struct, frozen=True):
     """An adaptive concurrency limit, which begins at `start` and stays between `least` and `most`.
 
     It grows by one after each round of successful calls, and is multiplied by `cut` when a call is rate-limited: the
-    call raises `RetryAfter`, or an exception with status 429, or 503 with ``Retry-After``. Source: additive increase,
+    call raises `RetryAfter`, or an exception that reports a rate limit or an overload. Source: additive increase,
     multiplicative decrease; Chiu and Jain, "Analysis of the Increase and Decrease Algorithms for Congestion Avoidance"
     (1989).
     """
