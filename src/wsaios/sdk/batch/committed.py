@@ -14,18 +14,15 @@ _PAGE: Final = 1000
 
 
 def read_committed(ledger: Ledger, batch: Batch) -> tuple[Batch, tuple[ErrorCount, ...]]:
-    """Return the stored record of a batch and its most frequent errors, from a ledger that is closed. Blocks.
+    """Return the stored record of a batch and its most frequent errors. Blocks; the caller closes the ledger.
 
     Raises:
         LedgerUnavailable, LedgerBroken: the ledger cannot be read.
     """
-    try:
-        reads = ledger.reads()
-        stored = reads.batch(batch.id) or batch
-        any_failed = any(stored.ended.get(state) for state in _UNSUCCESSFUL)
-        return stored, top_errors(_unsuccessful(reads, stored)) if any_failed else ()
-    finally:
-        ledger.close()
+    reads = ledger.reads()
+    stored = reads.batch(batch.id) or batch
+    any_failed = any(stored.ended.get(state) for state in _UNSUCCESSFUL)
+    return stored, top_errors(_unsuccessful(reads, stored)) if any_failed else ()
 
 
 def _unsuccessful(reads: Reads, batch: Batch) -> Iterator[Outcome]:

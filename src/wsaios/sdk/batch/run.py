@@ -71,6 +71,7 @@ class BatchRun:
         self._batch: Batch | None = None
         self._before = 0
         self._stopped: Stop | None = None
+        self._errors: tuple[ErrorCount, ...] = ()
         self._wiring: Wiring
         self._grace_s = grace_s
 
@@ -98,12 +99,19 @@ class BatchRun:
             if self._stopping:
                 self._work.cancel()
             await asyncio.gather(self._work, return_exceptions=True)
+            # Read while the ledger is still owned, if the counts are final: a later reader leaves SQLite's log files.
+            final = self._batch is not None and _is_finished(self._batch)
+            if final:
+                await self._read_committed()
         finally:
             await self._wiring.stop()
             await plan.models.unload()
         if not self._work.cancelled():
             self._work.result()
-        return await self._summary()
+        if not final:
+            await self._read_committed()
+            await asyncio.to_thread(self._wiring.ledger.close)
+        return self._summary()
 
     @property
     def rerun_suffix(self) -> str:
@@ -249,16 +257,18 @@ class BatchRun:
                     refuse_unknown(plan, plan.paths.existing())
                 files.install(wiring.failpoint)
 
-    async def _summary(self) -> Summary:
-        batch, seconds = self._batch, time.monotonic() - self._began_s
-        errors: tuple[ErrorCount, ...] = ()
+    async def _read_committed(self) -> None:
+        batch = self._batch
         if batch is not None and batch.ended.get(State.SUCCEEDED, 0) < batch.rows:
             # If the ledger cannot be read now, the last counts that were read from it stand.
             with suppress(LedgerUnavailable, LedgerBroken):
-                batch, errors = await asyncio.to_thread(read_committed, self._wiring.ledger, batch)
+                self._batch, self._errors = await asyncio.to_thread(read_committed, self._wiring.ledger, batch)
+
+    def _summary(self) -> Summary:
+        batch, seconds = self._batch, time.monotonic() - self._began_s
         completed = self._work is not None and not self._work.cancelled() and self._stopped is None
         summary = summary_of(self._plan, batch, self._before, completed=completed, seconds=seconds, ledger=self._url)
-        return replace(summary, top_errors=errors, stopped=self._stopped)
+        return replace(summary, top_errors=self._errors, stopped=self._stopped)
 
 
 def _is_finished(batch: Batch) -> bool:
