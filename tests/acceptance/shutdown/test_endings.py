@@ -182,6 +182,7 @@ async def test_work_that_waits_does_not_begin_after_a_stop_during_the_start(url:
 
 
 @pytest.mark.parametrize("verb", ["start", "run", "__aenter__"])
+@pytest.mark.slow
 async def test_a_start_that_was_given_up_cannot_be_joined(url: str, monkeypatch: pytest.MonkeyPatch, verb: str) -> None:
     async def stuck(self: Ownership) -> None:
         await goes_on.wait()
@@ -247,6 +248,7 @@ def test_a_sigterm_while_the_block_is_left_does_not_cut_the_stop_short(tmp_path:
         ("left task", signal.SIGTERM, -signal.SIGTERM),
     ],
 )
+@pytest.mark.slow
 def test_a_signal_stops_every_scheduler_of_the_process(
     tmp_path: Path, ways: str, number: signal.Signals, status: int
 ) -> None:

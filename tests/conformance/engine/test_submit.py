@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.conformance.engine.rig import NOW_US, Rig, refs
 from wsaios.ports.engine import Prefetch, Receipt, Verdict, Work
 
@@ -92,6 +94,7 @@ async def test_nothing_submitted_is_nothing_done(rig: Rig) -> None:
     assert await rig.engine.submit([]) == []
 
 
+@pytest.mark.slow
 async def test_a_burst_of_ten_thousand_ends_once_each(rig: Rig, lane: str) -> None:
     wanted = await rig.submit(*[rig.work("echo", lane, number) for number in range(10_000)])
     rig.calm()

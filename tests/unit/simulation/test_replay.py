@@ -116,6 +116,7 @@ def test_a_flipped_comparison_in_a_policy_changes_the_order(monkeypatch: pytest.
 
 @pytest.mark.parametrize("fair", [True, False])
 @pytest.mark.parametrize("name", PROFILES)
+@pytest.mark.slow
 def test_nobody_is_asked_to_make_room_in_turns_for_ever(name: str, fair: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     steps, step = 0, Core.step
 
