@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from wsaios.kernel.stage import Stage
     from wsaios.kernel.task import LaneSpec, Processes
     from wsaios.kernel.trigger import TriggerView
+    from wsaios.kernel.usage import Usage
     from wsaios.kernel.version import __version__
     from wsaios.kernel.views import BatchView, RunView, Status, StepView, Transition, Why
     from wsaios.ports.model import ModelInput, ModelOutput
@@ -61,6 +62,7 @@ __all__ = [
     "Transition",
     "TriggerView",
     "Triggers",
+    "Usage",
     "Why",
     "Workflow",
     "__version__",
@@ -105,6 +107,7 @@ _EXPORTS = {
     "Transition": "wsaios.kernel.views",
     "TriggerView": "wsaios.kernel.trigger",
     "Triggers": "wsaios.sdk.triggers",
+    "Usage": "wsaios.kernel.usage",
     "Why": "wsaios.kernel.views",
     "Workflow": "wsaios.sdk.workflows",
     "submit_in": "wsaios.sdk.remote.transaction",

@@ -16,6 +16,7 @@ from wsaios.planning.model_inputs import check_params
 OPENAI: Final = "openai"
 Api = Literal["chat", "completions", "embeddings"]
 _Name = Annotated[str, msgspec.Meta(min_length=1)]
+_PerMillion = Annotated[float, msgspec.Meta(ge=0, le=1e6)]
 _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _CLASS: Final = re.compile(r"[\w.]+:[\w.]+")
 _OPENAI_KEYS: Final = ("model", "base_url", "api_key_env", "endpoints", "timeout_s")
@@ -31,6 +32,17 @@ class EndpointConfig(msgspec.Struct, frozen=True, kw_only=True):
     api_key_env: str | None = None
 
 
+class Price(msgspec.Struct, frozen=True):
+    """The price of a million input tokens and of a million output tokens, in any one currency."""
+
+    input: _PerMillion
+    output: _PerMillion = 0.0
+
+    def nanocost(self, input_tokens: int, output_tokens: int) -> int:
+        """Return the cost of tokens in billionths."""
+        return round((input_tokens * self.input + output_tokens * self.output) * 1000)
+
+
 class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The settings of one model. None selects the backend's default.
 
@@ -42,6 +54,7 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
         batch_size: Maximum rows per call.
         timeout_s: Time limit for one request.
         options: Keyword arguments for the constructor of a class.
+        requests_per_minute, tokens_per_minute: Rate limits. Without them, those that the server announces apply.
     """
 
     backend: str = OPENAI
@@ -56,6 +69,9 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     batch_size: Annotated[int, msgspec.Meta(ge=1, le=MAX_BATCH_SIZE)] | None = None
     timeout_s: Annotated[float, msgspec.Meta(gt=0, le=86_400)] | None = None
     options: dict[str, Any] = {}
+    price: Price | None = None
+    requests_per_minute: Annotated[float, msgspec.Meta(ge=0.01, le=1e10)] | None = None
+    tokens_per_minute: Annotated[float, msgspec.Meta(ge=1, le=1e10)] | None = None
 
 
 def model_config(path: str, table: object) -> ModelConfig:
@@ -70,6 +86,8 @@ def model_config(path: str, table: object) -> ModelConfig:
         given["endpoints"] = [_endpoint(f"{at}[{index}]", each) for index, each in enumerate(endpoints)]
     if given.get("api") not in (None, *get_args(Api)):
         raise InvalidInput(key_path(path, "api"), f"must be one of {', '.join(get_args(Api))}")
+    if given.get("price") is not None:
+        given["price"] = convert(key_path(path, "price"), given["price"], Price)
     config = convert(path, given, ModelConfig)
     _check_backend(path, config, given)
     _check_server(path, config)

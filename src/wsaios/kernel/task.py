@@ -9,6 +9,7 @@ import msgspec
 from wsaios.kernel.limit import Amounts, Limit
 from wsaios.kernel.stage import Stage
 from wsaios.kernel.states import State
+from wsaios.kernel.usage import Spend
 
 PRIORITY_MIN: Final = -100
 PRIORITY_MAX: Final = 100
@@ -184,6 +185,7 @@ class Body(msgspec.Struct, array_like=True, gc=False):
         callback: URL that is notified when the task finishes; empty for none.
         elapsed_us: See `wsaios.kernel.policy.Facts`.
         due_us: The due time of a task that was cancelled before it was due.
+        spend: The tokens and cost of all its attempts and stages so far.
     """
 
     accepted_us: int
@@ -208,6 +210,7 @@ class Body(msgspec.Struct, array_like=True, gc=False):
     callback: str = ""
     elapsed_us: int = 0
     due_us: int = 0
+    spend: Spend | None = None
 
 
 class Task(msgspec.Struct, array_like=True, gc=False):

@@ -8,6 +8,7 @@ import msgspec
 from wsaios.kernel.limit import Rate
 from wsaios.kernel.stage import Queue
 from wsaios.kernel.task import Failure
+from wsaios.kernel.usage import Usage
 
 
 class Transition(NamedTuple):
@@ -28,6 +29,9 @@ class Status(msgspec.Struct, frozen=True):
         progress: Reported progress from 0 to 1, or None.
         row: The task's 1-based position in its batch.
         then: The handlers of the remaining pipeline stages.
+        usage: The tokens and cost of all its attempts; None if none were reported.
+        finish_reason: Why the model's latest answer ended, such as ``stop`` or ``length``.
+        truncated: Whether the token limit cut off a model's result, in any pipeline stage.
     """
 
     id: str
@@ -50,6 +54,9 @@ class Status(msgspec.Struct, frozen=True):
     losses: int = 0
     row: int | None = None
     then: tuple[str, ...] = ()
+    usage: Usage | None = None
+    finish_reason: str | None = None
+    truncated: bool = False
 
 
 UNOWNED: Final = "no scheduler owns this ledger now"

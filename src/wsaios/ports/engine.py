@@ -7,6 +7,7 @@ from typing import Literal, NamedTuple, Protocol
 import msgspec
 
 from wsaios.kernel.task import Failure
+from wsaios.kernel.usage import Spend
 
 
 class AttemptRef(NamedTuple):
@@ -126,6 +127,7 @@ class Ended(msgspec.Struct, gc=False):
         ran_us: The call's run time, if the engine measured it. A prefetched call holds its slot longer than that.
         output: The tail of what the call printed, if it was captured.
         cause: The kind of provider error, if the failure is one.
+        spend: The tokens and cost of the attempt, whatever its verdict.
     """
 
     task: int
@@ -138,6 +140,7 @@ class Ended(msgspec.Struct, gc=False):
     ran_us: int | None = None
     output: str = ""
     cause: Cause = Cause.NONE
+    spend: Spend | None = None
 
 
 class Freed(msgspec.Struct):

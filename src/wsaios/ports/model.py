@@ -13,11 +13,13 @@ class ModelInput(msgspec.Struct, frozen=True):
         messages: A conversation in the OpenAI chat format. A plain prompt is one message with the role ``user``.
         params: Parameters such as ``temperature``, exactly as the user gave them.
         at_most_once: Whether a request that may have reached the model must not be sent again.
+        row: The position of its task in the handler's call. An input that is derived from this one keeps it.
     """
 
     messages: list[dict[str, Any]]
     params: dict[str, Any] = {}
     at_most_once: bool = False
+    row: int = 0
 
     @property
     def text(self) -> str:
@@ -47,7 +49,15 @@ class ModelOutput(msgspec.Struct, frozen=True):
 
 
 class UnusableAnswer(Exception):
-    """The model answered, but not with a text or a vector. Asking again would only repeat the cost."""
+    """The model answered, but not with a text or a vector. Asking again would only repeat the cost.
+
+    Attributes:
+        paid: The token counts and the finish reason of the answer, if they are known.
+    """
+
+    def __init__(self, message: str = "", paid: ModelOutput | None = None) -> None:
+        super().__init__(message)
+        self.paid = paid
 
 
 class Model(Protocol):

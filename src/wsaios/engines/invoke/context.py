@@ -14,6 +14,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import MAX_AMOUNT, REQUESTS
 from wsaios.kernel.task import Failure
+from wsaios.kernel.usage import INPUT_TOKENS, OUTPUT_TOKENS, TOKENS
 from wsaios.ports.engine import Attempt, ProgressReport
 
 MAX_NOTE_CHARS: Final = 500
@@ -27,6 +28,10 @@ class CallState(Protocol):
     @property
     def told(self) -> bool:
         """Whether the call's outcomes have been reported."""
+
+    @property
+    def at_most_once(self) -> bool:
+        """Whether no row of the call may run twice."""
 
     async def checkpoint(self) -> None:
         """Suspend the call if it is due to yield and its lane supports that."""
@@ -118,14 +123,17 @@ class Context:
         unused part of its reservation is returned to the limit, and any excess is charged. A call that reports nothing
         is charged its declared `costs`.
 
+        The units ``input_tokens``, ``output_tokens``, ``tokens`` (by default their sum) and ``cost`` are also recorded
+        as the task's usage, even if the call then fails. The rows of a call get equal shares.
+
         Raises:
             InvalidInput: an amount is not a non-negative number, or the unit is ``requests``, which is counted
                 automatically.
         """
-        self._used = {
-            **(self._used or {}),
-            **{storable(unit): _amount(unit, amount) for unit, amount in amounts.items()},
-        }
+        used = {**(self._used or {}), **{storable(unit): _amount(unit, amount) for unit, amount in amounts.items()}}
+        if TOKENS not in amounts and (INPUT_TOKENS in amounts or OUTPUT_TOKENS in amounts):
+            used[TOKENS] = used.get(INPUT_TOKENS, 0.0) + used.get(OUTPUT_TOKENS, 0.0)
+        self._used = used
         self._mark()
 
     async def checkpoint(self) -> None:
@@ -149,6 +157,11 @@ class Context:
     def cancelled(self) -> bool:
         """Whether the handler should stop, because the call was cancelled or has timed out."""
         return self._call.cancelled
+
+    @property
+    def at_most_once(self) -> bool:
+        """Whether the task may run at most once, so that the handler must not repeat a request either."""
+        return self._call.at_most_once
 
     @property
     def task_id(self) -> str:

@@ -7,6 +7,7 @@ from typing import Protocol
 import msgspec
 
 from wsaios.engines.invoke.handlers import Handler
+from wsaios.engines.invoke.usage import UsedByRows
 from wsaios.ports.engine import Attempt, Ended, Work
 
 Key = tuple[int, int]
@@ -48,6 +49,7 @@ class Execution(msgspec.Struct, eq=False):
         open_waits: How many awaits on other tasks are in progress; the slot is released while there is one.
         preempted: The call must yield at its next checkpoint, as it does once `used_s` reaches `quantum_us`.
         resumed: While the call is suspended, a future that completes when it may continue.
+        used: The tokens and cost that the handler has reported.
     """
 
     work: Work
@@ -75,6 +77,7 @@ class Execution(msgspec.Struct, eq=False):
     used_s: float = 0.0
     since_s: float | None = None
     resumed: asyncio.Future[None] | None = None
+    used: UsedByRows | None = None
 
     @property
     def slot_released(self) -> bool:
@@ -85,6 +88,11 @@ class Execution(msgspec.Struct, eq=False):
     def told(self) -> bool:
         """`reported`, under the name that the public `Context` constructor expects of its `call`."""
         return self.reported
+
+    @property
+    def at_most_once(self) -> bool:
+        """Whether no row of the call may run twice."""
+        return self.work.at_most_once
 
     def used_up(self, now_s: float) -> bool:
         """Return whether the call has used up its quantum. One that started without a quantum counts elapsed time."""

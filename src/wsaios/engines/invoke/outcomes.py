@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.failures import failure_of, message_of
+from wsaios.engines.invoke.usage import Metered
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.provider.classify import ProviderError, classify
 from wsaios.kernel.codec.json_text import JsonWriter
@@ -14,13 +15,18 @@ from wsaios.ports.engine import Attempt, Cause, Ended, Verdict
 
 _SUCCEEDED: Final = Verdict.SUCCEEDED
 _VERDICTS: Final = {Cause.RATE_LIMIT: Verdict.REFUSED, Cause.OVERLOAD: Verdict.REFUSED, Cause.REQUEST: Verdict.GIVEN_UP}
+_NOT_PLAIN: Final = (BaseException, Metered)
 _CANCELLED: Final = Failure("Cancelled", "cancellation was requested")
 
 
 def returned(attempt: Attempt, value: object, writer: JsonWriter) -> Ended:
     """Return the outcome of an attempt whose handler returned `value`. A returned exception counts as raised."""
-    if isinstance(value, BaseException):
-        return raised((attempt,), value)[0]
+    if isinstance(value, _NOT_PLAIN):
+        if isinstance(value, BaseException):
+            return raised((attempt,), value)[0]
+        end = returned(attempt, value.value, writer)
+        end.spend = value.spend
+        return end
     data = writer.write(value)
     if isinstance(data, Failure):
         if inspect.iscoroutine(value):

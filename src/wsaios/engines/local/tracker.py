@@ -9,13 +9,16 @@ from wsaios.engines.invoke.execution import Execution, Key, Lane
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.mailbox import Mailbox
 from wsaios.engines.invoke.outcomes import stopped
+from wsaios.engines.invoke.usage import add_used
 from wsaios.engines.local.deadlines import Deadlines
+from wsaios.kernel.usage import UNITS
 from wsaios.ports.engine import (
     Attempt,
     AttemptRef,
     Ended,
     Freed,
     OutcomeSink,
+    ProgressReport,
     Report,
     Returned,
     SlotReleased,
@@ -106,6 +109,8 @@ class Tracker:
         if len(recent) >= REMEMBERED:
             self._older, self._recent = recent, set()
         if not run.reported:
+            if run.used is not None:
+                add_used(ended, run.used)
             self._reports += ended
             self._settle(run)
         else:
@@ -130,10 +135,18 @@ class Tracker:
         self._soon()
 
     def report(self, reports: Sequence[Report]) -> None:
-        """Queue reports other than outcomes, such as progress."""
+        """Queue reports other than outcomes and progress."""
         if reports:
             self._reports += reports
             self._soon()
+
+    def report_progress(self, notes: Sequence[ProgressReport]) -> None:
+        """Queue the reports of one `Context`, and keep its tokens and cost for the call's outcomes."""
+        if notes and (used := notes[0].used) is not None and not UNITS.isdisjoint(used):
+            run = self.running.get((notes[0].task, notes[0].fence))
+            if run is not None:
+                run.used = {**(run.used or {}), tuple(note.task for note in notes): used}
+        self.report(notes)
 
     def report_stuck(self, run: Execution) -> None:
         """Report the outcomes of a call that should have stopped but is still running and occupying its slot."""
@@ -141,6 +154,8 @@ class Tracker:
         ends = run.partial_outcomes() if run.partial_outcomes else stopped(run, run.attempts)
         for end in ends:
             end.freed = False
+        if run.used is not None:
+            add_used(ends, run.used)
         self._reports += ends
         self._settle(run)
         self._soon()
@@ -224,7 +239,7 @@ class Tracker:
             self.loop.call_soon(self.flush)
 
     def _note(self, context: Context) -> None:
-        self.report(context.unsent())
+        self.report_progress(context.unsent())
 
 
 def _overdue(run: Execution) -> None:

@@ -52,21 +52,25 @@ def piece_of(document: object) -> ModelOutput:
     completion = _convert(document, _Completion)
     choice, usage = (completion.choices or [_Choice()])[0], completion.usage or _Usage()
     message = choice.message or choice.delta or _Message(choice.text)
-    if message.refusal:
-        raise UnusableAnswer(f"the model refused to answer: {message.refusal}")
     text = message.content
     if isinstance(text, list):
         text = "".join(str(part.get("text", "")) for part in text if part.get("type") == "text")
-    return ModelOutput(text, choice.finish_reason, usage.prompt_tokens, usage.completion_tokens)
+    output = ModelOutput(text, choice.finish_reason, usage.prompt_tokens, usage.completion_tokens)
+    if message.refusal:
+        raise UnusableAnswer(f"the model refused to answer: {message.refusal}", output)
+    return output
 
 
-def check_answer(finish_reason: str | None, *, has_text: bool) -> None:
+def check_answer(output: ModelOutput, *, has_text: bool) -> None:
     """Raise `UnusableAnswer` if a complete answer was filtered or has no text. GLM calls its filter ``sensitive``."""
+    finish_reason = output.finish_reason
     if finish_reason in {"content_filter", "sensitive"}:
-        raise UnusableAnswer(f"the provider's content filter stopped the answer (finish reason: {finish_reason})")
+        raise UnusableAnswer(
+            f"the provider's content filter stopped the answer (finish reason: {finish_reason})", output
+        )
     if not has_text:
         hint = "; raise the token limit" if finish_reason == "length" else ""
-        raise UnusableAnswer(f"the answer contains no text (finish reason: {finish_reason or 'none'}){hint}")
+        raise UnusableAnswer(f"the answer contains no text (finish reason: {finish_reason or 'none'}){hint}", output)
 
 
 def vectors_of(document: object, texts: Sequence[str]) -> list[ModelOutput]:
@@ -76,10 +80,11 @@ def vectors_of(document: object, texts: Sequence[str]) -> list[ModelOutput]:
         UnusableAnswer: the response has another format, or not exactly one vector per text.
     """
     response = _convert(document, _Embeddings)
+    total = (response.usage or _Usage()).prompt_tokens
     vectors = {at if each.index is None else each.index: each.embedding for at, each in enumerate(response.data)}
     if len(response.data) != len(texts) or vectors.keys() != set(range(len(texts))):
-        raise UnusableAnswer(f"the response does not have one vector for each of the {len(texts)} texts")
-    total = (response.usage or _Usage()).prompt_tokens
+        paid = None if total is None else ModelOutput(None, None, total)
+        raise UnusableAnswer(f"the response does not have one vector for each of the {len(texts)} texts", paid)
     ends = list(accumulate((len(text) + 1 for text in texts), initial=0))
     return [
         ModelOutput(vectors[at], None, None if total is None else total * end // ends[-1] - total * start // ends[-1])

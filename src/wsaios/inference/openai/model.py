@@ -93,7 +93,7 @@ class OpenAiModel:
             return msgspec.structs.replace(pieces[-1], value="".join(piece.value for piece in pieces))
         output = _piece_of(await self._client.post(server, *self._request(given)), server)
         cut_off = output.value == "" and output.finish_reason == "length"
-        check_answer(output.finish_reason, has_text=output.value is not None and not cut_off)
+        check_answer(output, has_text=output.value is not None and not cut_off)
         return msgspec.structs.replace(output, value=server.key.redact(output.value))
 
     async def _pieces(self, given: ModelInput, server: Server) -> AsyncGenerator[ModelOutput, None]:
@@ -112,8 +112,9 @@ class OpenAiModel:
                     yield ModelOutput(text)
         if not (complete or reason):
             raise ConnectionDropped(f"the stream from {server.label} ended before the answer was complete")
-        check_answer(reason, has_text=has_text or reason == "stop")
-        yield ModelOutput(held, reason, counted.input_tokens, counted.output_tokens)
+        last = ModelOutput(held, reason, counted.input_tokens, counted.output_tokens)
+        check_answer(last, has_text=has_text or reason == "stop")
+        yield last
 
     def _request(self, given: ModelInput) -> tuple[str, dict[str, Any]]:
         if self.api == "completions":
@@ -125,7 +126,7 @@ def _piece_of(document: object, server: Server) -> ModelOutput:
     try:
         return piece_of(document)
     except UnusableAnswer as error:
-        raise UnusableAnswer(server.key.redact(str(error))) from None
+        raise UnusableAnswer(server.key.redact(str(error)), error.paid) from None
 
 
 async def _or_error(call: Awaitable[T]) -> T | Exception:

@@ -83,6 +83,9 @@ class Inspector:
             losses=body.losses,
             row=await self._row_of(record.id, shard.batch) if shard.batch else None,
             then=body.then,
+            usage=None if body.spend is None else body.spend.view(),
+            finish_reason=None if body.spend is None else body.spend.finish_reason,
+            truncated=body.spend is not None and body.spend.truncated > 0,
         )
 
     async def history(self, number: int) -> list[Transition]:

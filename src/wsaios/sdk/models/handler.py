@@ -1,20 +1,21 @@
 """The handler ``model/NAME`` of a model that implements the `Model` port."""
 
 import asyncio
-from typing import Any, Final, cast
+from collections.abc import Sequence
+from typing import Any, Final
 
 import msgspec
 
 from wsaios.config.models import ModelConfig
 from wsaios.engines.invoke.arguments import Unfit
 from wsaios.engines.invoke.context import Context
-from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.kernel.errors import InvalidInput
 from wsaios.planning.model_inputs import model_input
 from wsaios.ports.model import Model, ModelInput, ModelOutput, UnusableAnswer
+from wsaios.sdk.models.meter import Meter
 
 Backend = OpenAiModel | CustomModel
 _TEXTS_PER_REQUEST: Final = 32
@@ -52,18 +53,27 @@ class ServedModel:
 
     async def __call__(self, rows: list[object], context: Context) -> list[Any]:
         """Return the text, the vector or the error of each row."""
-        # Coroutine handlers always run in this process, where the call is an `Execution`.
-        once = cast("Execution", context._call).work.at_most_once  # noqa: SLF001
-        checked = [self._checked(row, once=once) for row in rows]
+        checked = [self._checked(row, at, once=context.at_most_once) for at, row in enumerate(rows)]
         inputs = [each for each in checked if isinstance(each, ModelInput)]
         if not inputs:
             return checked
+        meter = Meter(len(rows), self.config.price)
+        results: list[Any] = [*checked]
+        for given, output in zip(inputs, await self._call(meter, inputs), strict=True):
+            results[given.row] = meter.metered(given.row, output, _result(output))
+        return results
+
+    async def _call(self, meter: Meter, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
+        """Send inputs to the model, and count what its answers used."""
         await self.load()
         try:
-            outputs = iter(await (self._model.embed if self.embeds else self._model.generate)(inputs))
+            outputs = await (self._model.embed if self.embeds else self._model.generate)(inputs)
         except UnusableAnswer as error:
-            outputs = iter([error] * len(inputs))
-        return [_result(next(outputs)) if isinstance(each, ModelInput) else each for each in checked]
+            # Its token counts cover the whole request, so only the first row is charged.
+            meter.count(inputs, [error])
+            return [error] * len(inputs)
+        meter.count(inputs, outputs)
+        return outputs
 
     async def load(self) -> None:
         """Load the model unless it is loaded. Concurrent callers share one attempt, which outlives their cancellation.
@@ -87,12 +97,12 @@ class ServedModel:
         loading = self._loading
         return loading is not None and loading.done() and not loading.cancelled() and loading.exception() is None
 
-    def _checked(self, row: object, *, once: bool) -> ModelInput | Unfit:
+    def _checked(self, row: object, at: int, *, once: bool) -> ModelInput | Unfit:
         try:
             given = self.input_of(row)
         except InvalidInput as error:
             return Unfit(str(error))
-        return msgspec.structs.replace(given, at_most_once=True) if once else given
+        return msgspec.structs.replace(given, at_most_once=once, row=at) if once or at else given
 
 
 def _result(output: ModelOutput | Exception) -> Any:

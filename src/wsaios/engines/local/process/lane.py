@@ -472,7 +472,7 @@ class ProcessLane:
             run = running.get((task, fence))
             if run is not None and not run.reported:
                 notes.append(ProgressReport(task, fence, fraction, note, saved, used))
-        self._tracker.report(notes)
+        self._tracker.report_progress(notes)
 
     def _on_worker_exit(self, worker: Worker) -> None:
         """Handle a worker's exit: report the call that it was running, and requeue the calls behind it."""

@@ -50,6 +50,7 @@ from wsaios.ports.events import Event, Reported
 from wsaios.ports.ledger import Payload
 from wsaios.scheduler.core.dispatch.breakers import Breakers, ProviderFault
 from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.spending import Spending
 from wsaios.scheduler.core.tasks.stages import Stages
 
 _SUCCEEDED: Final = Verdict.SUCCEEDED
@@ -94,6 +95,7 @@ class Reports:
         self._table = table
         self._breakers = breakers
         self._stages = Stages(table)
+        self.spending = Spending(table)
         self._jitter = SharedJitter(rng)
         self.sizes: dict[AttemptRef, int] = {}
 
@@ -104,6 +106,8 @@ class Reports:
             if type(report) is not Ended:
                 self._other(report)
                 continue
+            if report.spend is not None:
+                self.spending.record(report, report.spend)
             if report.verdict == _SUCCEEDED:
                 ref = (report.task, report.fence)
                 if report.freed:

@@ -1,0 +1,29 @@
+"""Carry the tokens and cost of a call from its handler to its outcomes."""
+
+from collections.abc import Mapping, Sequence
+
+from wsaios.kernel.usage import NOTHING, Spend, shares
+from wsaios.ports.engine import Ended
+
+UsedByRows = dict[tuple[int, ...], Mapping[str, float]]
+"""The latest amounts from `Context.used`, by the task ids of the call. A split micro-batch makes several calls."""
+
+
+class Metered:
+    """A handler's result or exception for one row, together with what that row used."""
+
+    __slots__ = ("spend", "value")
+
+    def __init__(self, value: object, spend: Spend) -> None:
+        self.value = value
+        self.spend = spend
+
+
+def add_used(ended: Sequence[Ended], used: UsedByRows) -> None:
+    """Add each row's share of the reported amounts to its outcome, unless it has exact ones from `Metered`."""
+    by_task: dict[int, Spend] = {}
+    for tasks, amounts in used.items():
+        for task, share in zip(tasks, shares(amounts, len(tasks)), strict=True):
+            by_task[task] = by_task.get(task, NOTHING) + share
+    for end in ended:
+        end.spend = end.spend or by_task.get(end.task)

@@ -1,0 +1,68 @@
+"""Tokens and cost of tasks."""
+
+import pytest
+
+from tests.acceptance.model_service import chat, error
+from wsaios import Context, GiveUp, Scheduler, Usage
+from wsaios.kernel.errors import TaskFailed
+
+LEDGER = "sqlite:///work.db"
+PRICE = {"input": 1000, "output": 4000}
+ONE_ANSWER = Usage(calls=1, input_tokens=7, output_tokens=2, tokens=9, cost=0.015)
+
+
+async def finished(scheduler, handler, arguments=None, **options):
+    task = await scheduler.submit(handler, arguments or {}, **options)
+    try:
+        await scheduler.result(task)
+    except TaskFailed:
+        assert (await scheduler.status(task)).state == "failed"
+    return await scheduler.status(task)
+
+
+def paid(context: Context):
+    context.used(input_tokens=10, output_tokens=5, cost=0.25)
+    if context.attempt == 1:
+        raise ValueError("after paying")
+
+
+@pytest.mark.parametrize(
+    "reply, state, usage, reason",
+    [
+        (chat("x"), "succeeded", ONE_ANSWER, "stop"),
+        (chat("x", "length"), "succeeded", Usage(1, 7, 2, 9, 0.015, truncated=1), "length"),
+        (chat(None, "content_filter"), "failed", ONE_ANSWER, "content_filter"),
+        (error(400, "too long"), "failed", None, None),
+    ],
+)
+async def test_a_task_shows_what_its_answer_used(service, reply, state, usage, reason):
+    service.script = lambda _: reply
+    async with Scheduler(LEDGER) as scheduler:
+        scheduler.add_model("chat", base_url=service.url, price=PRICE)
+        status = await finished(scheduler, "model/chat", {"prompt": "tea"})
+    assert (status.state, status.usage, status.finish_reason) == (state, usage, reason)
+    assert status.truncated == (reason == "length")
+
+
+@pytest.mark.parametrize("lane", ["thread", pytest.param("process", marks=pytest.mark.slow)])
+async def test_a_handler_reports_the_usage_of_every_attempt(lane):
+    async with Scheduler(LEDGER) as scheduler:
+        scheduler.add_handler("paid", paid, lane=lane, backoff_initial_s=0.001)
+        assert (await finished(scheduler, "paid")).usage == Usage(2, 20, 10, 30, 0.5)
+
+
+async def test_every_call_of_a_split_micro_batch_is_counted():
+    reported = []
+
+    async def embed(rows, context):
+        context.used(tokens=101)
+        reported.append(101)
+        if any(row["bad"] for row in rows):
+            raise ValueError("bad") if len(rows) > 1 else GiveUp("bad")
+        return [0] * len(rows)
+
+    async with Scheduler(LEDGER) as scheduler:
+        scheduler.add_handler("embed", embed, batch_size=4, max_wait_s=60)
+        tasks = [await scheduler.submit("embed", {"bad": row == 0}) for row in range(4)]
+        await scheduler.result(tasks[-1])
+        assert sum([(await scheduler.status(task)).usage.tokens for task in tasks]) == sum(reported) == 505
