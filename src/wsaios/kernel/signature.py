@@ -1,9 +1,17 @@
 """Validation of argument names against a handler's signature."""
 
 from collections.abc import Mapping
-from typing import Protocol
+from typing import Any, NamedTuple, Protocol
 
 from wsaios.kernel.errors import InvalidInput
+
+
+class Argument(NamedTuple):
+    """An argument of a handler. The annotation is `Any` if it has none."""
+
+    name: str
+    annotation: Any
+    required: bool
 
 
 class HandlerSignature(Protocol):

@@ -130,9 +130,7 @@ async def test_a_class_as_result_is_a_clear_failure(scheduler: Scheduler, lane: 
 
 
 @pytest.mark.parametrize("batch_size", [None, 8])
-async def test_a_plain_function_around_a_coroutine_fails_once_and_says_what_to_write(
-    scheduler: Scheduler, batch_size: int | None
-) -> None:
+async def test_a_coroutine_that_a_plain_function_returns_is_run(scheduler: Scheduler, batch_size: int | None) -> None:
     async def inner(rows: object = None) -> object:
         return rows
 
@@ -142,9 +140,7 @@ async def test_a_plain_function_around_a_coroutine_fails_once_and_says_what_to_w
 
     async with scheduler:
         task = await scheduler.submit("odd", {})
-        with pytest.raises(errors.TaskFailed, match="returned a coroutine; make the outermost function"):
-            await task.result(timeout_s=10)
-        assert [line.to_state for line in await task.history()] == ["ready", "running", "failed"]
+        assert await task.result(timeout_s=10) == ({} if batch_size else None)
 
 
 async def test_a_ledger_has_one_owner_by_whatever_name_it_is_reached(tmp_path: Path) -> None:

@@ -30,7 +30,7 @@ class Unfit(GiveUp):
 
 
 def arguments_of(attempt: Attempt, handler: Handler) -> dict[str, Any]:
-    """Decode the payload of an attempt into a new dict of keyword arguments.
+    """Decode the payload of an attempt into a new dict of keyword arguments, which have the annotated types.
 
     A payload that is a JSON array wraps the result of the previous handler. A batched handler receives that result
     unchanged.
@@ -42,7 +42,7 @@ def arguments_of(attempt: Attempt, handler: Handler) -> dict[str, Any]:
     try:
         if attempt.codec == _JSON:
             if attempt.payload[:1] == b"[":
-                return _from_previous_result(_from_result(attempt.payload)[0], handler)
+                return _converted(_from_previous_result(_from_result(attempt.payload)[0], handler), handler)
             return _checked(_from_json(attempt.payload), handler)
         if attempt.codec == Codec.MSGPACK:
             return _checked(_from_msgpack(attempt.payload), handler)
@@ -52,13 +52,17 @@ def arguments_of(attempt: Attempt, handler: Handler) -> dict[str, Any]:
 
 
 def _checked(given: dict[str, Any], handler: Handler) -> dict[str, Any]:
-    """Check the argument names and return `given`; the handler may have been unknown when the task was submitted."""
+    """Check the argument names and convert the values; the handler may have been unknown at submission."""
     if not handler.batched:
         try:
             check_names(given, handler)
         except InvalidInput as error:
             raise Unfit(str(error)) from None
-    return given
+    return given if handler.convert is None else _converted(given, handler)
+
+
+def _converted(given: dict[str, Any], handler: Handler) -> dict[str, Any]:
+    return given if handler.convert is None else handler.convert(given)
 
 
 def _from_previous_result(value: Any, handler: Handler) -> dict[str, Any]:

@@ -2,6 +2,7 @@
 
 import inspect
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -11,6 +12,7 @@ from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.outcomes import failed, raised, returned, stopped, unawaited
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.codec.library_values import to_builtin
 from wsaios.kernel.errors import InvalidInput
 from wsaios.ports.engine import Attempt, Cause, Ended, Verdict
 
@@ -51,6 +53,8 @@ class BatchCall:
     def returned(self, part: Part, results: object) -> None:
         """Record the results that the call for `part` returned."""
         name, rows = self._run.handler.name, len(part)
+        if not isinstance(results, list):
+            results = _as_list(results)
         if inspect.iscoroutine(results):
             self._ended += unawaited(part, results)
         elif not isinstance(results, list):
@@ -81,3 +85,11 @@ class BatchCall:
         done = list(self._ended)
         known = {end.task for end in done}
         return done + stopped(self._run, [each for each in self._run.attempts if each.task not in known])
+
+
+def _as_list(results: Any) -> object:
+    """Return the rows of a matrix, data frame, series or tensor, and anything else unchanged."""
+    with suppress(TypeError):
+        if isinstance(rows := to_builtin(results), list):
+            return rows
+    return results.tolist() if getattr(results, "ndim", 0) and hasattr(results, "tolist") else results

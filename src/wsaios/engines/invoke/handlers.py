@@ -1,19 +1,22 @@
 """The handler registry: maps names to callables and records how to call each one."""
 
-import contextlib
 import functools
 import inspect
+import re
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Final, get_args
+from typing import Any, Final
 
 import msgspec
 
+from wsaios.engines.invoke.annotations import conversion_of, parameters_of
 from wsaios.engines.invoke.context import Context
+from wsaios.kernel.codec.typed import Convert, members
 from wsaios.kernel.errors import InvalidInput
 
 COROUTINE_LANE: Final = "default"
 THREAD_LANE: Final = "thread"
 
+_CONTEXT: Final = re.compile(r"""['"]?(?:[\w.]*Optional\[|None \| )?(?:\w+\.)*Context(?:\]| \| None)?['"]?""")
 _BY_NAME: Final = (inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY)
 _BY_POSITION: Final = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
 _VARIADIC: Final = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
@@ -26,6 +29,7 @@ class Handler(msgspec.Struct, frozen=True):
         context: The name of the parameter that receives the `Context`, if any.
         required: The parameters without a default.
         accepts: All parameters that can be passed by keyword; None if it takes any, or the signature is unknown.
+        convert: Converts the arguments of one task to the annotated types; None if they need no conversion.
     """
 
     name: str
@@ -36,6 +40,7 @@ class Handler(msgspec.Struct, frozen=True):
     context: str | None = None
     required: tuple[str, ...] = ()
     accepts: frozenset[str] | None = None
+    convert: Convert | None = None
 
 
 class Handlers:
@@ -64,7 +69,8 @@ class Handlers:
             raise InvalidInput(f"handler {name!r}", f"{type(function).__name__} is not callable; pass a function")
         handler = _inspected(name, function, lane, batched=batched)
         known = self._known.get(name, handler)
-        if known != handler and not _same_definition(known.function, function):
+        is_same = msgspec.structs.replace(known, convert=handler.convert) == handler
+        if not is_same and not _same_definition(known.function, function):
             raise InvalidInput("name", f"{name!r} is already registered with another function; use a new name")
         if known.lane != handler.lane:
             raise InvalidInput("name", f"{name!r} is already registered in lane {known.lane!r}; use a new name")
@@ -107,7 +113,10 @@ def _inspected(name: str, function: Callable[..., Any], lane: str | None, *, bat
     if inspect.isgeneratorfunction(call) or inspect.isasyncgenfunction(call):
         raise InvalidInput(where, "it is a generator; return one result instead of yielding")
     coroutine = inspect.iscoroutinefunction(call)
-    parameters = _parameters(function)
+    if lane == COROUTINE_LANE and not coroutine:
+        # Only the user knows whether a plain wrapper returns the coroutine or blocks until it has run.
+        coroutine = inspect.iscoroutinefunction(_body(inspect.unwrap(call)))
+    parameters = parameters_of(function)
     context = _context_name(parameters)
     if batched:
         _check_batched(where, parameters, context)
@@ -118,7 +127,8 @@ def _inspected(name: str, function: Callable[..., Any], lane: str | None, *, bat
         required = _required(parameters, context)
         accepts = _accepts(function, parameters, context)
     lane = lane or (COROUTINE_LANE if coroutine else THREAD_LANE)
-    return Handler(name, function, lane, coroutine, batched, context, required, accepts)
+    convert = conversion_of(function, context, batched=batched)
+    return Handler(name, function, lane, coroutine, batched, context, required, accepts, convert)
 
 
 def _body(function: Any) -> Any:
@@ -128,27 +138,25 @@ def _body(function: Any) -> Any:
     return function if inspect.isroutine(function) or inspect.isclass(function) else type(function).__call__
 
 
-def _parameters(function: Callable[..., Any]) -> Mapping[str, inspect.Parameter]:
-    # Evaluating annotations runs user code, which may use names that exist only for type checkers.
-    with contextlib.suppress(Exception):
-        return inspect.signature(function, eval_str=True).parameters
-    with contextlib.suppress(ValueError, TypeError):
-        return inspect.signature(function).parameters
-    # Some C functions have no signature; they receive whatever arguments the caller gives.
-    return {}
-
-
 def _context_name(parameters: Mapping[str, inspect.Parameter]) -> str | None:
-    for name, parameter in parameters.items():
-        if parameter.kind in _BY_NAME and (name == "context" or _is_context(parameter.annotation)):
-            return name
+    """Return the parameter annotated with `Context`, or else a bare ``context``, which has no type or own default."""
+    by_name = [each for each in parameters.values() if each.kind in _BY_NAME]
+    for each in by_name:
+        if _is_context(each.annotation):
+            return each.name
+    for each in by_name:
+        if each.name == "context" and each.annotation in (each.empty, Any, object):
+            return each.name if each.default is each.empty or each.default is None else None
     return None
 
 
 def _is_context(annotation: object) -> bool:
-    if isinstance(annotation, str):
-        return annotation.removesuffix(" | None").rpartition(".")[2] == "Context"
-    return annotation is Context or Context in get_args(annotation)
+    return any(each is Context or _CONTEXT.fullmatch(_written(each)) for each in members(annotation))
+
+
+def _written(annotation: object) -> str:
+    """Return the source of an annotation that could not be evaluated, or an empty string."""
+    return annotation if isinstance(annotation, str) else getattr(annotation, "__forward_arg__", "")
 
 
 def _required(parameters: Mapping[str, inspect.Parameter], context: str | None) -> tuple[str, ...]:

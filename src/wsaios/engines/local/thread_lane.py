@@ -5,6 +5,7 @@ import contextvars
 import threading
 import time
 from queue import SimpleQueue
+from types import CoroutineType
 
 from wsaios.engines.invoke.arguments import Arguments
 from wsaios.engines.invoke.batch_call import BatchCall
@@ -12,6 +13,7 @@ from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.outcomes import raised, returned, stopped
 from wsaios.engines.local.forks import ForkGuard
 from wsaios.engines.local.prefetch import PrefetchEstimator
+from wsaios.engines.local.returned_coroutine import run_on_loop
 from wsaios.engines.local.slot_release import CALL
 from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.codec.json_text import JsonWriter
@@ -205,6 +207,8 @@ class ThreadLane:
         try:
             with self._fork_guard:
                 value = context.run(run.handler.function, **self._arguments.of(run))
+            if type(value) is CoroutineType:
+                value = run_on_loop(value, run, self._tracker.loop, context)
             return [returned(run.attempts[0], value, self._writer)]
         except BaseException as error:  # noqa: BLE001  # a handler's SystemExit must end its attempt, not the thread
             return raised(run.attempts, error)
@@ -219,6 +223,8 @@ class ThreadLane:
             try:
                 with self._fork_guard:
                     results = context.run(run.handler.function, rows, **self._arguments.context(run, part))
+                if type(results) is CoroutineType:
+                    results = run_on_loop(results, run, self._tracker.loop, context)
                 call.returned(part, results)
             except BaseException as error:  # noqa: BLE001  # as above
                 call.raised(part, error)

@@ -9,13 +9,14 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import force_setattr
 
+from wsaios.kernel.codec.library_values import to_builtin
 from wsaios.kernel.task import Failure
 
 MAX_DEPTH: Final = 100
 
 _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 
-_encode: Final = msgspec.json.Encoder().encode
+_encode: Final = msgspec.json.Encoder(enc_hook=to_builtin).encode
 Test = Callable[[object], str | None]
 
 
@@ -33,7 +34,8 @@ class JsonWriter:
         """Return the value as JSON, or a `Failure` that says why it cannot be encoded; `what` names the value in it.
 
         NaN and Infinity are rejected at any depth. So are keys that are not strings, because they would be decoded as
-        strings. Tuples, sets, dataclasses, Structs, enums, dates and bytes (base64) are encoded as msgspec does.
+        strings. Tuples, sets, dataclasses, Structs, enums, dates and bytes (base64) are encoded as msgspec does, and
+        paths and the values of pydantic, NumPy and pandas as `to_builtin` does.
         """
         try:
             data = _encode(value)
@@ -72,7 +74,8 @@ def without_sets(value: Any) -> Any:
         return [without_sets(item) for item in value]
     names = _fields(value)
     if names is None:
-        return value
+        plain = _builtin(value)
+        return value if plain is value else without_sets(plain)
     # Copy the object instead of converting it, because its class determines how it is encoded.
     written = copy(value)
     put = force_setattr if isinstance(value, msgspec.Struct) else object.__setattr__
@@ -106,6 +109,7 @@ def _has_non_string_key(value: object) -> bool:
         elif kind is list or kind is tuple:
             inner = item
         else:
+            item = _builtin(item)
             if isinstance(item, dict) and not _has_string_keys(item):
                 return True
             inner = [part for _, part in _children(item, "") or ()]
@@ -140,6 +144,7 @@ def _not_encodable(value: object) -> str | None:
 
 
 def _first_flaw(value: object, path: str, test: Test, depth: int = 0) -> str | None:
+    value = _builtin(value)
     inner = _children(value, path)
     if inner is None:
         problem = test(value)
@@ -151,6 +156,16 @@ def _first_flaw(value: object, path: str, test: Test, depth: int = 0) -> str | N
         if found:
             return found
     return None
+
+
+def _builtin(value: object) -> object:
+    """Return what the encoder writes in place of a library's value, or else the value itself."""
+    if type(value) in _SCALARS or isinstance(value, (dict, list, tuple)):
+        return value
+    try:
+        return to_builtin(value)
+    except Exception:  # noqa: BLE001  # a model's serializer may raise anything; the encoder reports it
+        return value
 
 
 def _children(value: object, path: str) -> Iterator[tuple[str, object]] | None:

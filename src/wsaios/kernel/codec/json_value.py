@@ -5,6 +5,7 @@ from typing import Final
 
 import msgspec
 
+from wsaios.kernel.codec.library_values import to_builtin
 from wsaios.kernel.errors import InvalidInput
 
 JsonValue = None | bool | int | float | str | list["JsonValue"] | dict[str, "JsonValue"]
@@ -18,6 +19,8 @@ _encode: Final = msgspec.json.Encoder().encode
 
 def checked(value: object, where: str, depth: int = 0) -> JsonValue:
     """Validate `value` and return a deep copy made of exact JSON types; tuples become lists.
+
+    Paths and the values of pydantic, NumPy and pandas are replaced by their JSON form.
 
     `where` names the value in errors. `depth` is the number of levels that already enclose it.
 
@@ -36,8 +39,11 @@ def checked(value: object, where: str, depth: int = 0) -> JsonValue:
             raise InvalidInput(where, f"{value!r} is not a number that JSON can represent; use None or a finite number")
         return float(value)
     if not isinstance(value, (dict, list, tuple)):
-        kind = type(value).__name__
-        raise InvalidInput(where, f"{kind} is not a JSON value; use str, int, float, bool, None, list or dict")
+        return checked(_builtin(value, where), where, depth)
+    return _container(value, where, depth)
+
+
+def _container(value: dict[object, object] | list[object] | tuple[object, ...], where: str, depth: int) -> JsonValue:
     if depth == MAX_DEPTH:
         raise InvalidInput(where, f"nested more than {MAX_DEPTH} levels deep, or it contains itself")
     if isinstance(value, dict):
@@ -55,6 +61,14 @@ def bounded(value: JsonValue, where: str) -> JsonValue:
         reason = f"it is {size:,} bytes as JSON, the limit is {MAX_BYTES:,}; store it elsewhere and pass a reference"
         raise InvalidInput(where, reason)
     return value
+
+
+def _builtin(value: object, where: str) -> object:
+    try:
+        return to_builtin(value)
+    except (TypeError, ValueError):
+        reason = f"{type(value).__name__} is not a JSON value; use str, int, float, bool, None, list or dict"
+        raise InvalidInput(where, reason) from None
 
 
 def _number(value: int, where: str) -> int:

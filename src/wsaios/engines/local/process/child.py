@@ -1,5 +1,6 @@
 """The main loop of a worker process: read jobs from a pipe, run them in order, and reply to each before the next."""
 
+import asyncio
 import faulthandler
 import logging
 import os
@@ -13,10 +14,12 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
+from types import CoroutineType
 from typing import Any, Final, NoReturn
 
 import msgspec
 
+from wsaios.engines.invoke.annotations import conversion_of
 from wsaios.engines.invoke.arguments import arguments_of
 from wsaios.engines.invoke.batch_call import BatchCall
 from wsaios.engines.invoke.context import Context
@@ -207,6 +210,7 @@ class Child:
             context=known.context,
             required=known.required,
             accepts=known.accepts,
+            convert=conversion_of(function, known.context, batched=known.batched),
         )
         return None
 
@@ -236,6 +240,8 @@ class Child:
         try:
             with self._fork_guard:
                 value = run.handler.function(**self._arguments(run))
+                if type(value) is CoroutineType:
+                    value = asyncio.run(value)
             return [returned(run.attempts[0], value, self._writer)]
         except BaseException as error:  # noqa: BLE001  # a handler's SystemExit must end its attempt, not the worker
             return raised(run.attempts, error)
@@ -247,6 +253,8 @@ class Child:
             try:
                 with self._fork_guard:
                     values = run.handler.function(rows, **self._context(run, part))
+                    if type(values) is CoroutineType:
+                        values = asyncio.run(values)
                 call.returned(part, values)
             except BaseException as error:  # noqa: BLE001  # as above
                 call.raised(part, error)

@@ -1,0 +1,115 @@
+"""Read the annotations of a handler, and convert its arguments to the annotated types."""
+
+import dataclasses
+import functools
+import inspect
+import sys
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from types import SimpleNamespace
+from typing import Any, get_args, get_origin, get_type_hints, is_typeddict
+
+import msgspec
+
+from wsaios.kernel.codec.library_values import is_pydantic_model
+from wsaios.kernel.codec.typed import Convert, converter_of, is_json_type, members
+from wsaios.kernel.signature import Argument
+
+
+def parameters_of(function: Callable[..., Any]) -> dict[str, inspect.Parameter]:
+    """Return the parameters with their annotations evaluated. One that cannot be evaluated stays as it is written."""
+    try:
+        parameters = inspect.signature(function).parameters
+    except (ValueError, TypeError):
+        # Some C functions have no signature; they receive whatever arguments the caller gives.
+        return {}
+    names = _globals(function)
+    return {name: each.replace(annotation=_evaluated(each.annotation, names)) for name, each in parameters.items()}
+
+
+def arguments_taken(function: Callable[..., Any], context: str | None, *, batched: bool) -> list[Argument]:
+    """Return the arguments of one task: the function's parameters, or the fields of a batched handler's row type."""
+    parameters = parameters_of(function)
+    if batched:
+        return _fields(_row_type(parameters))
+    return [
+        Argument(name, Any if each.annotation is each.empty else each.annotation, each.default is each.empty)
+        for name, each in parameters.items()
+        if name != context and each.kind in {each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY}
+    ]
+
+
+def conversion_of(function: Callable[..., Any], context: str | None, *, batched: bool) -> Convert | None:
+    """Return the conversion of one task's decoded arguments, or None if JSON already has the annotated types.
+
+    A value that does not fit its annotation is passed on unchanged.
+    """
+    if batched:
+        return _lenient(_row_type(parameters_of(function)))
+    taken = arguments_taken(function, context, batched=False)
+    converters = [(each.name, convert) for each in taken if (convert := _lenient(each.annotation))]
+
+    def convert_all(given: dict[str, Any]) -> dict[str, Any]:
+        for name, convert in converters:
+            if name in given:
+                given[name] = convert(given[name])
+        return given
+
+    return convert_all if converters else None
+
+
+def _lenient(annotation: Any) -> Convert | None:
+    convert = None if is_json_type(annotation) else converter_of(annotation)
+    if convert is None:
+        return None
+
+    def attempt(value: Any) -> Any:
+        try:
+            return convert(value)
+        except Exception:  # noqa: BLE001  # a user's validator may raise anything
+            return value
+
+    return attempt
+
+
+def _globals(function: Any) -> dict[str, Any]:
+    function = inspect.unwrap(function)
+    while isinstance(function, functools.partial):
+        function = inspect.unwrap(function.func)
+    if not inspect.isroutine(function) and not inspect.isclass(function):
+        function = inspect.unwrap(type(function).__call__)
+    module = sys.modules.get(getattr(function, "__module__", ""))
+    return getattr(function, "__globals__", None) or getattr(module, "__dict__", {})
+
+
+def _evaluated(annotation: Any, names: dict[str, Any]) -> Any:
+    # Evaluating annotations runs user code, which may use names that exist only for type checkers.
+    with suppress(Exception):
+        holder = SimpleNamespace(__annotations__={"it": annotation})
+        return get_type_hints(holder, names, include_extras=True)["it"]
+    return annotation
+
+
+def _row_type(parameters: Mapping[str, inspect.Parameter]) -> Any:
+    rows = members(next(iter(parameters.values())).annotation)[0] if parameters else None
+    return get_args(rows)[0] if get_origin(rows) in {list, Sequence, Iterable} and get_args(rows) else Any
+
+
+def _fields(row: Any) -> list[Argument]:
+    # A field's annotation may use names that exist only for type checkers.
+    with suppress(NameError):
+        if is_pydantic_model(row):
+            fields = getattr(row, "model_fields", {}).items()
+            return [Argument(each.alias or name, each.annotation, each.is_required()) for name, each in fields]
+        if is_typeddict(row):
+            return [Argument(name, each, name in row.__required_keys__) for name, each in get_type_hints(row).items()]
+        if dataclasses.is_dataclass(row):
+            hints = get_type_hints(row)
+            return [
+                Argument(each.name, hints[each.name], each.default is each.default_factory is dataclasses.MISSING)
+                for each in dataclasses.fields(row)
+                if each.init
+            ]
+        if isinstance(row, type) and issubclass(row, msgspec.Struct):
+            return [Argument(each.encode_name, each.type, each.required) for each in msgspec.structs.fields(row)]
+    return []

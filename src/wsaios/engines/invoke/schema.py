@@ -1,0 +1,54 @@
+"""Describe the arguments of a handler as a JSON Schema."""
+
+from typing import Any, Final, get_origin
+
+import msgspec
+
+from wsaios.engines.invoke.annotations import arguments_taken
+from wsaios.engines.invoke.handlers import Handler
+from wsaios.kernel.codec.library_values import can_build, is_pydantic_model, scalar_type
+from wsaios.kernel.codec.typed import members
+
+_REFERENCE: Final = "#/$defs/{name}"
+
+
+def arguments_schema(handler: Handler) -> dict[str, Any]:
+    """Return the JSON Schema (2020-12) of the object of arguments that one task of the handler takes.
+
+    An argument without an annotation, or of a type that has no JSON form, accepts any value. Models are described
+    under ``$defs``.
+    """
+    taken = arguments_taken(handler.function, handler.context, batched=handler.batched)
+    definitions: dict[str, Any] = {}
+    schema: dict[str, Any] = {
+        "type": "object",
+        "properties": {each.name: _schema(each.annotation, definitions) for each in taken},
+        "required": [each.name for each in taken if each.required],
+        "additionalProperties": handler.accepts is None,
+    }
+    return schema | {"$defs": definitions} if definitions else schema
+
+
+def _schema(annotation: Any, definitions: dict[str, Any]) -> dict[str, Any]:
+    def of_class(annotation: Any) -> dict[str, Any]:
+        kind = get_origin(annotation) or annotation
+        if is_pydantic_model(kind) and hasattr(kind, "model_json_schema"):
+            found: dict[str, Any] = kind.model_json_schema()
+            definitions.update(found.pop("$defs", {}))
+            return found
+        if (scalar := scalar_type(kind)) is not None:
+            return msgspec.json.schema(scalar)
+        # msgspec takes an empty schema for a missing one.
+        return {"type": ["array", "object"]} if can_build(kind) else {"description": "any value"}
+
+    options = members(annotation)
+    if len(options) > 1:
+        return {"anyOf": [_schema(each, definitions) for each in options]}
+    try:
+        if can_build(options[0]):
+            return of_class(options[0])
+        (schema,), named = msgspec.json.schema_components([annotation], schema_hook=of_class, ref_template=_REFERENCE)
+    except Exception:  # noqa: BLE001  # this evaluates the annotations of the user's classes
+        return {}
+    definitions.update(named)
+    return schema

@@ -1,0 +1,131 @@
+"""Convert JSON values to the types that annotations name."""
+
+import dataclasses
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from types import NoneType, UnionType
+from typing import Annotated, Any, Final, Union, get_args, get_origin, get_type_hints
+
+import msgspec
+from msgspec import inspect as info
+
+from wsaios.kernel.codec.library_values import can_build, from_builtin
+
+Convert = Callable[[Any], Any]
+"""Converts a JSON value. It raises if the value does not fit, possibly from the validators of a user's class."""
+
+_JSON_TYPES: Final = (
+    *(info.AnyType, info.NoneType, info.BoolType, info.IntType, info.FloatType, info.StrType, info.LiteralType),
+    *(info.ListType, info.DictType, info.TypedDictType, info.UnionType, info.Metadata),
+)
+
+
+def converter_of(annotation: Any) -> Convert | None:
+    """Return the conversion to `annotation`, or None if any value will do or the type cannot be built from JSON."""
+    options = members(annotation)
+    if len(options) > 1:
+        return _union(options)
+    kind = options[0]
+    if can_build(kind):
+        return partial(from_builtin, kind)
+    nodes = _nodes(kind)
+    if nodes is None:
+        return _by_parts(kind)
+    if isinstance(nodes[0], info.AnyType | info.CustomType):
+        return None
+    # `Annotated` may hold msgspec's constraints.
+    whole = annotation if get_origin(annotation) is Annotated and _nodes(annotation) else kind
+    return partial(msgspec.convert, type=whole, dec_hook=from_builtin, str_keys=True)
+
+
+def is_json_type(annotation: Any) -> bool:
+    """Return whether decoded JSON already has the annotated type, if it fits at all."""
+    for kind in members(annotation):
+        nodes = None if can_build(kind) else _nodes(kind)
+        if nodes is None or not all(map(_is_json_node, nodes)):
+            return False
+    return True
+
+
+def members(annotation: Any) -> tuple[Any, ...]:
+    """Return the alternatives of a union, or else the type alone, without `Annotated`, `NewType` and aliases."""
+    origin = get_origin(annotation)
+    if origin is Annotated:
+        return members(get_args(annotation)[0])
+    if origin is Union or origin is UnionType:
+        return tuple(member for each in get_args(annotation) for member in members(each))
+    if type(origin or annotation).__name__ == "TypeAliasType":
+        value = annotation.__value__
+        return members(value[get_args(annotation)] if origin else value)
+    if hasattr(annotation, "__supertype__"):
+        return members(annotation.__supertype__)
+    return (NoneType if annotation is None else annotation,)
+
+
+def _is_json_node(node: info.Type) -> bool:
+    if isinstance(node, info.DictType):
+        return isinstance(node.key_type, info.StrType | info.AnyType)
+    return isinstance(node, _JSON_TYPES) or (isinstance(node, info.CustomType) and not can_build(node.cls))
+
+
+def _nodes(annotation: Any) -> list[info.Type] | None:
+    """Return msgspec's description of the type and of all types in it, or None if msgspec does not support it."""
+    try:
+        msgspec.json.Decoder(annotation)
+        found = [info.type_info(annotation)]
+    except Exception:  # noqa: BLE001  # this evaluates the annotations of the user's classes
+        return None
+    seen = {id(found[0])}
+    for node in found:
+        for inner in _inner(node):
+            if id(inner) not in seen:
+                seen.add(id(inner))
+                found.append(inner)  # a breadth-first search
+    return found
+
+
+def _inner(node: object) -> Iterator[info.Type]:
+    for part in msgspec.structs.astuple(node) if isinstance(node, msgspec.Struct) else ():
+        for each in part if isinstance(part, tuple) else (part,):
+            if isinstance(each, info.Type):
+                yield each
+            elif isinstance(each, info.Field):
+                yield each.type
+
+
+def _union(options: Sequence[Any]) -> Convert | None:
+    """Try the alternatives in turn. JSON types come first, so that ``str | Path`` leaves a string as it is."""
+    converters = [converter_of(each) for each in sorted(options, key=lambda each: not is_json_type(each))]
+    known = [each for each in converters if each is not None]
+    if Any in options or object in options or (len(known) < len(options) and all(map(is_json_type, options))):
+        return None
+
+    def convert(value: Any) -> Any:
+        for each in known[:-1]:
+            with suppress(Exception):
+                return each(value)
+        return known[-1](value)
+
+    return convert if known else None
+
+
+def _by_parts(kind: Any) -> Convert | None:
+    """Convert a list, dict or dataclass that holds a union which msgspec rejects, such as one of two models."""
+    origin, arguments = get_origin(kind), get_args(kind)
+    if origin in {list, Sequence} and arguments and (item := converter_of(arguments[0])):
+        return lambda value: [item(each) for each in msgspec.convert(value, list)]
+    if origin in {dict, Mapping} and arguments and (entry := converter_of(arguments[-1])):
+        return lambda value: {key: entry(each) for key, each in msgspec.convert(value, dict).items()}
+    return partial(_dataclass, kind) if dataclasses.is_dataclass(kind) else None
+
+
+def _dataclass(kind: Any, value: Any) -> Any:
+    # The fields are resolved for each value, because the class may refer to itself.
+    hints, given = get_type_hints(kind), msgspec.convert(value, dict)
+    names = [field.name for field in dataclasses.fields(kind) if field.init and field.name in given]
+    return kind(**{name: (converter_of(hints[name]) or _same)(given[name]) for name in names})
+
+
+def _same(value: Any) -> Any:
+    return value
