@@ -11,7 +11,9 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from wsaios import Client, Context, FairShare, Limit, Rate, Scheduler, errors, policies
+from wsaios import AsyncClient, Client, Context, FairShare, Limit, Rate, Scheduler, errors, policies
+from wsaios.api.records import Records
+from wsaios.kernel.record import Record
 
 LEDGERS = Path(__file__).parent / "ledgers"
 FAR_FUTURE = datetime(2080, 1, 1, tzinfo=UTC)
@@ -164,3 +166,16 @@ async def test_limits_policy_goals_state_and_relations_read_back(scheduler):
         assert scheduler.state.get("site") == {"rank": 5, "tags": ["ä", None, 1.5]}
         link = {"src": "blog", "dst": "shop", "type": "links_to", "props": {"weight": 2}}
         assert scheduler.relations.query("blog")["links"] == [link]
+
+
+async def test_records_are_empty_before_the_first_write_migrates_the_ledger(url):
+    async with AsyncClient(url) as client:
+        records = Records(client._send, "c")  # noqa: SLF001
+        assert (await records.get("a"), await records.scan()) == (None, [])
+        await records.write(put=[Record(key, key.encode()) for key in ("a", "b/1", "b/2", "b/3", "c")])
+        await records.write(delete=["b/2"])
+        assert await records.get_many(["a", "b/2"]) == {"a": b"a"}
+        assert [each.key for each in await records.scan("b/", after="b/1")] == ["b/3"]
+        assert [each.key for each in await records.scan(after="b/3", descending=True)] == ["b/1", "a"]
+        with pytest.raises(errors.InvalidInput, match="1000 bytes"):
+            await records.put("x" * 1000, b"")

@@ -24,6 +24,7 @@ from wsaios.api.requests import (
     FollowEnd,
     FollowNext,
     FollowOpen,
+    GetRecords,
     HistoryOf,
     LimitBy,
     ListBatches,
@@ -34,6 +35,7 @@ from wsaios.api.requests import (
     OverviewOf,
     PublishedOf,
     PublishOn,
+    PutRecords,
     Ranges,
     Request,
     ResultOf,
@@ -44,6 +46,7 @@ from wsaios.api.requests import (
     RunStart,
     RunStatus,
     RunSteps,
+    ScanRecords,
     SignalOn,
     StatusOf,
     SubmitOne,
@@ -124,6 +127,11 @@ class Dispatcher:
             DeclareTrigger: lambda request: service.triggers.put(request.spec),
             TriggerAct: lambda request: service.triggers.act(request.verb, request.name),
             ListTriggers: lambda request: service.triggers.views(request.name),
+            PutRecords: lambda request: service.records.write(request.edits),
+            GetRecords: lambda request: service.records.get(request.collection, request.keys),
+            ScanRecords: lambda request: service.records.scan(
+                request.collection, request.prefix, request.after, request.limit, descending=request.descending
+            ),
             EmitEvent: lambda request: service.triggers.emit(
                 request.name, request.data, request.token, again=request.again
             ),

@@ -9,6 +9,7 @@ import msgspec
 
 from wsaios.kernel.limit import Limit, LimitView
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
+from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.run import Published
 from wsaios.kernel.task import Batch
 from wsaios.kernel.trigger import TriggerSpec, TriggerVerb, TriggerView
@@ -430,6 +431,30 @@ class EmitEvent(Write[int], frozen=True, tag="emit"):
     data: Any
     token: Token
     again: bool = False
+
+
+class PutRecords(Write[None], frozen=True, tag="records_put"):
+    """Store and delete records in one commit."""
+
+    creates_ledger: ClassVar[bool] = True
+    edits: list[RecordChange]
+
+
+class GetRecords(Read[list[Record]], frozen=True, tag="records_get"):
+    """Return the records of a collection that have these keys."""
+
+    collection: str
+    keys: list[str]
+
+
+class ScanRecords(Read[list[Record]], frozen=True, tag="records_scan"):
+    """List the records of a collection whose key starts with `prefix` and follows `after` (empty: any key)."""
+
+    collection: str
+    prefix: str
+    after: str
+    limit: int
+    descending: bool
 
 
 TimedWait = ResultOf | BatchEnd | RunEnd | RunResult

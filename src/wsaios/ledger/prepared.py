@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.kernel.errors import LedgerBroken
+from wsaios.kernel.record import RecordChange
 from wsaios.ports.failpoints import FAMILIES
 from wsaios.ports.ledger import Commit, Query
 
@@ -105,6 +106,12 @@ def _writes(batch: Commit, family: str, makers: Makers) -> Iterator[Write]:
     rows, step = getattr(batch, family), max(1, STATEMENT_BYTES // max(sizes))
     for first in range(0, len(rows), step):
         yield from makers[family](msgspec.structs.replace(batch, **{family: rows[first : first + step]}))
+
+
+def record_changes(batch: Commit) -> tuple[list[RecordChange], list[RecordChange]]:
+    """Return the records that a commit stores and those that it deletes, going by the last change of each key."""
+    latest = {(each.collection, each.key): each for each in batch.records}.values()
+    return [each for each in latest if each.value is not None], [each for each in latest if each.value is None]
 
 
 def check_row_count(ledger: str, write: Write, changed: int) -> None:

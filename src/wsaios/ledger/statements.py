@@ -5,6 +5,8 @@ from importlib.resources import files
 from typing import Final
 
 _MARK: Final = "-- name: "
+_OPTIONAL_FOR_CLIENTS: Final = {("sqlite", 5), ("postgres", 11)}
+"""Migrations that only add tables and indexes. Clients can use a ledger before an owner has applied them."""
 
 
 def statements(database: str, *names: str) -> Mapping[str, str]:
@@ -37,3 +39,10 @@ def migrations(database: str) -> list[str]:
         if not entry.name.startswith(f"{number:04}_"):
             raise ValueError(f"expected migration number {number:04}, found {entry.name}")
     return [entry.read_text("utf-8") for entry in found]
+
+
+def oldest_usable(database: str, known: int) -> int:
+    """Return the oldest schema version that a client can use if it knows `known` migrations."""
+    while (database, known) in _OPTIONAL_FOR_CLIENTS:
+        known -= 1
+    return known

@@ -67,6 +67,7 @@ TABLES: Final = (
     _table("fact", "component key value version changed_us", "name name"),
     # Must follow `fact`: on SQLite, a trigger on that table writes to this one.
     _table("fact_log", "component key version value at_us", "name name integer"),
+    _table("record", "collection key expires_us value", "name name"),
 )
 """Every table of a ledger except the owner row, in the order in which they are copied."""
 

@@ -7,6 +7,7 @@ import msgspec
 
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import Ordering
+from wsaios.kernel.record import RecordChange
 from wsaios.kernel.run import NewRun, Run, StoredDefinition
 from wsaios.kernel.task import Batch, HandlerSpec, LaneSpec, NewTask, Outcome
 from wsaios.kernel.trigger import TriggerSpec, TriggerVerb
@@ -212,6 +213,13 @@ class SetLimits(msgspec.Struct):
     limits: list[Limit]
 
 
+class WriteRecords(msgspec.Struct):
+    """Write these changes in the next commit."""
+
+    token: Token
+    changes: list[RecordChange]
+
+
 class Barrier(msgspec.Struct):
     """Request a reply once all earlier events are durable."""
 
@@ -294,6 +302,7 @@ Event = (
     | Reorder
     | SetLimits
     | Barrier
+    | WriteRecords
     | Hold
     | RestrictToBatch
     | PutTrigger

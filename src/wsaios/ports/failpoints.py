@@ -24,6 +24,7 @@ FAMILIES: Final = (
     "releases_done",
     "keys",
     "facts",
+    "records",
     "definitions",
     "runs",
     "steps_gone",

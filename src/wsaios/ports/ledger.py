@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
+from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.run import Run, StepRow, StoredDefinition
 from wsaios.kernel.task import Batch, Outcome, Shard, Task
 
@@ -136,6 +137,25 @@ class PausedKeys(msgspec.Struct, frozen=True, tag=True):
     """A query for the sorted keys of the paused scopes (batches, lanes or everything), returned in `Answer.facts`."""
 
 
+class RecordsByKey(msgspec.Struct, frozen=True, tag=True):
+    """A query for the records with these keys that have not expired at `now_us`, ordered by key."""
+
+    collection: str
+    keys: tuple[str, ...]
+    now_us: int
+
+
+class RecordsBetween(msgspec.Struct, frozen=True, tag=True):
+    """A query for the records with `low` ≤ key < `high` that have not expired at `now_us`, ordered by key."""
+
+    collection: str
+    low: str
+    high: str
+    limit: int
+    descending: bool
+    now_us: int
+
+
 Query = (
     BatchById
     | ReadyAfter
@@ -154,6 +174,8 @@ Query = (
     | DefinitionOf
     | FactOf
     | PausedKeys
+    | RecordsByKey
+    | RecordsBetween
 )
 
 
@@ -180,6 +202,7 @@ class Answer(msgspec.Struct):
     results: "list[Payload]" = []
     definitions: list[StoredDefinition] = []
     facts: list[Any] = []
+    records: list[Record] = []
 
 
 class Payload(msgspec.Struct, array_like=True, gc=False):
@@ -226,6 +249,7 @@ class Commit(msgspec.Struct):
         releases_done: Parents whose dependents have all been updated.
         keys: Idempotency records.
         facts: Facts as (component, key, value). The value None deletes a fact.
+        records: Changes of records. The last change of a key wins.
         definitions: Workflow definitions. Existing ones are left unchanged.
         runs: Run rows to insert or replace.
         steps_gone: The keys of step rows to delete before `steps` is written.
@@ -257,6 +281,7 @@ class Commit(msgspec.Struct):
     releases_done: list[int] = []
     keys: list[IdempotencyRow] = []
     facts: list[tuple[str, str, Any]] = []
+    records: list[RecordChange] = []
     definitions: list[StoredDefinition] = []
     runs: list[Run] = []
     steps_gone: list[tuple[int, int, int]] = []
@@ -291,6 +316,7 @@ _WRITES = (
     "releases_done",
     "keys",
     "facts",
+    "records",
     "definitions",
     "runs",
     "steps_gone",
@@ -503,7 +529,7 @@ class Ledger(Protocol):
 
         This deletes up to `rows` outcomes that finished before `before_us`, with all their related rows, except those
         in a retained batch or referenced by a step of a run. It also deletes runs that finished before that time,
-        expired idempotency keys and unused shards.
+        expired idempotency keys and records, and unused shards.
 
         `held` lists the shards that the core has in memory. If it is None, only the shards of deleted batches are
         deleted. If it is given, a ledger may keep expired data for up to two more days in order to drop a whole day at

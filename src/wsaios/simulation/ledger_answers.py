@@ -7,6 +7,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from wsaios.kernel.errors import NotRunning
+from wsaios.kernel.record import Record
 from wsaios.kernel.run import Run, RunState
 from wsaios.kernel.states import WAITING, State
 from wsaios.kernel.task import Batch, BatchState, Outcome, Task
@@ -27,6 +28,8 @@ from wsaios.ports.ledger import (
     PausedKeys,
     Query,
     ReadyAfter,
+    RecordsBetween,
+    RecordsByKey,
     ResultsOf,
     RunsBefore,
     RunsById,
@@ -133,6 +136,20 @@ def _paused(tables: Tables, _: PausedKeys) -> Answer:
     return Answer(facts=sorted(key for component, key in tables.facts if component == "pause"))
 
 
+def _unexpired(tables: Tables, query: RecordsByKey | RecordsBetween) -> list[Record]:
+    rows = sorted((key, row) for (collection, key), row in tables.records.items() if collection == query.collection)
+    return [row for _, row in rows if not 0 < row.expires_us <= query.now_us]
+
+
+def _records_by_key(tables: Tables, query: RecordsByKey) -> Answer:
+    return Answer(records=[row for row in _unexpired(tables, query) if row.key in query.keys])
+
+
+def _records_between(tables: Tables, query: RecordsBetween) -> Answer:
+    rows = [row for row in _unexpired(tables, query) if query.low <= row.key < query.high]
+    return Answer(records=(rows[::-1] if query.descending else rows)[: query.limit])
+
+
 _QUERY_HANDLERS: Final[dict[type, Callable[[Tables, Any], Answer]]] = {
     ReadyAfter: _ready,
     DueAfter: _due,
@@ -151,6 +168,8 @@ _QUERY_HANDLERS: Final[dict[type, Callable[[Tables, Any], Answer]]] = {
     DefinitionOf: _definition,
     FactOf: _fact,
     PausedKeys: _paused,
+    RecordsByKey: _records_by_key,
+    RecordsBetween: _records_between,
 }
 
 

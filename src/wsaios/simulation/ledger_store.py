@@ -7,6 +7,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from wsaios.kernel.errors import LedgerBroken
+from wsaios.kernel.record import Record
 from wsaios.kernel.run import Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, BatchState, Outcome, Shard, Task
@@ -57,6 +58,7 @@ class Tables:
         self.releases: dict[int, None] = {}
         self.keys: dict[tuple[str, str], IdempotencyRow] = {}
         self.facts: dict[tuple[str, str], tuple[str, int]] = {}
+        self.records: dict[tuple[str, str], Record] = {}
         self.intake: dict[int, None] = {}
         self.definitions: dict[str, StoredDefinition] = {}
         self.runs: dict[int, Run] = {}
@@ -115,6 +117,7 @@ class CommitApplier:
         self._put_links(batch)
         self._put_keys(batch)
         self._put_facts(batch)
+        self._put_records(batch)
         self._put_runs(batch)
         self._take(batch.taken)
         return self._purge(batch.purged, batch.purge_rows) if batch.purged else 0
@@ -221,6 +224,13 @@ class CommitApplier:
                 if number <= version - FACT_LOG_KEPT:
                     del tables.fact_log[component, key, number]
 
+    def _put_records(self, batch: Commit) -> None:
+        for each in batch.records:
+            if each.value is None:
+                self._tables.records.pop((each.collection, each.key), None)
+            else:
+                self._tables.records[each.collection, each.key] = Record(each.key, each.value, each.expires_us)
+
     def _put_runs(self, batch: Commit) -> None:
         tables = self._tables
         for each in batch.definitions:
@@ -292,7 +302,7 @@ def prune(tables: Tables, before_us: int, limit: int, held: Collection[int] | No
     logged = sorted((at_us, position) for position, (_, at_us) in tables.fact_log.items() if at_us < before_us)[:limit]
     for _, position in logged:
         del tables.fact_log[position]
-    removed = runs + len(free) + len(over) + len(logged)
+    removed = runs + len(free) + len(over) + len(logged) + _prune_records(tables, limit)
     if held is not None:
         removed += forget_shards(tables, lambda shard: shard.id not in held and shard.batch not in unfinished, limit)
     if removed < limit:
@@ -302,6 +312,15 @@ def prune(tables: Tables, before_us: int, limit: int, held: Collection[int] | No
                 del tables.batches[batch.id]
         forget_shards(tables, lambda shard: shard.batch != 0 and shard.batch not in tables.batches)
     return removed
+
+
+def _prune_records(tables: Tables, limit: int) -> int:
+    over = sorted(
+        (row.expires_us, pair) for pair, row in tables.records.items() if 0 < row.expires_us <= tables.clock_us
+    )
+    for _, pair in over[:limit]:
+        del tables.records[pair]
+    return len(over[:limit])
 
 
 def _prune_runs(tables: Tables, before_us: int, limit: int) -> int:

@@ -10,6 +10,7 @@ from typing import Final
 from tests.acceptance.crash.client import Broken, Client, Row
 from tests.acceptance.crash.work import Work
 from wsaios import Batch, Task
+from wsaios.api.records import Records
 from wsaios.kernel.errors import NotPossible, TaskFailed
 
 Act = Callable[[Client, Work, Random], Awaitable[None]]
@@ -155,6 +156,13 @@ async def begun(client: Client, work: Work, rng: Random) -> None:
     await client.begin()
 
 
+async def recorded(client: Client, work: Work, rng: Random) -> None:
+    """A record can be read as soon as it is written."""
+    records, value = Records(client.scheduler._send, "crash"), rng.randbytes(8)  # noqa: SLF001
+    await records.put(value.hex(), value)
+    assert await records.get(value.hex()) == value
+
+
 async def batches(client: Client, work: Work, rng: Random) -> None:
     await client.submit_many("embed", lambda call: _numbers(call, 20), 20)
     await client.submit_many("tally", lambda call: _texts(call, 9), 9)
@@ -180,6 +188,7 @@ ACTS: Final[tuple[Act, ...]] = (
     *(cancel_running, pause_running, pause_lane, times, replayed, told, batches, wide_batch, broken_batch),
     *(carried, event, event, clock, flow, approved, approved, begun, begun),
     cancelled_batch,
+    recorded,
 )
 
 

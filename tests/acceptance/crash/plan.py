@@ -18,7 +18,8 @@ OF_A_WORKER: Final = tuple(name for name in FAILPOINTS if name not in (*OF_BATCH
 SELDOM: Final = frozenset(
     f"ledger.{family}"
     for family in FAMILIES
-    if family in {"shards", "replayed", "spilled", "keys", "facts", "purged"} or family.startswith(("link", "release"))
+    if family in {"shards", "replayed", "spilled", "keys", "facts", "records", "purged"}
+    or family.startswith(("link", "release"))
 )
 """Reached only once or twice in some lives, so that a higher count would let the worker live."""
 ONCE_IN_A_LIFE: Final = frozenset({*OPENING, *PRUNING, *CLOSING})

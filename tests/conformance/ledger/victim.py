@@ -10,6 +10,7 @@ import msgspec
 
 from tests.conformance.ledger.desk import NOW_US, Desk, arguments, batch, outcome, shard, task
 from wsaios.kernel.intake import IntakeKind, IntakeTask
+from wsaios.kernel.record import RecordChange
 from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import NewTask
@@ -65,6 +66,7 @@ def fatal(desk: Desk) -> None:
         releases_done=[1],
         keys=[IdempotencyRow("t", "k", 10, "d", NOW_US * 2)],
         facts=[("state", "a", "new")],
+        records=[RecordChange("c", "k", b"new")],
         definitions=[StoredDefinition("v", "w", NOW_US, b"{}")],
         runs=[Run(60, RunState.FAILED, "v", "w", created_us=NOW_US, ended_us=NOW_US + 6)],
         steps_gone=[(60, 1, WHOLE)],

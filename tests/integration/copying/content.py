@@ -10,6 +10,7 @@ import msgspec
 from tests.conformance.ledger.desk import NOW_US, Desk, batch, body, outcome, shard, task
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
+from wsaios.kernel.record import RecordChange
 from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, Task
@@ -32,6 +33,7 @@ TABLES: Final = (
     "step",
     "fact",
     "fact_log",
+    "record",
 )
 _LETTERS: Final = ("a", "Z", "0", "\0", "\n", '"', "\\", "é", "中", "\U0001f600", "\u2028", "'", " ")
 _KEPT: Final = 9000
@@ -76,6 +78,7 @@ def fill(url: str, rng: random.Random, tasks: int = 60) -> None:
         desk.write(facts=facts[place : place + 5] * 2)
     desk.write(facts=[("state", "often", value) for value in range(90)])
     desk.write(facts=[("state", rng.randbytes(3000).hex(), value) for value in range(5)])
+    desk.write(records=[RecordChange(_text(rng), _text(rng), rng.randbytes(n), n * NOW_US) for n in (0, 2, 3)])
     _runs(desk, rng, waiting)
     desk.ledger.prune(NOW_US + 5, 1000)
     desk.ledger.close()

@@ -102,11 +102,11 @@ async def test_programs_are_told_the_same_of_an_older_schema(
     for made in (ledger, SqliteLedger(str(file))):
         made.open(1, "me")
         made.close()
-    await _sql(ledger, f"DELETE FROM migration WHERE version = {KNOWN}")
-    apsw.Connection(str(file)).pragma("user_version", len(migrations("sqlite")) - 1)
-    for each, known in ((url, KNOWN), (str(file), len(migrations("sqlite")))):
+    await _sql(ledger, "DELETE FROM migration WHERE version > 9")
+    apsw.Connection(str(file)).pragma("user_version", 3)
+    for each, found, known in ((url, 9, KNOWN), (str(file), 3, len(migrations("sqlite")))):
         advice = "stop any older scheduler, then start a scheduler on it once to migrate it"
-        reason = f"it has schema {known - 1}, but this version needs {known}; {advice}"
+        reason = f"it has schema {found}, but this version needs {known}; {advice}"
         assert await asyncio.to_thread(_told, each, verb) == ("LedgerUnavailable", reason)
         (wrong,) = (await asyncio.to_thread(examine, each)).wrong
         assert f"{wrong.what}; {wrong.remedy}".endswith(reason)
@@ -224,7 +224,7 @@ async def test_a_standby_of_a_newer_version_takes_over_when_the_older_owner_stop
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url, steps = postgres.fresh(), migrations("postgres")
-    monkeypatch.setattr("wsaios.ledger.postgres.schema.migrations", lambda _: steps[:-1])
+    monkeypatch.setattr("wsaios.ledger.postgres.schema.migrations", lambda _: steps[:9])
     with closing(PostgresLedger(url, lease_s=60)) as older:
         older.open(1, "the version before")
         monkeypatch.undo()

@@ -123,6 +123,8 @@ class PostgresCopyEndpoint:
             if make and not (made and await session.value("copy_epoch")):
                 await upgrade(session, self.name, self._address.schema, self._failpoint)
             await require(session, self.name, self._address.schema)
+            # A copy needs every table.
+            await upgrade(session, self.name, self._address.schema, self._failpoint)
             ((token, *_),) = await session.rows("copy_owner")
         except BaseException:
             await session.close()

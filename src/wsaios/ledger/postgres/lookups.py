@@ -4,9 +4,11 @@ from collections.abc import Sequence
 from functools import singledispatchmethod
 from typing import Any
 
+import asyncpg
 import msgspec
 from msgspec.structs import asdict
 
+from wsaios.kernel.record import Record
 from wsaios.kernel.run import StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Shard, Task
@@ -29,6 +31,8 @@ from wsaios.ports.ledger import (
     Payload,
     Query,
     ReadyAfter,
+    RecordsBetween,
+    RecordsByKey,
     ResultsOf,
     RunsBefore,
     RunsById,
@@ -140,6 +144,23 @@ class PostgresLookups:
     @answer.register
     async def _(self, _: PausedKeys) -> Answer:
         return Answer(facts=[key.decode() for (key,) in await self._session.rows("paused_keys")])
+
+    @answer.register
+    async def _(self, query: RecordsByKey) -> Answer:
+        return await self._records("records_by_key", query, keys=[key.encode() for key in query.keys])
+
+    @answer.register
+    async def _(self, query: RecordsBetween) -> Answer:
+        name = "records_between_descending" if query.descending else "records_between"
+        return await self._records(name, query, low=query.low.encode(), high=query.high.encode(), limit=query.limit)
+
+    async def _records(self, name: str, query: RecordsByKey | RecordsBetween, **given: Any) -> Answer:
+        try:
+            rows = await self._session.rows(name, collection=query.collection.encode(), now_us=query.now_us, **given)
+        except asyncpg.UndefinedTableError:
+            # No owner has migrated this ledger yet, so it has no records.
+            return Answer()
+        return Answer(records=[Record(key.decode(), value, expires_us) for key, value, expires_us in rows])
 
     async def _tasks(self, name: str, **given: Any) -> list[Task]:
         return records.tasks_of(await self._session.rows(name, **given))

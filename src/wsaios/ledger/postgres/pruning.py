@@ -28,7 +28,8 @@ class Pruner:
     async def prune(self, epoch: int, before_us: int, limit: int, in_memory: Collection[int] | None) -> int:
         """Run one pruning step and return the number of rows deleted.
 
-        The count covers outcomes, steps, runs, idempotency keys, fact log entries, and shards that are not `in_memory`.
+        The count covers outcomes, steps, runs, idempotency keys, records, fact log entries, and shards that are not
+        `in_memory`.
         A running scheduler passes `in_memory`; the step then uses a short lock timeout, because waiting for a lock
         would also block the scheduler's commits and its shutdown.
 
@@ -62,6 +63,7 @@ class Pruner:
             self._failpoint("prune.outcomes")
             clock_us = await self._session.value("clock_of")
             removed += await self._run("keys_forget", now_us=clock_us, limit=limit)
+            removed += await self._run("records_forget", now_us=clock_us, limit=limit)
             self._failpoint("prune.keys")
             removed += await self._run("fact_log_forget", before_us=before_us, limit=limit)
             self._failpoint("prune.facts")

@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.task import Batch, BatchState, Failure, Task
-from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, PASSED, Makers, Write, as_json
+from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, PASSED, Makers, Write, as_json, record_changes
 from wsaios.ports.ledger import Commit, Payload, StageAdvance
 
 
@@ -187,6 +187,14 @@ def _facts(batch: Commit) -> list[Write]:
     return [put, Write("facts_remove", columns)] if any(row[2] is None for row in rows) else [put]
 
 
+def _records(batch: Commit) -> list[Write]:
+    writes = []
+    for name, changes in zip(("records_put", "records_remove"), record_changes(batch), strict=True):
+        if rows := [(each.collection.encode(), each.key.encode(), each.expires_us, each.value) for each in changes]:
+            writes.append(Write(name, _columns(("collections", "keys", "expires_us", "contents"), rows)))
+    return writes
+
+
 def _definitions(batch: Commit) -> list[Write]:
     latest = {each.version: each for each in batch.definitions}
     rows = [(each.version, each.name, each.created_us, each.content) for each in latest.values()]
@@ -253,6 +261,7 @@ MAKERS: Final[Makers] = {
     "releases_done": lambda batch: [Write("releases_remove", {"ids": list(batch.releases_done)})],
     "keys": _keys,
     "facts": _facts,
+    "records": _records,
     "definitions": _definitions,
     "runs": _runs,
     "steps_gone": lambda batch: [Write("steps_remove", _columns(("runs", "numbers", "items"), batch.steps_gone))],

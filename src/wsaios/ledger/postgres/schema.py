@@ -9,7 +9,7 @@ import asyncpg
 from wsaios.kernel.errors import LedgerBroken, LedgerTooNew, LedgerUnavailable
 from wsaios.ledger.postgres.commit import rollback
 from wsaios.ledger.postgres.driver.session import Session
-from wsaios.ledger.statements import migrations
+from wsaios.ledger.statements import migrations, oldest_usable
 from wsaios.ledger.transfer import unfinished
 from wsaios.ports.failpoints import Failpoint, nothing
 
@@ -91,7 +91,7 @@ async def _advance(session: Session, schema: str, versions: range, failpoint: Fa
 
 
 async def require(session: Session, ledger: str, schema: str) -> None:
-    """Check that the schema has the version that this release uses.
+    """Check that a process that does not own the ledger can use its schema.
 
     Raises:
         LedgerBroken, LedgerTooNew: see `version_of`.
@@ -100,7 +100,7 @@ async def require(session: Session, ledger: str, schema: str) -> None:
     known, version = len(migrations("postgres")), await version_of(session, ledger, schema)
     if version == 0:
         raise LedgerUnavailable.missing(ledger)
-    if version < known:
+    if version < oldest_usable("postgres", known):
         raise LedgerUnavailable.older(ledger, version, known)
     if await session.value("schema_renamed", schema=schema):
         raise LedgerUnavailable.renamed(ledger, schema)

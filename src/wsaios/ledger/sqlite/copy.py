@@ -52,6 +52,8 @@ class SqliteCopyEndpoint:
                 if make and not (version_of(connection, self.name) and connection.execute(self._sql["copy_epoch"]).get):
                     upgrade(connection, self.name, self._failpoint)
                 require(connection, self.name)
+                # A copy needs every table.
+                upgrade(connection, self.name, self._failpoint)
                 write_ahead(connection)
                 return str(self._owner()[0])
         except BaseException:

@@ -8,6 +8,7 @@ import apsw
 import msgspec
 from msgspec.structs import asdict
 
+from wsaios.kernel.record import Record
 from wsaios.kernel.run import Run, StepRow, StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Outcome, Shard, Task
@@ -30,6 +31,8 @@ from wsaios.ports.ledger import (
     Payload,
     Query,
     ReadyAfter,
+    RecordsBetween,
+    RecordsByKey,
     ResultsOf,
     RunsBefore,
     RunsById,
@@ -171,6 +174,23 @@ class SqliteLookups:
     @answer.register
     def _(self, _: PausedKeys) -> Answer:
         return Answer(facts=msgspec.json.decode(self._one("paused_keys", {})))
+
+    @answer.register
+    def _(self, query: RecordsByKey) -> Answer:
+        return self._records("records_by_key", asdict(query) | {"keys": as_json(query.keys)})
+
+    @answer.register
+    def _(self, query: RecordsBetween) -> Answer:
+        return self._records("records_between_descending" if query.descending else "records_between", asdict(query))
+
+    def _records(self, name: str, parameters: Mapping[str, Any]) -> Answer:
+        try:
+            return Answer(records=[Record(*row) for row in self._cursor.execute(self._sql[name], parameters)])
+        except apsw.SQLError:
+            if self._cursor.connection.table_exists("main", "record"):
+                raise
+            # No owner has migrated this ledger yet, so it has no records.
+            return Answer()
 
     def _tasks(self, name: str, parameters: Mapping[str, Any]) -> list[Task]:
         return _TASKS.decode(self._one(name, parameters))

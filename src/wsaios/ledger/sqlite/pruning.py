@@ -30,7 +30,8 @@ class Pruner:
     def prune(self, epoch: int, before_us: int, limit: int, in_memory: Collection[int] | None) -> int:
         """Run one pruning step in one transaction and return the number of rows deleted.
 
-        The count covers outcomes, steps, runs, idempotency keys, fact log entries, and shards that are not `in_memory`.
+        The count covers outcomes, steps, runs, idempotency keys, records, fact log entries, and shards that are not
+        `in_memory`.
 
         Raises:
             Fenced: the epoch is stale.
@@ -47,6 +48,7 @@ class Pruner:
             self._failpoint("prune.outcomes")
             clock_us = self._connection.execute(self._sql["clock_of"]).get
             removed += self._run("keys_forget", now_us=clock_us, limit=limit)
+            removed += self._run("records_forget", now_us=clock_us, limit=limit)
             self._failpoint("prune.keys")
             removed += self._run("fact_log_forget", before_us=before_us, limit=limit)
             self._failpoint("prune.facts")

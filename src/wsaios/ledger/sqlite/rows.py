@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from wsaios.kernel.task import Outcome
-from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, PASSED, Makers, Write, as_json
+from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, PASSED, Makers, Write, as_json, record_changes
 from wsaios.ports.ledger import Commit, Payload, StageAdvance
 
 
@@ -114,6 +114,16 @@ def _facts(batch: Commit) -> list[Write]:
     return [put, *(_rows("facts_remove", rows) if any(row[2] is None for row in rows) else ())]
 
 
+def _records(batch: Commit) -> list[Write]:
+    stored, deleted = record_changes(batch)
+    rows, values, offset = [], [each.value or b"" for each in stored], 0
+    for each, value in zip(stored, values, strict=True):
+        rows.append((each.collection, each.key, each.expires_us, offset, len(value)))
+        offset += len(value)
+    put = [Write("records_put", {"rows": as_json(rows), "data": _joined(values)})] if stored else []
+    return put + (_rows("records_remove", [(each.collection, each.key) for each in deleted]) if deleted else [])
+
+
 def _joined(chunks: list[bytes]) -> bytes:
     # Append a byte, because SQLite returns NULL for a slice of an empty blob.
     return b"".join((*chunks, b"\0"))
@@ -137,6 +147,7 @@ MAKERS: Final[Makers] = {
     "releases_done": lambda batch: _ids("releases_remove", batch.releases_done),
     "keys": _keys,
     "facts": _facts,
+    "records": _records,
     "definitions": _definitions,
     "runs": lambda batch: _rows("runs_put", batch.runs),
     "steps_gone": lambda batch: _rows("steps_remove", batch.steps_gone),

@@ -5,7 +5,7 @@ from typing import Final
 import apsw
 
 from wsaios.kernel.errors import LedgerBroken, LedgerTooNew, LedgerUnavailable
-from wsaios.ledger.statements import migrations, statements
+from wsaios.ledger.statements import migrations, oldest_usable, statements
 from wsaios.ledger.transfer import unfinished
 from wsaios.ports.failpoints import Failpoint, nothing
 
@@ -47,7 +47,7 @@ def upgrade(connection: apsw.Connection, ledger: str, failpoint: Failpoint = not
 
 
 def require(connection: apsw.Connection, ledger: str) -> None:
-    """Check that the schema has the version that this release uses.
+    """Check that a process that does not own the ledger can use its schema.
 
     Raises:
         LedgerBroken, LedgerTooNew: see `version_of`.
@@ -55,7 +55,7 @@ def require(connection: apsw.Connection, ledger: str) -> None:
     """
     known = len(migrations("sqlite"))
     found = version_of(connection, ledger)
-    if found < known:
+    if found < oldest_usable("sqlite", known):
         raise LedgerUnavailable.older(ledger, found, known)
 
 

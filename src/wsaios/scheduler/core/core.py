@@ -128,6 +128,7 @@ class Core:
             ev.SetLimits: self.limit_settings.change,
             ev.LaneRegistered: lambda event: executor.lane(event.spec),
             ev.Barrier: lambda event: table.reply(event.token),
+            ev.WriteRecords: self._write_records,
             ev.Hold: self._hold,
             ev.RestrictToBatch: self._restrict_to_batch,
             ev.RequeueRunning: self._requeue_running,
@@ -385,6 +386,10 @@ class Core:
         self.executor.handler(event.spec)
         if self._goal_loop is not None:
             self._goal_loop.replan()
+
+    def _write_records(self, event: ev.WriteRecords) -> None:
+        self.table.commit.records.extend(event.changes)
+        self.table.reply(event.token)
 
     def _hold(self, event: ev.Hold) -> None:
         self.cycle.held = event.held

@@ -18,6 +18,7 @@ from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.control import ControlService
 from wsaios.scheduler.service.inspect import Inspector, Read
 from wsaios.scheduler.service.posting import post
+from wsaios.scheduler.service.records import RecordService
 from wsaios.scheduler.service.settings import SettingsService
 from wsaios.scheduler.service.submit import Limits, SubmitService
 from wsaios.scheduler.service.triggers import TriggerService
@@ -64,6 +65,7 @@ class Service:
         self.workflows = WorkflowService(loop, reads, read, clock, expressions, signs_callbacks=signs_callbacks)
         self.control = ControlService(loop, self.workflows)
         self.settings = SettingsService(loop)
+        self.records = RecordService(loop, reads, read, clock)
         check = self.workflows.versions.check_start
         self.triggers = TriggerService(posted, limits.payload_bytes, parsers, check, specs.get)
 

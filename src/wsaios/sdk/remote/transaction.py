@@ -11,7 +11,7 @@ import msgspec
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerTooNew, LedgerUnavailable, UnknownTask
 from wsaios.kernel.ids import encode
 from wsaios.ledger.postgres.driver.address import SCHEMA, channel_of, checked_schema
-from wsaios.ledger.statements import migrations
+from wsaios.ledger.statements import migrations, oldest_usable
 from wsaios.planning.calls import TaskBuilder, check_name
 from wsaios.planning.intake import intake_task
 from wsaios.scheduler.service.submit import Limits
@@ -135,7 +135,7 @@ async def _submit(
         raise
     if version > _version():
         raise LedgerTooNew(_LEDGER, version, _version())
-    if version < _version():
+    if version < oldest_usable("postgres", _version()):
         raise LedgerUnavailable.older(_LEDGER, version, _version())
     if number is None and missing is None:
         raise LedgerUnavailable.renamed(_LEDGER, schema)
@@ -198,7 +198,8 @@ def _query(schema: str, values: list[str]) -> str:
         f"FROM (SELECT set_config('wsaios.bell_{schema}', {channel}, true) AS bell FROM pg_catalog.pg_proc "
         # Without a row here nothing is submitted. That guards against another schema version, and against a renamed
         # schema whose function still points to the old name.
-        f"""WHERE found.version = {_version()} AND oid = '"{schema}".intake_leave'::regproc """
+        f"WHERE found.version BETWEEN {oldest_usable('postgres', _version())} AND {_version()} "
+        f"""AND oid = '"{schema}".intake_leave'::regproc """
         f"AND proconfig @> ARRAY['search_path=' || quote_ident('{schema}') || ', pg_temp']) AS here, "
         f'"{schema}".intake_leave(nullif(bell, bell)::bigint, {", ".join(arguments)}) AS told) AS tried ON true'
     )

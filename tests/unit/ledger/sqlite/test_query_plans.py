@@ -7,7 +7,7 @@ import pytest
 
 from wsaios.ledger.statements import migrations, statements
 
-LARGE = {"live", "outcome", "payload", "checkpoint", "history_part", "link", "idempotency", "fact_log"}
+LARGE = {"live", "outcome", "payload", "checkpoint", "history_part", "link", "idempotency", "fact_log", "record"}
 # Counts for people read everything on purpose; whether there is any row ends with the first.
 WHOLE = {"totals_live", "totals_ended", "checkpoints_any", "copy_counts", "copy_forget_log"}
 STATEMENTS = statements("sqlite", "commit", "lookups", "recovery", "reads", "pruning", "copy")

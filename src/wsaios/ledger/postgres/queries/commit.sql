@@ -205,6 +205,18 @@ ON CONFLICT (component, digest) DO UPDATE SET value = excluded.value, version = 
 DELETE FROM fact USING unnest(:components::bytea[], :keys::bytea[]) AS given (component, key)
 WHERE fact.component = given.component AND fact.digest = sha256(given.key) AND fact.value IS NULL;
 
+-- name: records_put
+-- Insert or replace records.
+-- Parameters: collections, keys, expires_us, contents
+INSERT INTO record (collection, key, expires_us, value)
+SELECT * FROM unnest(:collections::bytea[], :keys::bytea[], :expires_us::bigint[], :contents::bytea[])
+ON CONFLICT (collection, key) DO UPDATE SET expires_us = excluded.expires_us, value = excluded.value;
+
+-- name: records_remove
+-- Delete records.
+-- Parameters: collections, keys
+DELETE FROM record WHERE (collection, key) IN (SELECT * FROM unnest(:collections::bytea[], :keys::bytea[]));
+
 -- name: definitions_add
 -- Insert workflow definitions. The version is a hash of the content, so an existing row is identical.
 -- Parameters: versions, names, created_us, contents

@@ -72,7 +72,8 @@ UNION ALL SELECT 'definition', count(*) FROM definition
 UNION ALL SELECT 'run', count(*) FROM run
 UNION ALL SELECT 'step', count(*) FROM step
 UNION ALL SELECT 'fact', count(*) FROM fact
-UNION ALL SELECT 'fact_log', count(*) FROM fact_log;
+UNION ALL SELECT 'fact_log', count(*) FROM fact_log
+UNION ALL SELECT 'record', count(*) FROM record;
 
 -- name: copy_read_batch
 -- Select a page of the `batch` table in key order.
@@ -165,3 +166,9 @@ WHERE id > :first::bigint ORDER BY id LIMIT :limit::bigint;
 -- Parameters: first, second, third (the key of the last row read), limit
 SELECT run, number, item, task, state, at_us, data, failure FROM step
 WHERE (run, number, item) > (:first::bigint, :second::bigint, :third::bigint) ORDER BY run, number, item LIMIT :limit::bigint;
+
+-- name: copy_read_record
+-- Select a page of the `record` table in key order.
+-- Parameters: first, second (the key of the last row read), limit
+SELECT collection, key, expires_us, value FROM record
+WHERE (collection, key) > (:first::bytea, :second::bytea) ORDER BY collection, key LIMIT :limit::bigint;

@@ -148,6 +148,33 @@ WHERE id = ANY (:ids::bigint[]) AND state = 6 AND result IS NOT NULL
 -- Parameters: version
 SELECT version, name, created_us, content FROM definition WHERE version = :version::text;
 
+-- name: records_by_key
+-- Select the unexpired records with these keys.
+-- Returns: (key, value, expires_us)
+-- Parameters: collection, keys, now_us
+SELECT key, value, expires_us FROM record
+WHERE collection = :collection::bytea AND key = ANY (:keys::bytea[])
+    AND (expires_us = 0 OR expires_us > :now_us::bigint)
+ORDER BY key;
+
+-- name: records_between
+-- Select the unexpired records in a range of keys, in key order.
+-- Returns: (key, value, expires_us)
+-- Parameters: collection, low, high, now_us, limit
+SELECT key, value, expires_us FROM record
+WHERE collection = :collection::bytea AND key >= :low::bytea AND key < :high::bytea
+    AND (expires_us = 0 OR expires_us > :now_us::bigint)
+ORDER BY key LIMIT :limit::bigint;
+
+-- name: records_between_descending
+-- Select the unexpired records in a range of keys, in reverse key order.
+-- Returns: (key, value, expires_us)
+-- Parameters: collection, low, high, now_us, limit
+SELECT key, value, expires_us FROM record
+WHERE collection = :collection::bytea AND key >= :low::bytea AND key < :high::bytea
+    AND (expires_us = 0 OR expires_us > :now_us::bigint)
+ORDER BY key DESC LIMIT :limit::bigint;
+
 -- name: fact_of
 -- Select the value of one fact as a JSON string.
 -- Parameters: component, key

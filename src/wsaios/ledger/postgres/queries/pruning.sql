@@ -118,6 +118,14 @@ DELETE FROM idempotency WHERE (tenant, key) IN (
     FOR UPDATE SKIP LOCKED
 );
 
+-- name: records_forget
+-- Delete expired records.
+-- Parameters: now_us, limit
+DELETE FROM record WHERE (collection, key) IN (
+    SELECT collection, key FROM record WHERE expires_us <> 0 AND expires_us <= :now_us::bigint
+    ORDER BY expires_us LIMIT :limit::bigint
+);
+
 -- name: clock_of
 -- Select the latest time that the ledger has recorded.
 SELECT clock_us FROM owner;

@@ -179,6 +179,18 @@ ON CONFLICT (component, key) DO UPDATE SET
 DELETE FROM fact
 WHERE value IS NULL AND (component, key) IN (SELECT value ->> 0, value ->> 1 FROM jsonb_each(:rows));
 
+-- name: records_put
+-- Insert or replace records.
+-- Parameters: rows: [[collection, key, expires_us, offset, length], …]; data
+INSERT OR REPLACE INTO record (collection, key, expires_us, value)
+SELECT rows.value ->> 0, rows.value ->> 1, rows.value ->> 2, substr(:data, 1 + rows.value ->> 3, rows.value ->> 4)
+FROM jsonb_each(:rows) AS rows;
+
+-- name: records_remove
+-- Delete records.
+-- Parameters: rows: [[collection, key], …]
+DELETE FROM record WHERE (collection, key) IN (SELECT rows.value ->> 0, rows.value ->> 1 FROM jsonb_each(:rows) AS rows);
+
 -- name: definitions_add
 -- Insert workflow definitions. The version is a hash of the content, so an existing row is identical.
 -- Parameters: rows: [[version, name, created_us, offset, length], …]; data

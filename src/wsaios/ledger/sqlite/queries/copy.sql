@@ -68,7 +68,8 @@ UNION ALL SELECT 'definition', count(*) FROM definition
 UNION ALL SELECT 'run', count(*) FROM run
 UNION ALL SELECT 'step', count(*) FROM step
 UNION ALL SELECT 'fact', count(*) FROM fact
-UNION ALL SELECT 'fact_log', count(*) FROM fact_log;
+UNION ALL SELECT 'fact_log', count(*) FROM fact_log
+UNION ALL SELECT 'record', count(*) FROM record;
 
 -- name: copy_forget_log
 -- Delete the log rows that a trigger wrote while facts were copied. The real log is copied next.
@@ -260,3 +261,15 @@ WHERE (run, number, item) > (:first, :second, :third) ORDER BY run, number, item
 -- Parameters: run, number, item, task, state, at_us, data, failure
 INSERT INTO step (run, number, item, task, state, at_us, data, failure)
 VALUES (:run, :number, :item, :task, :state, :at_us, :data, :failure);
+
+-- name: copy_read_record
+-- Select a page of the `record` table in key order.
+-- Parameters: first, second (the key of the last row read), limit
+SELECT CAST(collection AS BLOB), CAST(key AS BLOB), expires_us, value FROM record
+WHERE (collection, key) > (CAST(:first AS TEXT), CAST(:second AS TEXT)) ORDER BY collection, key LIMIT :limit;
+
+-- name: copy_add_record
+-- Insert one row into the `record` table.
+-- Parameters: collection, key, expires_us, value
+INSERT INTO record (collection, key, expires_us, value)
+VALUES (CAST(:collection AS TEXT), CAST(:key AS TEXT), :expires_us, :value);

@@ -213,6 +213,33 @@ SELECT json_group_array(json_array(id, codec, length(result))), CAST(group_conca
 -- Parameters: version
 SELECT version, name, created_us, content FROM definition WHERE version = :version;
 
+-- name: records_by_key
+-- Select the unexpired records with these keys.
+-- Returns: (key, value, expires_us)
+-- Parameters: collection, keys, now_us
+SELECT key, value, expires_us FROM record
+WHERE collection = :collection AND key IN (SELECT wanted.value FROM jsonb_each(:keys) AS wanted)
+    AND (expires_us = 0 OR expires_us > :now_us)
+ORDER BY key;
+
+-- name: records_between
+-- Select the unexpired records in a range of keys, in key order.
+-- Returns: (key, value, expires_us)
+-- Parameters: collection, low, high, now_us, limit
+SELECT key, value, expires_us FROM record
+WHERE collection = :collection AND key >= :low AND key < :high
+    AND (expires_us = 0 OR expires_us > :now_us)
+ORDER BY key LIMIT :limit;
+
+-- name: records_between_descending
+-- Select the unexpired records in a range of keys, in reverse key order.
+-- Returns: (key, value, expires_us)
+-- Parameters: collection, low, high, now_us, limit
+SELECT key, value, expires_us FROM record
+WHERE collection = :collection AND key >= :low AND key < :high
+    AND (expires_us = 0 OR expires_us > :now_us)
+ORDER BY key DESC LIMIT :limit;
+
 -- name: fact_of
 -- Select the value of one fact as a JSON string.
 -- Parameters: component, key

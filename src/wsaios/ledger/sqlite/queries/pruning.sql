@@ -69,6 +69,14 @@ DELETE FROM idempotency WHERE (tenant, key) IN (
     SELECT tenant, key FROM idempotency INDEXED BY idempotency_by_end WHERE until_us <= :now_us ORDER BY until_us, tenant, key LIMIT :limit
 );
 
+-- name: records_forget
+-- Delete expired records.
+-- Parameters: now_us, limit
+DELETE FROM record WHERE rowid IN (
+    SELECT rowid FROM record INDEXED BY record_by_expiry WHERE expires_us <> 0 AND expires_us <= :now_us
+    ORDER BY expires_us LIMIT :limit
+);
+
 -- name: clock_of
 -- Select the latest time that the ledger has recorded.
 SELECT clock_us FROM owner;

@@ -1,0 +1,29 @@
+"""Records: bytes that the ledger stores by collection and key.
+
+Unlike facts, records are not loaded at startup and keep no history, so a collection may be large.
+"""
+
+from typing import Final
+
+import msgspec
+
+MAX_KEY_BYTES: Final = 1000
+MAX_WRITE_BYTES: Final = 8 << 20
+"""The most bytes of keys and values in one write, so that it fits into one message between processes."""
+
+
+class Record(msgspec.Struct, frozen=True, array_like=True):
+    """A value and its key. It disappears at `expires_us`, unless that is 0."""
+
+    key: str
+    value: bytes
+    expires_us: int = 0
+
+
+class RecordChange(msgspec.Struct, frozen=True, array_like=True):
+    """Inserts or replaces a record, or deletes it if `value` is None."""
+
+    collection: str
+    key: str
+    value: bytes | None
+    expires_us: int = 0
