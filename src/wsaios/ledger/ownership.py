@@ -25,6 +25,11 @@ _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 _SELF_OWNED_ADVICE: Final = (
     "the owner is this process: stop that scheduler on its own event loop, or restart the process"
 )
+STANDBY_ADVICE: Final = (
+    "stop that scheduler, use another ledger (--ledger, WSAIOS_LEDGER), or share this one with "
+    "Scheduler(..., standby=True)"
+)
+_PROC: Final = Path("/proc")
 _DEAD: Final = frozenset("ZXx")
 
 
@@ -63,15 +68,38 @@ def boot_id() -> str:
 
 
 def process_started(pid: int) -> str:
-    """Return a local process's start time in clock ticks since boot, or an empty string if it is dead or unknown."""
+    """Return a local process's start time in clock ticks since boot, or an empty string if it is dead or unknown.
+
+    Without /proc, as on macOS, the result is ``"running"`` for any process that exists.
+    """
     try:
-        stat = Path(f"/proc/{pid}/stat").read_text("utf-8", "replace")
+        stat = (_PROC / f"{pid}/stat").read_text("utf-8", "replace")
     except OSError:
-        return ""
+        return "running" if not (_PROC / "self/stat").exists() and _exists(pid) else ""
     # The second field is the program name in parentheses and may contain spaces, so count fields from its end.
     state, *rest = stat.rpartition(")")[2].split()
     # A dead process remains listed as a zombie until its parent reaps it, and some parents never do.
     return "" if state in _DEAD else rest[18]
+
+
+def _exists(pid: int) -> bool:
+    try:
+        os.kill(pid, 0)
+    except OSError as error:
+        return isinstance(error, PermissionError)
+    return True
+
+
+def is_locked(path: Path) -> bool:
+    """Return whether a process holds the `OwnerLock` on this file."""
+    try:
+        with path.open("rb") as file:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            # Unlock explicitly: a process that was forked just now shares the descriptor.
+            fcntl.flock(file, fcntl.LOCK_UN)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
 
 
 def current_holder(kind: Kind, who: str, now_us: int) -> Holder:
@@ -190,7 +218,7 @@ class OwnerLock:
                 raise LedgerOwned(self._ledger, "an unidentified process")
         elif holder.kind == "owner":
             mine = holder == current_holder(holder.kind, holder.who, holder.since_us)
-            raise LedgerOwned(self._ledger, holder.described(), _SELF_OWNED_ADVICE if mine else "")
+            raise LedgerOwned(self._ledger, holder.described(), _SELF_OWNED_ADVICE if mine else STANDBY_ADVICE)
         elif waited_s >= wait_s:
             raise LedgerOwned(self._ledger, holder.described(), "it is doing a long write; try again when it is done")
 

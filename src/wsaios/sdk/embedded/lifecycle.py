@@ -2,6 +2,7 @@
 
 import asyncio
 import signal
+import sys
 from abc import ABC, abstractmethod
 from contextlib import suppress
 from contextvars import ContextVar
@@ -11,7 +12,9 @@ from weakref import WeakSet
 
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.engines.local.slot_release import CALL
+from wsaios.ledger.location import Location
 from wsaios.sdk.embedded.loop_binding import LoopBinding
+from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.embedded.signals import Signals, end_by_sigterm
 from wsaios.sdk.embedded.standby import Standby
 from wsaios.sdk.embedded.startup import Startup
@@ -29,6 +32,8 @@ class LifecycleMixin(ABC):
     standby: Standby | None
     _wiring: Wiring
     _startup: Startup
+    _ownership: Ownership
+    _location: Location
 
     def __init__(self) -> None:
         self._runs: set[asyncio.Event] = set()
@@ -62,6 +67,7 @@ class LifecycleMixin(ABC):
         if self._stopped_by_handler:
             # A handler called stop() before this call began.
             await self.stop()
+            self._stopped_by_handler = False
             return
         self._startup.check()
         stop_requested = asyncio.Event()
@@ -83,6 +89,7 @@ class LifecycleMixin(ABC):
             try:
                 await self._shut_down()
             finally:
+                self._stopped_by_handler = False
                 signals.close()
 
     async def __aenter__(self) -> Self:
@@ -112,6 +119,22 @@ class LifecycleMixin(ABC):
     ) -> None:
         """Stop the scheduler. After a SIGTERM, stop all schedulers on this loop, then exit by that signal."""
         await self._exit_block()
+
+    async def _replace_earlier(self) -> None:
+        """In an interactive interpreter, stop this process's other schedulers on the same ledger.
+
+        A notebook cell that runs again rebinds the only name of the earlier scheduler, so the user cannot stop it.
+        """
+        if not (hasattr(sys, "ps1") or sys.flags.interactive):
+            return
+        for other in list(STARTED):
+            if other is not self and other.home.is_bound() and other._location.is_same(self._location):  # noqa: SLF001
+                self._wiring.log.warning("replacing an earlier scheduler of this process", ledger=self._location.name)
+                if other.home.is_running():
+                    await other.stop()
+                else:
+                    STARTED.discard(other)
+                    await asyncio.to_thread(other._ownership.abandon)  # noqa: SLF001
 
     async def _serve(self, stop_requested: asyncio.Event) -> None:
         if not stop_requested.is_set():
@@ -143,6 +166,7 @@ class LifecycleMixin(ABC):
                 others = [each for each in list(STARTED) if each.home.is_current()]
                 await asyncio.gather(*map(LifecycleMixin._shut_down, others), return_exceptions=True)
         finally:
+            self._stopped_by_handler = False
             if signals is not None:
                 signals.close()
                 if signals.received:

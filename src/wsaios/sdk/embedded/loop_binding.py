@@ -59,6 +59,14 @@ class LoopBinding:
 
         return asyncio.run_coroutine_threadsafe(call(), loop).result()
 
+    def is_bound(self) -> bool:
+        """Return whether it is bound to a loop of this process."""
+        return self._loop is not None and self._process == os.getpid()
+
+    def is_running(self) -> bool:
+        """Return whether the bound loop is running, in any thread."""
+        return self._loop is not None and self._loop.is_running()
+
     def is_current(self) -> bool:
         """Return whether the caller is running on the bound loop."""
         try:

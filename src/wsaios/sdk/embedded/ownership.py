@@ -1,4 +1,4 @@
-"""Acquire and release ownership of the ledger. On PostgreSQL a scheduler may do so several times."""
+"""Acquire and release ownership of the ledger. A scheduler may do so several times."""
 
 import math
 from collections.abc import Mapping, Sequence
@@ -25,12 +25,13 @@ class Ownership:
         self._owner_retention_s, self._shorter_polls = math.inf, 0
 
     async def take(self) -> None:
-        """Acquire the ledger and start running work; may be called again after `lose`.
+        """Acquire the ledger and start running work; may be called again after `lose` or `end`.
 
         Raises:
             LedgerOwned: another scheduler owns the ledger.
             LedgerTooNew, LedgerBroken, LedgerUnavailable: the ledger cannot be opened.
         """
+        self._resolver.open()
         opening = await self._wiring.start(self._wiring.settings.who, self._declarations.specs())
         try:
             await self._resolver.resolve({run.version for run in opening.runs})
@@ -51,7 +52,6 @@ class Ownership:
         # Uncommitted changes to facts are lost, as in a crash.
         self._wiring.changes.clear()
         await self.end()
-        self._server = server_for(self._url, self._wiring)
 
     def coalesce_changes(self) -> None:
         """Coalesce local changes to facts; a standby commits none, so they would grow without bound."""
@@ -80,3 +80,8 @@ class Ownership:
         self._declarations.end()
         await self._wiring.stop(self._server.stop_accepting)
         await self._server.close()
+        self._server = server_for(self._url, self._wiring)
+
+    def abandon(self) -> None:
+        """Release the ledger as a crash would, without the event loop. Running tasks restart under the next owner."""
+        self._wiring.ledger.close()

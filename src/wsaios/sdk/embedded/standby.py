@@ -1,4 +1,4 @@
-"""Standby mode on PostgreSQL: forward operations to the ledger's owner, and take over when the owner is gone."""
+"""Standby mode: forward operations to the ledger's owner, and take over when the owner is gone."""
 
 import asyncio
 import time
@@ -9,6 +9,8 @@ from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar
 import msgspec
 
 from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable, NotRunning, WsaiosError
+from wsaios.ledger.location import locate
+from wsaios.ledger.sqlite.standby import SqliteWatch
 from wsaios.scheduler.runtime.log import Log
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.sdk.embedded.ownership import Ownership
@@ -20,36 +22,56 @@ T = TypeVar("T")
 S = TypeVar("S", bound="CanStandBy")
 POLL_S: Final = 0.2
 _UNAVAILABLE_RETRY_S: Final = 1.0
-_POLL_GAP_S: Final = 2.0
 _FACT_SYNC_S: Final = 1.0
 _ERROR_RETRY_S: Final = 5.0
 _NOT_REPEATABLE: Final = frozenset({"submit_many"})
 
 
+class OwnerWatch(Protocol):
+    """A standby's view of a ledger that another process owns."""
+
+    def begin(self) -> None:
+        """Note that polling begins."""
+
+    async def free(self) -> bool:
+        """Return whether the ledger may be acquired."""
+
+    async def announce(self, *, willing: bool) -> None:
+        """Show clients whether this standby will take over."""
+
+    async def rows(self, name: str, **given: Any) -> list[Any]:
+        """Run ``facts_all``, ``facts_changed`` or ``facts_latest``."""
+
+    async def close(self) -> None:
+        """Close the connection."""
+
+
+def _watch_of(url: str, lease_s: float) -> OwnerWatch:
+    location = locate(url)
+    if location.path is not None:
+        return SqliteWatch(location, location.path)
+    # The driver is optional, and is already imported when a standby is created.
+    from wsaios.ledger.postgres.standby import PostgresWatch  # noqa: PLC0415  # see above
+
+    return PostgresWatch(url, lease_s)
+
+
 class Standby:
-    """Polls the owner's lease on a PostgreSQL ledger, and acquires the ledger when it is free.
+    """Polls the ledger's lock or lease, and acquires the ledger when it is free.
 
     An owner that was replaced, because it hung for longer than its lease, becomes a standby too. A `drained` standby
     never takes over, since it would start no work.
     """
 
     def __init__(self, url: str, ownership: Ownership, log: Log, lease_s: float) -> None:
-        # The driver is optional, and is already imported when a standby is created.
-        from wsaios.ledger.postgres.connection import SharedConnection  # noqa: PLC0415  # see above
-        from wsaios.ledger.postgres.ownership import claim_of  # noqa: PLC0415  # see above
-
         self.client = AsyncClient(url)
         self.client._expect_owner()  # noqa: SLF001  # internal: a user's client raises NoOwner instead
         self.waiting = self.taking_over = self.drained = False
-        self._connection = SharedConnection(url)
-        self._claim = claim_of
+        self._ledger = _watch_of(url, lease_s)
         self._ownership = ownership
         self._log = log
         self._latest_us: int | None = None
         self._next_s = 0.0
-        self._seen = False
-        self._lease_s = lease_s
-        self._polled_s, self._grace_until_s, self._lapsed = 0.0, 0.0, False
         self._task: asyncio.Task[None] | None = None
         self._ended: asyncio.Future[BaseException] = asyncio.get_running_loop().create_future()
 
@@ -71,7 +93,7 @@ class Standby:
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
-        await self._connection.close()
+        await self._ledger.close()
         await self.client.aclose()
 
     async def _supervise(self) -> None:
@@ -90,13 +112,14 @@ class Standby:
                 self._log.error("cleanup failed after losing the ledger", reason=f"{type(error).__name__}: {error}")
 
     async def _watch(self) -> None:
-        self._polled_s = time.monotonic()
+        self._ledger.begin()
         while True:
             pause_s = POLL_S
             try:
-                free = await self._free()
+                free = await self._ledger.free()
+                # A failure to announce itself or to load the facts must not prevent a takeover.
+                await asyncio.gather(self._announce(), return_exceptions=True)
                 if free or time.monotonic() >= self._next_s:
-                    # A failure to load the facts must not prevent a takeover.
                     await asyncio.gather(self._follow(), return_exceptions=True)
                 if free and not self.drained:
                     await self._take_over()
@@ -120,53 +143,24 @@ class Standby:
             self.taking_over = False
         self.waiting = False
 
-    async def _free(self) -> bool:
-        """Return whether the ledger has no owner; also True if it must first be created or migrated by an owner."""
-        try:
-            claim = await self._connection.ask(self._claim)
-        except LedgerUnavailable as error:
-            # A ledger that existed and has vanished may be about to be restored.
-            if not error.unmade or (self._seen and not error.schema):
-                raise
-            await asyncio.sleep(_UNAVAILABLE_RETRY_S)
-            return True
-        self._seen = True
-        in_grace = self._grants_grace(lapsed=claim.lapsed)
-        # After a server restart, acquiring the lock already waits for one lease period.
-        if in_grace and (await self._connection.rows("server_was_away", lease_us=int(self._lease_s * 1e6)))[0][0]:
-            in_grace = False
-        await self._announce()
-        return claim.free and not in_grace
-
-    def _grants_grace(self, *, lapsed: bool) -> bool:
-        """Return whether to give an owner whose lease has expired one more lease period.
-
-        This is granted once after a gap in polling, whose cause may also have kept the owner from renewing.
-        """
-        now_s = time.monotonic()
-        if now_s - self._polled_s > _POLL_GAP_S and not self._lapsed:
-            self._grace_until_s = now_s + self._lease_s
-        self._polled_s, self._lapsed = now_s, lapsed
-        return lapsed and now_s < self._grace_until_s
-
     async def _announce(self) -> None:
         """Announce this standby, so that clients that find no owner wait for it.
 
         This is repeated at every poll, because the database session may be new. It is not withdrawn at a takeover,
         because a client may have found no owner just before.
         """
-        await self._connection.rows("standby_announce", willing=not self.drained)
+        await self._ledger.announce(willing=not self.drained)
 
     async def _follow(self) -> None:
         """Load the owner's latest facts, so that `state` and the other components lag by about a second."""
         self._ownership.coalesce_changes()
         began_s, latest_us, changed = time.monotonic(), self._latest_us, []
         if latest_us is None:
-            ((latest_us,),) = await self._connection.rows("facts_latest")
+            ((latest_us,),) = await self._ledger.rows("facts_latest")
         else:
-            changed = await self._connection.rows("facts_changed", since_us=latest_us)
+            changed = await self._ledger.rows("facts_changed", since_us=latest_us)
         if changed or self._latest_us is None:
-            facts = await self._connection.rows("facts_all")
+            facts = await self._ledger.rows("facts_all")
             self._ownership.follow(
                 [(component.decode(), key.decode(), msgspec.json.decode(text)) for component, key, text in facts],
                 {(component.decode(), key.decode()): at_us for component, key, at_us in changed},

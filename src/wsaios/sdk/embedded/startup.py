@@ -10,8 +10,8 @@ AsyncAction = Callable[[], Awaitable[None]]
 
 
 def restart_error(state: str) -> NotPossible:
-    """Return the error for starting a scheduler that is stopped or about to be."""
-    return NotPossible("start", "this scheduler", state, "make a new Scheduler on the same ledger")
+    """Return the error for starting a scheduler whose stop has not finished."""
+    return NotPossible("start", "this scheduler", state, "await stop(), then start it again")
 
 
 class Startup:
@@ -25,6 +25,10 @@ class Startup:
     def in_progress(self) -> bool:
         """Return whether a start is in progress."""
         return self._starting is not None and not self._starting.done()
+
+    def ending(self) -> bool:
+        """Return whether a stop or drain is queued behind a start."""
+        return any(not queued.done() for queued in self._queued)
 
     def check(self) -> None:
         """Reject a start that a queued stop would undo at once.

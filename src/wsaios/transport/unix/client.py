@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import time
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 from secrets import token_hex
@@ -26,10 +27,16 @@ from wsaios.transport.unix.address import identity, socket_of
 from wsaios.transport.unix.connection import Connection, not_responding
 
 _PAGE: Final = 2000
+_TAKEOVER_S: Final = 2.0
+_POLL_S: Final = 0.02
 
 
 class SocketClient:
-    """A client of one SQLite ledger. It reconnects whenever the connection breaks."""
+    """A client of one SQLite ledger. It reconnects whenever the connection breaks.
+
+    Attributes:
+        expects_owner: keep waiting when no scheduler is running, because one is going to start.
+    """
 
     def __init__(self, url: str, retry_s: float = RETRY_S) -> None:
         """Prepare the client. `retry_s` is how long a request whose answer was lost waits for an owner to come back.
@@ -45,6 +52,8 @@ class SocketClient:
         self.retry_s = retry_s
         self.session = token_hex(8)
         self.offline = OfflineAccess(url, location.name, lambda: identity(path))
+        self.expects_owner = False
+        self._missing_since_s: float | None = None
         self._path = path
         self._connection: Connection | None = None
         self._owner_seen_s = -math.inf
@@ -55,6 +64,8 @@ class SocketClient:
     @property
     def _last_owner_s(self) -> float:
         """When an owner was last seen, by the monotonic clock."""
+        if self.expects_owner:
+            return time.monotonic()
         return self._owner_seen_s if self._connection is None or self._connection.alive else self._connection.gone_s
 
     async def connect(self) -> Connection | None:
@@ -75,10 +86,12 @@ class SocketClient:
                     raise not_responding(self.name)
                 self._owner_seen_s = self._last_owner_s
                 try:
-                    self._connection = await self._connect()
+                    self._connection = await self._connect() or await self._await_takeover()
                 except LedgerUnavailable as error:
                     self._handshake_timeouts += error.still
                     raise
+                if self._connection is not None:
+                    self._missing_since_s = None
                 # The client may have been closed during the handshake, and nothing else would close this connection.
                 self._check_open()
             return self._connection
@@ -106,7 +119,7 @@ class SocketClient:
                     self.retry_s,
                     writes=request.writes,
                     waits=request.waits,
-                    no_deadline=no_deadline,
+                    no_deadline=no_deadline or (request.waits and self.expects_owner),
                     owner_seen_s=self._last_owner_s,
                 )
                 wanted = already_applied(request, error) if retry.lost else None
@@ -122,7 +135,7 @@ class SocketClient:
             NoOwner: some tasks are unfinished and no scheduler is running.
         """
         pending = IdSet(ranges)
-        retry = RetryState(self.name, self.retry_s, waits=True, owner_seen_s=self._last_owner_s)
+        retry = RetryState(self.name, self.retry_s, waits=True, no_deadline=self.expects_owner, owner_seen_s=self._last_owner_s)
         while pending.left:
             connection = None
             try:
@@ -169,6 +182,15 @@ class SocketClient:
         finally:
             with suppress(ConnectionLost):
                 await responder.ask(FollowEnd(handle))
+
+    async def _await_takeover(self) -> Connection | None:
+        """Give an expected owner time to start: a task that is submitted offline lacks its handler's default options."""
+        self._missing_since_s = since_s = self._missing_since_s or time.monotonic()
+        while self.expects_owner and not self._closed and time.monotonic() < since_s + _TAKEOVER_S:
+            await asyncio.sleep(_POLL_S)
+            if (connection := await self._connect()) is not None:
+                return connection
+        return None
 
     async def _connect(self) -> Connection | None:
         socket_path = socket_of(self._path)

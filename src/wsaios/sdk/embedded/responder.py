@@ -1,0 +1,24 @@
+"""A scheduler as a `Responder`, for gateways."""
+
+from typing import Any
+
+from wsaios.api.requests import A, Request, TimedWait
+from wsaios.sdk.operations import Operations
+
+
+class SchedulerResponder:
+    """Answers requests in this process if the scheduler owns the ledger, and otherwise through the owner.
+
+    Batch uploads and completion streams belong to one connection; use `submit_many` and `as_completed` for those.
+    """
+
+    def __init__(self, scheduler: Operations) -> None:
+        self._scheduler = scheduler
+
+    async def ask(self, request: Request[A]) -> A:
+        """Return the answer to a request, or raise its error. A request's `token` may be left empty."""
+        return await self._scheduler._send(request)  # noqa: SLF001  # not part of the public API
+
+    async def wait(self, request: TimedWait, timeout_s: float | None = None) -> Any:
+        """Return the answer to a request that waits for work, or raise TimeoutError after `timeout_s`."""
+        return await self._scheduler._wait(request, timeout_s)  # noqa: SLF001  # not part of the public API
