@@ -23,7 +23,8 @@ class CustomModel:
         self._name = name
         self._config = config
         self._find = find
-        self._threads = ThreadPoolExecutor(threads, "wsaios-model")
+        self._new_threads = partial(ThreadPoolExecutor, threads, "wsaios-model")
+        self._threads = self._new_threads()
         self._busy: set[Future[Any]] = set()
         self._instance: Any = None
 
@@ -63,6 +64,7 @@ class CustomModel:
             await self._call(self._instance.unload)
         self._instance = None
         self._threads.shutdown(wait=False)
+        self._threads = self._new_threads()
 
     async def generate(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
         """Call the instance's `generate` with a list."""

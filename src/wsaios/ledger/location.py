@@ -28,6 +28,10 @@ class Location(NamedTuple):
     path: Path | None
     remote: bool = False
 
+    def is_same(self, other: "Location") -> bool:
+        """Return whether both are known to name one ledger. No two in-memory ledgers are the same."""
+        return self.name == other.name if self.remote else self.path is not None and self.path == other.path
+
     @property
     def lock(self) -> Path:
         """The lock file that identifies the ledger's owner.

@@ -169,6 +169,10 @@ class HandlerResolver:
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
+    def open(self) -> None:
+        """Allow background work again after `close`."""
+        self._closed = False
+
     async def close(self) -> None:
         """Start no more background work, and wait for what is in progress."""
         self._closed = True

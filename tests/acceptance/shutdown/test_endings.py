@@ -197,7 +197,7 @@ async def test_a_start_that_was_given_up_cannot_be_joined(url: str, monkeypatch:
     await asyncio.sleep(0)
     goes_on.set()
     try:
-        with pytest.raises(NotPossible, match="about to be stopped; make a new Scheduler"):
+        with pytest.raises(NotPossible, match="about to be stopped; await stop"):
             await asyncio.wait_for(again, LIMIT_S)
     finally:
         await scheduler.stop()

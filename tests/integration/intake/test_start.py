@@ -8,7 +8,7 @@ import pytest
 from tests.acceptance.postgres.owners import ask
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler, Settings
-from wsaios.kernel.errors import LedgerUnavailable, NotPossible, Unacknowledged
+from wsaios.kernel.errors import LedgerUnavailable, NotRunning, Unacknowledged
 from wsaios.ports.events import Submit
 from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.sdk.embedded.ownership import Ownership
@@ -172,8 +172,8 @@ async def test_a_scheduler_that_is_ended_while_it_starts_begins_nothing_and_lets
         entering.cancel()
     await asyncio.wait((entering,))
     try:
-        with pytest.raises(NotPossible, match="stopped"):
-            await scheduler.start()
+        with pytest.raises(NotRunning, match="stopped"):
+            await scheduler.flush()
     finally:
         await scheduler.__aexit__(None, None, None)
     assert order == []

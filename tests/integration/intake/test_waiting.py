@@ -11,8 +11,8 @@ from tests.integration.transport.owners import Owner
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler
 from wsaios.kernel.errors import NoOwner
+from wsaios.ledger.postgres.standby import PostgresWatch
 from wsaios.scheduler.runtime.waiters import Waiters
-from wsaios.sdk.embedded.standby import Standby
 from wsaios.sdk.remote.owner_lookup import live_owner
 from wsaios.transport.postgres import completions
 from wsaios.transport.postgres.completions import CompletionListener
@@ -82,14 +82,14 @@ class Slow:
 @pytest.fixture
 async def standby(owner: Owner, url: str, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Slow]:
     """One whose owner has just stopped in good order."""
-    slow, free = Slow(Scheduler(url)), Standby._free  # noqa: SLF001  # where it decides to take over
+    slow, free = Slow(Scheduler(url)), PostgresWatch.free  # where it decides to take over
 
-    async def late(self: Standby) -> bool:
+    async def late(self: PostgresWatch) -> bool:
         found = await free(self)
         slow.looked.set()
         return found and slow.goes_on.is_set()
 
-    monkeypatch.setattr(Standby, "_free", late)
+    monkeypatch.setattr(PostgresWatch, "free", late)
     slow.scheduler.add_handler("echo", lambda value: value)
     async with slow.scheduler:
         owner.stop()

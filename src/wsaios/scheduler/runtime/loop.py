@@ -111,7 +111,8 @@ class Loop:
         self._forget()
         self._stopping, self.ended = False, None
         self._recovery.succeeded()
-        self._over.clear()
+        # An event stays bound to the first event loop that waited for it.
+        self._over = asyncio.Event()
         self.core = self._build(opening, died=True)
         self._inbox.put_first([*first, *self._recovery.settings()])
         await self._engine.start(self._sink)

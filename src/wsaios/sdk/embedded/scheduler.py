@@ -63,7 +63,7 @@ from wsaios.sdk.embedded.lanes import lanes_of
 from wsaios.sdk.embedded.lifecycle import STARTED, LifecycleMixin
 from wsaios.sdk.embedded.loop_binding import LoopBinding, LoopBoundProxy, iterate_on_loop, on_scheduler_loop
 from wsaios.sdk.embedded.ownership import Ownership
-from wsaios.sdk.embedded.standby import Standby, follow_on_standby, forward_on_standby
+from wsaios.sdk.embedded.standby import Standby, follow_on_standby, forward_on_standby, may_stand_by
 from wsaios.sdk.embedded.startup import Startup, restart_error
 from wsaios.sdk.embedded.triggers import TriggerDeclarations
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
@@ -93,8 +93,10 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         grace_s: how long `stop` waits for running tasks.
         policy: the scheduling policy, such as ``"deadline"``; None keeps the stored one.
         fair_share: fair share between tenants; None keeps the stored setting.
-        settings: all settings in one value; it cannot be combined with any argument but `ledger` and `config`.
+        settings: all settings in one value; it excludes every argument but `ledger`, `config` and `standby`.
         config: a configuration file that declares models. Defaults to ``wsaios.toml`` in the working directory, if any.
+        standby: what `start` does if another scheduler owns the ledger: True goes on standby, and False raises
+            `LedgerOwned`. Defaults to True on PostgreSQL and False on SQLite.
 
     Raises:
         InvalidInput: names the invalid setting.
@@ -111,6 +113,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         fair_share: bool | FairShare | None = None,
         settings: Settings | None = None,
         config: str | Path | None = None,
+        standby: bool | None = None,
     ) -> None:
         super().__init__()
         self.url = ledger_url(ledger)
@@ -133,7 +136,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         self._dispatcher = Dispatcher(self._service)
         self._declarations = Declarations(self._service.triggers.declare, self._declaration_failed)
         self.triggers = Triggers(self._send_to_triggers)
-        self._can_stand_by = chosen.serves and locate(self.url).remote
+        self._location = locate(self.url)
+        self._can_stand_by = may_stand_by(self._location, standby, serves=chosen.serves)
         self._started = False
         self._stopping: asyncio.Future[None] | None = None
         self.home = LoopBinding()
@@ -277,16 +281,18 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
     async def start(self) -> None:
         """Acquire the ledger, recover the work of a crashed owner, and start running tasks.
 
-        If another scheduler owns a PostgreSQL ledger, this one goes on standby (see `on_standby`): the call returns at
-        once, operations are forwarded to the owner, and it takes over when the owner is gone. An owner that is
-        replaced, because it hung for longer than its lease, goes on standby too.
+        With `standby`, the default on PostgreSQL, it goes on standby if another scheduler owns the ledger: the call
+        returns at once, operations are forwarded to the owner, and it takes over when the owner is gone. An owner that
+        is replaced, because it hung for longer than its lease, goes on standby too.
+
+        A stopped scheduler can start again, also on another event loop. In an interactive interpreter or a notebook,
+        this process's earlier scheduler on the same ledger is stopped first.
 
         Raises:
-            LedgerOwned: another running scheduler, which the error names, owns the SQLite ledger. `start` can be
-                retried.
+            LedgerOwned: another running scheduler, which the error names, owns the ledger. `start` can be retried.
             Fenced, Exception: the scheduler was already started and had to stop by itself, for this reason.
             LedgerTooNew, LedgerBroken, LedgerUnavailable: the ledger cannot be opened.
-            NotPossible: the scheduler is stopped or about to be, or its event loop is closed.
+            NotPossible: a `stop` has not finished yet, or its event loop is closed.
         """
         self.home.check()
         await self._startup.run(self._start)
@@ -364,7 +370,11 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
                 raise ended
             return
         if self._stopping is not None:
-            raise restart_error("stopped")
+            if not self._stopping.done():
+                raise restart_error("being stopped")
+            self._stopping, self.standby, self._stopped_by_handler = None, None, False
+            self._wiring.lifecycle.drained = self._startup.ending()
+        await self._replace_earlier()
         self.home.bind()
         STARTED.add(self)
         self._wiring.loop.waiters.listen(self._count_closed, waits=False)

@@ -8,8 +8,8 @@ from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar
 
 import msgspec
 
-from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable, NotRunning, WsaiosError
-from wsaios.ledger.location import locate
+from wsaios.kernel.errors import Fenced, InvalidInput, LedgerOwned, LedgerUnavailable, NotRunning, WsaiosError
+from wsaios.ledger.location import Location, locate
 from wsaios.ledger.sqlite.standby import SqliteWatch
 from wsaios.scheduler.runtime.log import Log
 from wsaios.scheduler.service.id_set import IdSet
@@ -44,6 +44,21 @@ class OwnerWatch(Protocol):
 
     async def close(self) -> None:
         """Close the connection."""
+
+
+def may_stand_by(location: Location, standby: object, *, serves: bool) -> bool:
+    """Return whether a scheduler goes on standby if its ledger is owned, given its `standby` argument.
+
+    Raises:
+        InvalidInput: the argument is invalid, or the scheduler could not serve other standbys.
+    """
+    if standby is None:
+        return serves and location.remote
+    if not isinstance(standby, bool):
+        raise InvalidInput("standby", f"must be True, False or None, not {standby!r:.80}")
+    if standby and not serves:
+        raise InvalidInput("standby", "cannot be combined with Settings(serves=False)")
+    return standby and (location.remote or location.path is not None)
 
 
 def _watch_of(url: str, lease_s: float) -> OwnerWatch:

@@ -83,7 +83,7 @@ class AsyncClient(Operations):
         )
 
     def _expect_owner(self) -> None:
-        """Keep waiting when no scheduler is running, because one will take over. For PostgreSQL ledgers only."""
+        """Keep waiting when no scheduler is running, because one will take over."""
         transport: Any = self._transport_of(os.getpid())
         transport.expects_owner = True
 

@@ -135,7 +135,9 @@ class SocketClient:
             NoOwner: some tasks are unfinished and no scheduler is running.
         """
         pending = IdSet(ranges)
-        retry = RetryState(self.name, self.retry_s, waits=True, no_deadline=self.expects_owner, owner_seen_s=self._last_owner_s)
+        retry = RetryState(
+            self.name, self.retry_s, waits=True, no_deadline=self.expects_owner, owner_seen_s=self._last_owner_s
+        )
         while pending.left:
             connection = None
             try:
@@ -184,7 +186,7 @@ class SocketClient:
                 await responder.ask(FollowEnd(handle))
 
     async def _await_takeover(self) -> Connection | None:
-        """Give an expected owner time to start: a task that is submitted offline lacks its handler's default options."""
+        """Give an expected owner time to start: a task submitted offline lacks its handler's default options."""
         self._missing_since_s = since_s = self._missing_since_s or time.monotonic()
         while self.expects_owner and not self._closed and time.monotonic() < since_s + _TAKEOVER_S:
             await asyncio.sleep(_POLL_S)
