@@ -15,6 +15,7 @@ from wsaios.api.requests import (
     BatchEnd,
     BatchFind,
     BatchOpen,
+    BatchResults,
     BatchRows,
     BatchSeal,
     BatchStatusOf,
@@ -58,9 +59,10 @@ from wsaios.api.streams import BatchFeed, CompletionStream, arguments_of
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import Batch
-from wsaios.kernel.views import BatchView, RunView, Status
+from wsaios.kernel.views import BatchView, RowResult, RunView, Status
 from wsaios.planning.calls import check_integer
 from wsaios.ports.events import Closed
+from wsaios.scheduler.service.batch_results import results_page
 from wsaios.scheduler.service.service import Service
 from wsaios.scheduler.service.wait import result_of
 from wsaios.scheduler.service.workflows import ClientToken
@@ -116,6 +118,7 @@ class Dispatcher:
             OrderBy: lambda request: service.settings.order_by(request.policy, fair_share=request.fair_share),
             LimitBy: lambda request: service.settings.limit(request.limits),
             BatchStatusOf: lambda request: inspector.batch(request.batch),
+            BatchResults: self._batch_results,
             BatchEnd: self.wait,
             FollowOpen: self._follow_open,
             FollowNext: self._follow_next,
@@ -214,6 +217,10 @@ class Dispatcher:
         feed = self._feeds.pop(request.handle, None)
         if feed is not None:
             await feed.abort()
+
+    async def _batch_results(self, request: BatchResults) -> list[RowResult]:
+        limit = check_integer("limit", request.limit, 1, _MAX_LIST)
+        return await results_page(self._service.waits, await self._service.batch(request.batch), request.after, limit)
 
     async def _act(self, request: ActOn) -> str | int:
         check_integer("number", request.scope.number, 0, MAX_NUMBER)

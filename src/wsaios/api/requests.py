@@ -13,7 +13,7 @@ from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.run import Published
 from wsaios.kernel.task import Batch
 from wsaios.kernel.trigger import TriggerSpec, TriggerVerb, TriggerView
-from wsaios.kernel.views import BatchView, Overview, RunView, Status, StepView, Transition, Why
+from wsaios.kernel.views import BatchView, Overview, RowResult, RunView, Status, StepView, Transition, Why
 from wsaios.ports.events import Scope, Verb
 
 A = TypeVar("A")
@@ -341,6 +341,14 @@ class BatchStatusOf(Read[BatchView], frozen=True, tag="batch_status"):
     """Return the status of a batch."""
 
     batch: Number
+
+
+class BatchResults(Read[list[RowResult]], frozen=True, tag="batch_results"):
+    """Return up to `limit` rows of a batch that follow the first `after`, in input order; none after the last row."""
+
+    batch: Number
+    after: Number
+    limit: int
 
 
 class BatchEnd(Wait[BatchView], frozen=True, tag="batch_end"):

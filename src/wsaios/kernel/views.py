@@ -129,6 +129,22 @@ class BatchView(msgspec.Struct, frozen=True):
         return self.state == "sealed" and self.done >= self.rows
 
 
+class RowResult(msgspec.Struct, frozen=True):
+    """The outcome of one row of a batch.
+
+    Attributes:
+        row: Its 1-based position.
+        state: The state in which its task finished, ``"unfinished"`` or ``"pruned"``.
+        result: The result as JSON; empty unless the task succeeded.
+    """
+
+    row: int
+    id: str
+    state: str
+    result: bytes
+    failure: Failure | None
+
+
 class RunView(msgspec.Struct, frozen=True):
     """The status of a workflow run.
 

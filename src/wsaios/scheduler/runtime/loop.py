@@ -419,6 +419,7 @@ class Loop:
             self.waiters.closed(effects.closed)
         if effects.batches or effects.runs or effects.begun:
             self.waiters.finished([*effects.batches, *effects.runs], effects.begun)
+        self.waiters.changes.committed(effects.commit, pending.events)
         if self._state_watchers is not None:
             self._state_watchers.deliver(pending.calls)
 

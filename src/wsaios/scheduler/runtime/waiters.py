@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from wsaios.kernel.run import Run
 from wsaios.kernel.task import Batch
 from wsaios.ports.events import Closed
+from wsaios.scheduler.runtime.change_feed import ChangeFeed
 
 BatchOrRun = Batch | Run
 """A group of tasks that finishes as a unit. Batches and runs never share an id."""
@@ -19,6 +20,7 @@ class Waiters:
     the ledger.
 
     Attributes:
+        changes: Reports every change, not only ends.
         on_wait: Called whenever a caller starts to wait for tasks.
         completed: Called when batches or runs have finished, which can happen without any task finishing.
         begun: Called with the definition versions of the runs that triggers have started.
@@ -28,6 +30,7 @@ class Waiters:
         self._tasks: dict[int, list[asyncio.Future[Closed | None]]] = {}
         self._batches: dict[int, list[asyncio.Future[BatchOrRun | None]]] = {}
         self._listeners: dict[Listener, bool] = {}
+        self.changes = ChangeFeed()
         self.on_wait: Callable[[], None] = _nothing
         self.completed: Callable[[], None] = _nothing
         self.begun: Callable[[Sequence[str]], None] = lambda _: None
@@ -113,6 +116,7 @@ class Waiters:
 
     def missed(self) -> None:
         """Make all waiters query the ledger, because outcomes may have been missed."""
+        self.changes.missed()
         for future in self._take_futures():
             future.set_result(None)
         for listener in list(self._listeners):
@@ -120,6 +124,7 @@ class Waiters:
 
     def fail(self, error: Exception) -> None:
         """Fail all futures with `error` and wake all listeners, because no more outcomes will arrive."""
+        self.changes.missed()
         for future in self._take_futures():
             future.set_exception(error)
             future.exception()

@@ -209,7 +209,7 @@ class AsyncClient(Operations):
         if isinstance(request, requests.Flush):
             await self._transport.flush()
             return cast("requests.A", None)
-        if request.deduplicated:
+        if request.deduplicated and not getattr(request, "token", ""):
             request = msgspec.structs.replace(request, token=self._token())
         answer = await self._transport.ask(request)
         return cast("requests.A", self._with_silent_owner(answer)) if isinstance(answer, Why) else answer

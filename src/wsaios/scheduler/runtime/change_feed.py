@@ -1,0 +1,59 @@
+"""Tells subscribers which tasks, batches and runs a commit has changed."""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from wsaios.ports.engine import ProgressReport
+from wsaios.ports.events import Event, Reported
+from wsaios.ports.ledger import Commit
+
+Wake = Callable[[], None]
+
+
+class ChangeFeed:
+    """Wakes the subscribers of whatever changed, after the commit.
+
+    Nothing is queued: a subscriber reads the current state when it is ready to, so a slow one costs no memory.
+    Subscribers do not count as waiting callers, so commits may still linger.
+    """
+
+    def __init__(self) -> None:
+        self.subscribers: dict[int, set[Wake]] = {}
+
+    def subscribe(self, numbers: Iterable[int], wake: Wake) -> None:
+        """Call `wake` whenever one of these tasks, batches or runs changes."""
+        for number in numbers:
+            self.subscribers.setdefault(number, set()).add(wake)
+
+    def unsubscribe(self, numbers: Iterable[int], wake: Wake) -> None:
+        """Undo `subscribe`."""
+        for number in numbers:
+            wakes = self.subscribers[number]
+            wakes.discard(wake)
+            if not wakes:
+                del self.subscribers[number]
+
+    def committed(self, commit: Commit, events: Sequence[Event]) -> None:
+        """Wake the subscribers of what a commit wrote, and of the tasks whose progress its events reported."""
+        if not self.subscribers:
+            return
+        for number in self.subscribers.keys() & _changed(commit, events):
+            for wake in self.subscribers[number]:
+                wake()
+
+    def missed(self) -> None:
+        """Wake every subscriber, because changes may have been missed or no more will be reported."""
+        for wakes in self.subscribers.values():
+            for wake in wakes:
+                wake()
+
+
+def _changed(commit: Commit, events: Sequence[Event]) -> Iterator[int]:
+    for rows in (commit.updated, commit.replayed, commit.ended, commit.batches, commit.runs):
+        yield from (row.id for row in rows)
+    yield from (step.run for step in commit.steps)
+    for component, key, _ in commit.facts:
+        if component == "pause" and key.startswith("batch:"):
+            yield int(key.removeprefix("batch:"))
+    for event in events:
+        if type(event) is Reported:
+            yield from (report.task for report in event.reports if type(report) is ProgressReport)
