@@ -11,6 +11,7 @@ import msgspec
 from wsaios.config.convert import check_table, convert, key_path
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import MAX_BATCH_SIZE
+from wsaios.planning.answer_schema import check_schema
 from wsaios.planning.model_inputs import check_params
 
 OPENAI: Final = "openai"
@@ -55,6 +56,8 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
         timeout_s: Time limit for one request.
         options: Keyword arguments for the constructor of a class.
         requests_per_minute, tokens_per_minute: Rate limits. Without them, those that the server announces apply.
+        schema: The default JSON Schema of the answers, or the name of a file that holds it.
+        schema_retries: How often to ask again for an answer that does not fit the schema.
     """
 
     backend: str = OPENAI
@@ -72,6 +75,8 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     price: Price | None = None
     requests_per_minute: Annotated[float, msgspec.Meta(ge=0.01, le=1e10)] | None = None
     tokens_per_minute: Annotated[float, msgspec.Meta(ge=1, le=1e10)] | None = None
+    schema: dict[str, Any] | _Name | None = None
+    schema_retries: Annotated[int, msgspec.Meta(ge=0, le=10)] = 2
 
 
 def model_config(path: str, table: object) -> ModelConfig:
@@ -97,6 +102,7 @@ def model_config(path: str, table: object) -> ModelConfig:
         raise InvalidInput(key_path(path, "endpoints"), "at least one must have a weight above 0")
     if config.api == "embeddings" and config.system is not None:
         raise InvalidInput(key_path(path, "system"), "an embedding model takes no system text")
+    _check_schema(key_path(path, "schema"), config)
     try:
         json.dumps(check_params(key_path(path, "params"), config.params), allow_nan=False)
     except InvalidInput:
@@ -127,6 +133,13 @@ def _endpoint(path: str, table: object) -> EndpointConfig:
     endpoint = convert(path, table, EndpointConfig)
     _check_server(path, endpoint)
     return endpoint
+
+
+def _check_schema(path: str, config: ModelConfig) -> None:
+    if config.api == "embeddings" and config.schema is not None:
+        raise InvalidInput(path, "an embedding model takes no schema")
+    if isinstance(config.schema, dict):
+        check_schema(path, config.schema)
 
 
 def _check_server(path: str, config: ModelConfig | EndpointConfig) -> None:

@@ -7,24 +7,28 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.planning.answer_schema import check_schema, with_instruction
 from wsaios.planning.json_errors import json_type_name
 from wsaios.ports.model import ModelInput
 
 _RESERVED: Final = ("model", "messages", "prompt", "input")
-_GENERATION_ARGUMENTS: Final = ("prompt", "messages", "system", "params")
+_GENERATION_ARGUMENTS: Final = ("prompt", "messages", "system", "params", "schema")
 _SYSTEM_ROLES: Final = ("system", "developer")
 _ASCII_PER_TOKEN: Final = 4
 _TOKENS_PER_MESSAGE: Final = 4
 
 
-def model_input(row: object, *, embeds: bool, system: str | None, params: Mapping[str, Any]) -> ModelInput:
+def model_input(
+    row: object, *, embeds: bool, system: str | None, params: Mapping[str, Any], schema: object = None
+) -> ModelInput:
     """Build an input from a task's arguments, or from a string that the previous handler returned.
 
-    `system` and `params` are the model's defaults. The task's own take precedence, and so does a system message at the
-    start of its `messages`.
+    `system`, `params` and `schema` are the model's defaults. The task's own take precedence, and so does a system
+    message at the start of its `messages`.
 
     Raises:
         InvalidInput: an argument is missing, is unknown or has the wrong type.
+        MissingExtra: there is a schema, and jsonschema-rs is not installed.
     """
     main = "text" if embeds else "prompt"
     if isinstance(row, str):
@@ -42,10 +46,18 @@ def model_input(row: object, *, embeds: bool, system: str | None, params: Mappin
         messages = [{"role": "user", "content": check_text("prompt", row["prompt"])}]
     else:
         messages = check_messages("messages", row["messages"])
-    system = row.get("system", system)
+    messages, schema = with_system(messages, row.get("system", system)), row.get("schema", schema)
+    if schema is None:
+        return ModelInput(messages, merged)
+    checked = check_schema("schema", schema)
+    return ModelInput(with_instruction(messages, checked), merged, schema=checked)
+
+
+def with_system(messages: list[dict[str, Any]], system: object) -> list[dict[str, Any]]:
+    """Return the messages after a system message, unless `system` is empty or they start with one."""
     if system and messages[0]["role"] not in _SYSTEM_ROLES:
-        messages = [{"role": "system", "content": check_text("system", system)}, *messages]
-    return ModelInput(messages, merged)
+        return [{"role": "system", "content": check_text("system", system)}, *messages]
+    return messages
 
 
 def check_text(field: str, value: object) -> str:

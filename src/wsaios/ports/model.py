@@ -1,9 +1,19 @@
 """The interface to a model, and the values that cross it."""
 
 from collections.abc import AsyncIterator, Sequence
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 import msgspec
+
+RESPONSE_LABEL: Final = "Response: "
+"""Starts the stored traceback of an `ErrorResponse`, which is ``[status, body]`` as JSON. Do not reword."""
+
+
+class ApiRequest(msgspec.Struct, frozen=True):
+    """A whole request to the OpenAI API. `url` is a path such as ``/v1/embeddings``."""
+
+    url: str
+    body: dict[str, Any]
 
 
 class ModelInput(msgspec.Struct, frozen=True):
@@ -14,12 +24,16 @@ class ModelInput(msgspec.Struct, frozen=True):
         params: Parameters such as ``temperature``, exactly as the user gave them.
         at_most_once: Whether a request that may have reached the model must not be sent again.
         row: The position of its task in the handler's call. An input that is derived from this one keeps it.
+        schema: The JSON Schema that the answer must fit. The messages already ask for it, and the caller validates.
+        request: The whole request, if the task gave one. Only the openai backend receives such inputs.
     """
 
     messages: list[dict[str, Any]]
     params: dict[str, Any] = {}
     at_most_once: bool = False
     row: int = 0
+    schema: dict[str, Any] | None = None
+    request: ApiRequest | None = None
 
     @property
     def text(self) -> str:
@@ -58,6 +72,13 @@ class UnusableAnswer(Exception):
     def __init__(self, message: str = "", paid: ModelOutput | None = None) -> None:
         super().__init__(message)
         self.paid = paid
+
+
+class ErrorResponse(Exception):
+    """A model's server answered with an error. The task's failure keeps the status and the body."""
+
+    status_code: int
+    body: Any
 
 
 class Model(Protocol):

@@ -3,16 +3,20 @@
 import traceback
 from pathlib import Path
 from types import TracebackType
-from typing import Final
+from typing import Any, Final
+
+import msgspec
 
 from wsaios.engines.provider.response import read_body
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.task import Failure
+from wsaios.ports.model import RESPONSE_LABEL, ErrorResponse
 
 MAX_MESSAGE_CHARS: Final = 2_000
 MAX_TRACEBACK_CHARS: Final = 4_000
 MAX_FRAMES: Final = 20
 _BODY_CHARS: Final = 1_000
+_RESPONSE_BYTES: Final = 16_000
 
 _OWN: Final = tuple(str(Path(__file__).parents[1] / package) for package in ("invoke", "local"))
 
@@ -28,7 +32,8 @@ def failure_of(error: BaseException, source: BaseException | None = None) -> Fai
         message = shortened(f"{message}\nCaused by {_kind(source)}: {inner}", MAX_MESSAGE_CHARS)
     if answer:
         message = shortened(f"{message}\nResponse body: {answer}", MAX_MESSAGE_CHARS)
-    return Failure(_kind(error), message, _traceback(error))
+    trace = _response(error) if issubclass(type(error), ErrorResponse) else _traceback(error)
+    return Failure(_kind(error), message, trace)
 
 
 def response_body_of(error: BaseException) -> str:
@@ -65,6 +70,12 @@ def _message(error: BaseException) -> str:
         return str(error)
     except BaseException as inner:  # noqa: BLE001  # __str__ is user code and may even raise SystemExit
         return f"(its __str__ raised {_kind(inner)})"
+
+
+def _response(error: Any) -> str:
+    """Return a model server's answer in place of a traceback, which would show none of the user's code."""
+    body = error.body if len(msgspec.json.encode(error.body)) < _RESPONSE_BYTES else None
+    return RESPONSE_LABEL + msgspec.json.encode([error.status_code, body]).decode()
 
 
 def _traceback(error: BaseException) -> str:

@@ -61,6 +61,20 @@ def piece_of(document: object) -> ModelOutput:
     return output
 
 
+def whole_response(document: dict[str, Any]) -> ModelOutput:
+    """Return an output whose value is the response itself, even if it holds a refusal or only tool calls.
+
+    Raises:
+        UnusableAnswer: the response has another format.
+    """
+    completion = _convert(document, _Completion)
+    if not (completion.choices or document.get("data")):
+        raise UnusableAnswer("the response is not in the OpenAI format: it has neither choices nor data")
+    reasons, usage = [each.finish_reason for each in completion.choices or ()], completion.usage or _Usage()
+    reason = "length" if "length" in reasons else next(iter(reasons), None)
+    return ModelOutput(document, reason, usage.prompt_tokens, usage.completion_tokens)
+
+
 def check_answer(output: ModelOutput, *, has_text: bool) -> None:
     """Raise `UnusableAnswer` if a complete answer was filtered or has no text. GLM calls its filter ``sensitive``."""
     finish_reason = output.finish_reason

@@ -5,6 +5,8 @@ import re
 from typing import Any, Final
 from urllib.parse import quote
 
+import msgspec
+
 from wsaios.kernel.errors import ModelUnavailable
 
 DEFAULT_VARIABLE: Final = "OPENAI_API_KEY"
@@ -55,6 +57,11 @@ class ApiKey:
     def redact(self, text: str) -> str:
         """Return an answer or a header without the key, unless the key is short enough to be an ordinary word."""
         return text.replace(self._secret, _REDACTED) if self._secret else text
+
+    def redact_response(self, document: Any) -> Any:
+        """Return a successful response without the key, on the same terms as `redact`."""
+        found = self._secret and self._secret.encode() in msgspec.json.encode(document)
+        return self.redact_error(document) if found else document
 
     def split(self, text: str) -> tuple[str, str]:
         """Split streamed text into a redacted part, and an ending that may be the start of the key."""

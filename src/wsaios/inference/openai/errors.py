@@ -2,8 +2,10 @@
 
 from typing import Any
 
+from wsaios.ports.model import ErrorResponse
 
-class ApiError(Exception):
+
+class ApiError(ErrorResponse):
     """The server answered with an error. The attributes are those of the openai library's exceptions.
 
     Attributes:

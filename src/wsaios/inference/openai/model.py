@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import msgspec
 
 from wsaios.config.models import Api, ModelConfig
-from wsaios.inference.openai.answers import check_answer, piece_of, vectors_of
+from wsaios.inference.openai.answers import check_answer, piece_of, vectors_of, whole_response
 from wsaios.inference.openai.errors import ConnectionDropped
 from wsaios.inference.openai.failover import Failover, Warn
 from wsaios.inference.openai.server import Server, endpoints_of, server_of
-from wsaios.ports.model import ModelInput, ModelOutput, UnusableAnswer
+from wsaios.ports.model import ApiRequest, ModelInput, ModelOutput, UnusableAnswer
 
 if TYPE_CHECKING:
     from wsaios.inference.openai.client import HttpClient
@@ -24,6 +24,8 @@ TIMEOUT_S: Final = 600.0
 
 class OpenAiModel:
     """Implements `Model` with one request per generated text, and one per list of texts to embed.
+
+    An input that is a whole request is sent to its own URL, whatever `api` is, and its output is the whole response.
 
     Attributes:
         endpoints: The endpoints, with the model's defaults applied.
@@ -77,10 +79,18 @@ class OpenAiModel:
 
     async def embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
         """Request the vectors together, if the inputs have the same parameters, and otherwise one by one."""
-        if all(given.params == inputs[0].params for given in inputs):
+        if all(given.request is None and given.params == inputs[0].params for given in inputs):
             return [*await self._embed(inputs)]
-        results = await asyncio.gather(*(_or_error(self._embed([given])) for given in inputs))
-        return [each if isinstance(each, Exception) else each[0] for each in results]
+        return await asyncio.gather(*(_or_error(self._embed_alone(given)) for given in inputs))
+
+    async def _embed_alone(self, given: ModelInput) -> ModelOutput:
+        if given.request is None:
+            return (await self._embed([given]))[0]
+        return await self._failover.call(partial(self._forward, given.request), at_most_once=given.at_most_once)
+
+    async def _forward(self, request: ApiRequest, server: Server) -> ModelOutput:
+        document = await self._client.post(server, request.url.removeprefix("/v1"), request.body)
+        return whole_response(server.key.redact_response(document))
 
     async def _embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput]:
         texts = [given.text for given in inputs]
@@ -88,6 +98,8 @@ class OpenAiModel:
         return vectors_of(await self._failover.call(send, at_most_once=inputs[0].at_most_once), texts)
 
     async def _generate(self, given: ModelInput, server: Server) -> ModelOutput:
+        if given.request is not None:
+            return await self._forward(given.request, server)
         if given.params.get("stream"):
             pieces = [piece async for piece in self._pieces(given, server)]
             return msgspec.structs.replace(pieces[-1], value="".join(piece.value for piece in pieces))
@@ -117,6 +129,8 @@ class OpenAiModel:
         yield last
 
     def _request(self, given: ModelInput) -> tuple[str, dict[str, Any]]:
+        if given.request is not None:
+            return given.request.url.removeprefix("/v1"), given.request.body
         if self.api == "completions":
             return "/completions", {**given.params, "prompt": given.text}
         return "/chat/completions", {**given.params, "messages": given.messages}

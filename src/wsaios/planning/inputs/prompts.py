@@ -10,6 +10,19 @@ from wsaios.planning.inputs.mapping import missing_column
 from wsaios.planning.inputs.rows import Row
 from wsaios.planning.inputs.template import Template
 from wsaios.planning.model_inputs import check_messages, check_text
+from wsaios.planning.openai.batch_lines import parse_line
+
+
+class RequestLines(msgspec.Struct, frozen=True):
+    """Specifies the lines of a file in the OpenAI Batch format.
+
+    Attributes:
+        url: the URL that every line must have.
+        model: the model that every line must name, or None if the command names the model.
+    """
+
+    url: str
+    model: str | None
 
 
 class Prompts(msgspec.Struct, frozen=True):
@@ -19,11 +32,13 @@ class Prompts(msgspec.Struct, frozen=True):
         embeds: whether the model takes `text`, rather than `prompt` or `messages`.
         template: the template, or None to use the column that is named like the argument.
         shared: `system` and `params`, if given. Every task stores them, so that any scheduler makes the same request.
+        lines: set if each row is a whole request. The `params` in `shared` then override those of its body.
     """
 
     embeds: bool
     template: Template | None = None
     shared: dict[str, Any] = {}
+    lines: RequestLines | None = None
 
     def arguments(self, row: Row, source: str) -> dict[str, Any]:
         """Return the task's arguments. Columns that the prompt does not use are left out.
@@ -31,6 +46,8 @@ class Prompts(msgspec.Struct, frozen=True):
         Raises:
             InputError: a column is missing or has the wrong type.
         """
+        if self.lines is not None:
+            return self._request(row, source, self.lines)
         main = "text" if self.embeds else "prompt"
         if self.template is not None:
             return {main: self.template.render(row, source), **self.shared}
@@ -47,6 +64,13 @@ class Prompts(msgspec.Struct, frozen=True):
             return {main: check_text(main, text), **self.shared}
         except InvalidInput as error:
             raise InputError(source, row.place, f"{error.field!r} {error.reason}") from None
+
+    def _request(self, row: Row, source: str, lines: RequestLines) -> dict[str, Any]:
+        try:
+            arguments = parse_line(row.values, url=lines.url, model=lines.model).arguments
+        except InvalidInput as error:
+            raise InputError(source, row.place, f"{error.field!r} {error.reason}") from None
+        return arguments | {"body": arguments["body"] | self.shared.get("params", {})}
 
 
 def _decoded(cell: object) -> object:

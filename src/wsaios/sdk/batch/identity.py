@@ -26,7 +26,13 @@ def model_identity(model: ServedModel) -> dict[str, Any]:
     """Return the settings of a model that affect its answers."""
     config, backend = model.config, model.backend
     names = sorted({str(each.model) for each in backend.endpoints}) if isinstance(backend, OpenAiModel) else None
-    settings = {"system": config.system, "params": config.params, "options": config.options, "names": names}
+    settings: dict[str, Any] = {
+        "system": config.system,
+        "params": config.params,
+        "options": config.options,
+        "names": names,
+    }
+    settings["schema"] = config.schema
     # Empty settings are left out, so that adding a new one does not change existing keys.
     return {"backend": config.backend, "api": backend.api} | {name: each for name, each in settings.items() if each}
 

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -12,10 +13,14 @@ from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.openai.model import OpenAiModel
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.planning.model_inputs import model_input
+from wsaios.planning.openai.requests import is_request, request_input
 from wsaios.ports.model import Model, ModelInput, ModelOutput, UnusableAnswer
+from wsaios.sdk.models.calls import Answer, Call
 from wsaios.sdk.models.meter import Meter
+from wsaios.sdk.models.structured import ResponseFormats, Structured
+from wsaios.sdk.models.whole_requests import answer_requests
 
 Backend = OpenAiModel | CustomModel
 _TEXTS_PER_REQUEST: Final = 32
@@ -33,13 +38,15 @@ class ServedModel:
         batch_size: The default number of rows per call.
     """
 
-    def __init__(self, config: ModelConfig, backend: Backend, running: int) -> None:
+    def __init__(self, name: str, config: ModelConfig, backend: Backend, running: int) -> None:
+        self.name = name
         self.config = config
         self.backend = backend
         self.running = running
         batched = isinstance(backend, OpenAiModel) and self.embeds
         self.batch_size = config.batch_size or (_TEXTS_PER_REQUEST if batched else 1)
         self._model: Model = backend
+        self._formats = ResponseFormats()
         self._loading: asyncio.Future[None] | None = None
 
     @property
@@ -49,7 +56,10 @@ class ServedModel:
 
     def input_of(self, row: object) -> ModelInput:
         """Return the input for a task's arguments. Raises `InvalidInput` if they are not valid."""
-        return model_input(row, embeds=self.embeds, system=self.config.system, params=self.config.params)
+        config = self.config
+        if is_request(row):
+            return request_input(row, system=config.system, params=config.params)
+        return model_input(row, embeds=self.embeds, system=config.system, params=config.params, schema=config.schema)
 
     async def __call__(self, rows: list[object], context: Context) -> list[Any]:
         """Return the text, the vector or the error of each row."""
@@ -59,9 +69,19 @@ class ServedModel:
             return checked
         meter = Meter(len(rows), self.config.price)
         results: list[Any] = [*checked]
-        for given, output in zip(inputs, await self._call(meter, inputs), strict=True):
+        for given, output in zip(inputs, await self._answer(partial(self._call, meter), inputs), strict=True):
             results[given.row] = meter.metered(given.row, output, _result(output))
         return results
+
+    async def _answer(self, call: Call, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
+        """Answer inputs through `call`, adding what whole requests and schemas need."""
+        if all(given.schema is None and given.request is None for given in inputs):
+            return await call(inputs)
+        if isinstance(self.backend, OpenAiModel):
+            call = call if self.backend.api == "completions" else partial(self._formats.ask, call)
+        else:
+            call = partial(answer_requests, call=call, model=self.name, embeds=self.embeds)
+        return await Structured(call, self.config.schema_retries)(inputs)
 
     async def _call(self, meter: Meter, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
         """Send inputs to the model, and count what its answers used."""
@@ -100,7 +120,7 @@ class ServedModel:
     def _checked(self, row: object, at: int, *, once: bool) -> ModelInput | Unfit:
         try:
             given = self.input_of(row)
-        except InvalidInput as error:
+        except (InvalidInput, MissingExtra) as error:
             return Unfit(str(error))
         return msgspec.structs.replace(given, at_most_once=once, row=at) if once or at else given
 

@@ -9,6 +9,7 @@ import msgspec
 
 from wsaios.config.file import Config
 from wsaios.config.models import OPENAI, ModelConfig, model_config
+from wsaios.config.schema_file import read_schema
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.openai.server import URL_VARIABLE
@@ -71,16 +72,18 @@ class Models:
 
     def add(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
         """Add a model, without importing or loading anything. `source` replaces the class that `config` names."""
+        if isinstance(config.schema, str):
+            config = msgspec.structs.replace(config, schema=read_schema(config.schema, self.config.folder))
         if config.backend == OPENAI:
             backend = OpenAiModel(name.removeprefix(SHORT_FORM), config, self._log.warning)
-            model = ServedModel(config, backend, config.running or RUNNING)
+            model = ServedModel(name, config, backend, config.running or RUNNING)
         else:
 
             def find() -> object:
                 return import_function(config.backend, self.config.folder, "backend") if source is None else source
 
             running = config.running or 1
-            model = ServedModel(config, CustomModel(name, config, find, running), running)
+            model = ServedModel(name, config, CustomModel(name, config, find, running), running)
         self.served[name] = model
         return model
 
