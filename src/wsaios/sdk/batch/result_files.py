@@ -19,7 +19,7 @@ from wsaios.sdk.batch.input_file import is_text
 from wsaios.sdk.batch.output.formats import check_extension, writer_for
 from wsaios.sdk.batch.output.jsonl_file import write_jsonl
 from wsaios.sdk.batch.output.kept_columns import KeptColumns
-from wsaios.sdk.batch.output.table import RESULT_COLUMNS, Table
+from wsaios.sdk.batch.output.table import RESULT_COLUMNS, TRUNCATED, Table
 
 _BUFFER_BYTES: Final = 1 << 20
 _ERROR_COLUMNS: Final = ("id", "row", "type", "message")
@@ -75,6 +75,7 @@ class ResultFiles:
 
     `stages` are the handlers that a row passes through. If there are several, an error names the one that failed.
     `results` and `errors` collect JSON lines, which `finish` converts if the output has another format.
+    `truncated` counts the results that the token limit cut off.
     """
 
     def __init__(
@@ -85,7 +86,11 @@ class ResultFiles:
         self._results = results
         self._errors = errors
         self._failed = False
-        self._columns = _result_columns(kept)
+        self.truncated = 0
+        self._kept = () if kept is None else kept.names
+        self._marker = TRUNCATED
+        while self._marker in self._kept:
+            self._marker = f"result_{self._marker}"
         self._inputs = None if kept is None else kept.values()
         self._write_table = writer_for(paths.results)
         self._stop = threading.Event()
@@ -95,6 +100,9 @@ class ResultFiles:
         kept = None if self._inputs is None else next(self._inputs, None)
         if outcome.state == _SUCCEEDED:
             more = b"," + _encode(kept)[1:-1] if kept else b""
+            if outcome.body.spend is not None and outcome.body.spend.truncated:
+                more = b',"%b":true%b' % (self._marker.encode(), more)
+                self.truncated += 1
             self._results.write(b'{"id":%b,"result":%b%b}\n' % (_encode(row_id), result, more))
             return
         failure, word = outcome.failure, State(outcome.state).word
@@ -118,15 +126,16 @@ class ResultFiles:
         """
         if self._inputs is not None:
             next(self._inputs, None)  # reading past the last row verifies the input
-        outputs = [(self._paths.results, self._results, self._columns)]
+        outputs = [(self._paths.results, self._results, self._table(self._kept))]
         if self._failed:
             handler = ("handler",) if len(self._stages) > 1 else ()
-            outputs.append((self._paths.errors, self._errors, (*_ERROR_COLUMNS, *handler)))
+            errors = Table((*_ERROR_COLUMNS, *handler), self._errors, self._stop)
+            outputs.append((self._paths.errors, self._errors, errors))
         warnings = []
-        for path, lines, columns in outputs:
+        for path, lines, table in outputs:
             lines.flush()
             if self._write_table is not None:
-                found = self._write_table(Table(columns, lines, self._stop), temp_path(path))
+                found = self._write_table(table, temp_path(path))
                 warnings += [f"{path.name}: {warning}" for warning in found]
             _fsync(temp_path(path))
         return warnings
@@ -137,7 +146,7 @@ class ResultFiles:
 
     async def only_add_columns(self) -> bool:
         """Return whether the existing files are exactly what this batch writes without the kept columns."""
-        return self._columns != RESULT_COLUMNS and await self._in_thread(self._equal_without_kept_columns)
+        return bool(self._kept) and await self._in_thread(self._equal_without_kept_columns)
 
     def install(self, failpoint: Failpoint) -> None:
         """Move both files into place, errors first, so that results never exist without their errors."""
@@ -147,6 +156,12 @@ class ResultFiles:
             self._paths.errors.unlink(missing_ok=True)
         _replace(self._paths.results, failpoint)
         _fsync(self._paths.results.parent)
+
+    def _table(self, kept: Sequence[str]) -> Table:
+        """Return the results with these kept columns. JSON Lines has the marker only where it is true."""
+        marker = {self._marker: False} if self.truncated else {}
+        defaults = None if self._write_table is None else marker
+        return Table((*RESULT_COLUMNS, *marker, *kept), self._results, self._stop, defaults)
 
     async def _in_thread(self, work: Callable[[], _T]) -> _T:
         """Run a conversion, which can take minutes, while the loop renews the lease and handles signals."""
@@ -164,7 +179,7 @@ class ResultFiles:
             return False
         plain = temp_path(temp_path(self._paths.results))
         try:
-            (self._write_table or write_jsonl)(Table(RESULT_COLUMNS, self._results, self._stop), plain)
+            (self._write_table or write_jsonl)(self._table(()), plain)
             return _equal(self._paths.results, plain)
         finally:
             plain.unlink(missing_ok=True)

@@ -12,5 +12,6 @@ def write_jsonl(table: Table, path: Path) -> list[str]:
     encoder = msgspec.json.Encoder()
     with path.open("wb") as file:
         for chunk in table.chunks():
-            file.write(encoder.encode_lines([{name: row.get(name) for name in table.columns} for row in chunk]))
+            rows = [{name: row[name] for name in table.columns if name in row} for row in chunk]
+            file.write(encoder.encode_lines(rows))
     return []

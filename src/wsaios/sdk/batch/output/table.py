@@ -1,25 +1,33 @@
 """The rows that a format's writer receives."""
 
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import CancelledError
 from typing import IO, Any, Final
 
 import msgspec
 
 RESULT_COLUMNS: Final = ("id", "result")
+TRUNCATED: Final = "truncated"
+"""The column that marks results which the token limit cut off. It exists only if there are any."""
 _CHUNK_BYTES: Final = 1 << 18
 _decode: Final = msgspec.json.Decoder(dict[str, Any]).decode
 _encode: Final = msgspec.json.Encoder().encode
 
 
 class Table:
-    """A file of JSON lines, read as a table as often as needed. Setting `stop` interrupts the reader."""
+    """A file of JSON lines, read as a table as often as needed. Setting `stop` interrupts the reader.
 
-    def __init__(self, columns: Sequence[str], lines: IO[bytes], stop: threading.Event) -> None:
+    `defaults` are the values of columns that a row lacks.
+    """
+
+    def __init__(
+        self, columns: Sequence[str], lines: IO[bytes], stop: threading.Event, defaults: Mapping[str, Any] | None = None
+    ) -> None:
         self.columns = columns
         self._lines = lines
         self._stop = stop
+        self._defaults = defaults
 
     def chunks(self) -> Iterator[list[dict[str, Any]]]:
         """Yield all rows in order, about 256 KiB of JSON at a time. A row may lack columns or have others.
@@ -31,7 +39,8 @@ class Table:
         while lines := self._lines.readlines(_CHUNK_BYTES):
             if self._stop.is_set():
                 raise CancelledError
-            yield list(map(_decode, lines))
+            rows = map(_decode, lines)
+            yield [{**self._defaults, **row} for row in rows] if self._defaults else list(rows)
 
     def rows(self) -> Iterator[list[Any]]:
         """Yield each row's values in column order, with None for a missing one."""
