@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from wsaios.kernel.stage import Stage
     from wsaios.kernel.task import LaneSpec, Processes
     from wsaios.kernel.trigger import TriggerView
-    from wsaios.kernel.usage import Usage
+    from wsaios.kernel.usage import Usage, UsageRow
     from wsaios.kernel.version import __version__
     from wsaios.kernel.views import BatchView, RunView, Status, StepView, Transition, Why
     from wsaios.ports.model import ModelInput, ModelOutput
@@ -63,6 +63,7 @@ __all__ = [
     "TriggerView",
     "Triggers",
     "Usage",
+    "UsageRow",
     "Why",
     "Workflow",
     "__version__",
@@ -108,6 +109,7 @@ _EXPORTS = {
     "TriggerView": "wsaios.kernel.trigger",
     "Triggers": "wsaios.sdk.triggers",
     "Usage": "wsaios.kernel.usage",
+    "UsageRow": "wsaios.kernel.usage",
     "Why": "wsaios.kernel.views",
     "Workflow": "wsaios.sdk.workflows",
     "submit_in": "wsaios.sdk.remote.transaction",

@@ -26,6 +26,7 @@ from wsaios.api.requests import (
     FollowNext,
     FollowOpen,
     GetRecords,
+    GetUsage,
     HistoryOf,
     LimitBy,
     ListBatches,
@@ -64,6 +65,7 @@ from wsaios.planning.calls import check_integer
 from wsaios.ports.events import Closed
 from wsaios.scheduler.service.batch_results import results_page
 from wsaios.scheduler.service.service import Service
+from wsaios.scheduler.service.usage import usage_rows
 from wsaios.scheduler.service.wait import result_of
 from wsaios.scheduler.service.workflows import ClientToken
 
@@ -125,6 +127,9 @@ class Dispatcher:
             FollowEnd: self._follow_end,
             ListBatches: self._batches,
             ListTasks: self._tasks,
+            GetUsage: lambda request: usage_rows(
+                service.records, request.by, request.tenant, request.batch, request.since
+            ),
             OverviewOf: lambda _: inspector.overview(),
             Flush: lambda _: service.control.flush(),
             DeclareTrigger: lambda request: service.triggers.put(request.spec),

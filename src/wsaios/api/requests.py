@@ -1,5 +1,6 @@
 """The operations that a client can request, one class each."""
 
+from datetime import date
 from enum import Enum, auto
 from functools import reduce
 from operator import or_
@@ -13,6 +14,7 @@ from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.run import Published
 from wsaios.kernel.task import Batch
 from wsaios.kernel.trigger import TriggerSpec, TriggerVerb, TriggerView
+from wsaios.kernel.usage import UsageRow
 from wsaios.kernel.views import BatchView, Overview, RowResult, RunView, Status, StepView, Transition, Why
 from wsaios.ports.events import Scope, Verb
 
@@ -389,6 +391,15 @@ class ListTasks(Read[list[Status]], frozen=True, tag="tasks"):
     states: list[Number]
     after: Number
     limit: int
+
+
+class GetUsage(Read[list[UsageRow]], frozen=True, tag="usage"):
+    """Sum up tokens and cost in the groups `by`, for one tenant (None: all) and one batch (0: all), from a UTC day."""
+
+    by: list[str] = []
+    tenant: str | None = None
+    batch: Number = 0
+    since: date | None = None
 
 
 class OverviewOf(Read[Overview], frozen=True, tag="overview"):

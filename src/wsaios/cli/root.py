@@ -17,6 +17,7 @@ from wsaios.cli.simulate.command import simulate
 from wsaios.cli.task import task
 from wsaios.cli.terminal.streams import prepare
 from wsaios.cli.trigger.commands import emit, trigger
+from wsaios.cli.usage import usage
 from wsaios.cli.work import work
 from wsaios.cli.workflow.definitions import workflow
 from wsaios.cli.workflow.runs import runs
@@ -40,6 +41,7 @@ app.command()(work)
 app.command()(emit)
 app.add_typer(limit)
 app.add_typer(model)
+app.command()(usage)
 app.command()(policy)
 app.command()(simulate)
 app.command()(doctor)

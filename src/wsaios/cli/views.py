@@ -10,6 +10,7 @@ from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.limit import LimitView
 from wsaios.kernel.policy import CriticalPath, Ordering
 from wsaios.kernel.stage import Queue
+from wsaios.kernel.usage import format_usage
 from wsaios.kernel.views import BatchView, Status, Transition, about, amount, format_rate
 
 if TYPE_CHECKING:
@@ -174,6 +175,9 @@ def task_fields(status: Status) -> Iterator[str]:
             ("batch", status.batch),
             ("attempt", status.attempt),
             ("losses", status.losses or None),
+            ("usage", None if status.usage is None else format_usage(status.usage)),
+            ("finish reason", status.finish_reason),
+            ("truncated", status.truncated or None),
             ("progress", " ".join(part for part in (progress, status.note) if part)),
             *((name.removesuffix("_at"), _utc(getattr(status, name))) for name in times),
         ]

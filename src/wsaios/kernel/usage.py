@@ -4,6 +4,7 @@ Costs are stored as integer billionths of the currency that the prices are in, s
 """
 
 from collections.abc import Mapping
+from datetime import date
 from typing import Final
 
 import msgspec
@@ -18,6 +19,12 @@ UNITS: Final = frozenset({TOKENS, INPUT_TOKENS, OUTPUT_TOKENS, COST})
 """The units of `Context.used` that are recorded."""
 LENGTH: Final = "length"
 """The finish reason of an answer that the token limit cut off."""
+DAY_US: Final = 86_400_000_000
+GROUPS: Final = ("model", "tenant", "batch", "day")
+BY_TENANT: Final = "usage.tenants"
+"""The record collection of subtotals per tenant, day and handler."""
+BY_BATCH: Final = "usage.batches"
+"""The record collection of the same usage, further divided by batch."""
 
 
 class Usage(msgspec.Struct, frozen=True):
@@ -38,6 +45,21 @@ class Usage(msgspec.Struct, frozen=True):
     cost: float = 0.0
     unpriced: int = 0
     truncated: int = 0
+
+
+class UsageRow(Usage, frozen=True):
+    """The usage of one group. Of the four fields that name the group, those that were not grouped by are None.
+
+    Attributes:
+        model: The name of the model, or of the handler that reported its own usage.
+        batch: The id of the batch; also None for tasks that belong to no batch.
+        day: The UTC day on which the calls ended.
+    """
+
+    model: str | None = None
+    tenant: str | None = None
+    batch: str | None = None
+    day: date | None = None
 
 
 class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -75,6 +97,33 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
 NOTHING: Final = Spend()
 
 
+class Subtotal(msgspec.Struct, frozen=True, array_like=True):
+    """The value of a usage record. `day` counts from 1970-01-01, and a `batch` of 0 means none."""
+
+    tenant: str
+    day: int
+    handler: str
+    batch: int
+    spend: Spend
+
+    @staticmethod
+    def prefix(owner: str | int, day: int | None = None) -> str:
+        """Return how the keys of a tenant's or a batch's records begin, on all days or on one."""
+        return f"{owner}\x1f" if day is None else f"{owner}\x1f{day:07d}\x1f"
+
+
+class Cap(msgspec.Struct, frozen=True):
+    """The tokens and the cost after which no more calls may start. None means no cap."""
+
+    tokens: int | None = None
+    nanocost: int | None = None
+
+    def reached(self, spent: Spend) -> bool:
+        """Return whether either amount is used up."""
+        pairs = (self.tokens, spent.tokens), (self.nanocost, spent.nanocost)
+        return any(most is not None and used >= most for most, used in pairs)
+
+
 def shares(used: Mapping[str, float], rows: int) -> list[Spend]:
     """Divide the amounts that a call reported with `Context.used` evenly between its rows, without a remainder."""
     totals = [round(used.get(unit, 0)) for unit in (INPUT_TOKENS, OUTPUT_TOKENS, TOKENS)]
@@ -84,6 +133,16 @@ def shares(used: Mapping[str, float], rows: int) -> list[Spend]:
         read, written, tokens, cost = (total * (row + 1) // rows - total * row // rows for total in totals)
         found.append(Spend(1, read, written, tokens, cost, int(COST not in used)))
     return found
+
+
+def format_usage(usage: Usage) -> str:
+    """Format tokens and cost, as in ``1,500 tokens (1,200 in, 300 out), cost 0.25``."""
+    text = f"{usage.tokens:,} tokens"
+    if usage.input_tokens or usage.output_tokens:
+        text += f" ({usage.input_tokens:,} in, {usage.output_tokens:,} out)"
+    if usage.unpriced >= usage.calls:
+        return text
+    return f"{text}, cost {'at least ' if usage.unpriced else ''}{format_cost(usage.cost)}"
 
 
 def format_cost(cost: float) -> str:

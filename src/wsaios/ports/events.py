@@ -11,6 +11,7 @@ from wsaios.kernel.record import RecordChange
 from wsaios.kernel.run import NewRun, Run, StoredDefinition
 from wsaios.kernel.task import Batch, HandlerSpec, LaneSpec, NewTask, Outcome
 from wsaios.kernel.trigger import TriggerSpec, TriggerVerb
+from wsaios.kernel.usage import Cap
 from wsaios.ports.engine import AttemptRef, Report, Resumed, Work
 from wsaios.ports.ledger import Commit
 
@@ -236,11 +237,12 @@ class RestrictToBatch(msgspec.Struct):
     """Start only the tasks of this batch; 0 removes the restriction.
 
     With `outage_timeout_s`, hold the batch for up to that long while its provider is down, and stop it on an account
-    error. Without it, such errors are ordinary failures.
+    error. Without it, such errors are ordinary failures. Nothing starts once the batch has used `cap` in this process.
     """
 
     batch: int
     outage_timeout_s: float | None = None
+    cap: Cap | None = None
 
 
 class RequeueRunning(msgspec.Struct):

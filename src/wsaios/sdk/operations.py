@@ -2,6 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
+from datetime import date, datetime
 from typing import Any
 
 import msgspec
@@ -15,6 +16,7 @@ from wsaios.kernel.limit import Limit, LimitView
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.run import Published
 from wsaios.kernel.states import state_by_name
+from wsaios.kernel.usage import UsageRow
 from wsaios.kernel.views import BatchView, Overview, RunView, Status, StepView, Transition, Why
 from wsaios.planning.calls import check_name
 from wsaios.ports.events import Scope
@@ -69,6 +71,33 @@ class Operations(ABC):
     async def overview(self) -> Overview:
         """Return counts for the whole ledger, and the tasks that were running during repeated scheduler crashes."""
         return await self._send(requests.OverviewOf())
+
+    async def usage(
+        self,
+        *,
+        by: str | Sequence[str] = (),
+        tenant: str | None = None,
+        batch: str | None = None,
+        since: date | None = None,
+    ) -> list[UsageRow]:
+        """Return the recorded tokens and cost, including those of tasks that have been pruned.
+
+        Args:
+            by: any of ``"model"``, ``"tenant"``, ``"batch"`` and ``"day"``. Without it, the only row is the total.
+            tenant: count only this tenant.
+            batch: count only the batch with this id.
+            since: count only this UTC day and later ones.
+
+        Raises:
+            InvalidInput: an argument is invalid.
+        """
+        if since is not None and (isinstance(since, datetime) or not isinstance(since, date)):
+            raise InvalidInput("since", f"must be a date without a time, not {since!r:.80}")
+        groups = [by] if isinstance(by, str) else list(by)
+        name = None if tenant is None else check_name("tenant", tenant)
+        return await self._send(
+            requests.GetUsage(groups, name, 0 if batch is None else number_of(batch, "batch"), since)
+        )
 
     async def batches(self, *, limit: int = 100) -> list[BatchView]:
         """List up to `limit` (1 to 1000) batches, newest first."""

@@ -1,10 +1,13 @@
-"""Tokens and cost of tasks."""
+"""Tokens and cost of tasks, and their totals."""
+
+import asyncio
+from datetime import timedelta
 
 import pytest
 
 from tests.acceptance.model_service import chat, error
-from wsaios import Context, GiveUp, Scheduler, Usage
-from wsaios.kernel.errors import TaskFailed
+from wsaios import AsyncClient, Context, GiveUp, Scheduler, Usage, UsageRow
+from wsaios.kernel.errors import InvalidInput, TaskFailed
 
 LEDGER = "sqlite:///work.db"
 PRICE = {"input": 1000, "output": 4000}
@@ -66,3 +69,53 @@ async def test_every_call_of_a_split_micro_batch_is_counted():
         tasks = [await scheduler.submit("embed", {"bad": row == 0}) for row in range(4)]
         await scheduler.result(tasks[-1])
         assert sum([(await scheduler.status(task)).usage.tokens for task in tasks]) == sum(reported) == 505
+
+
+async def test_totals_add_up_across_owners_and_can_be_grouped(service):
+    for tenant in ("acme", "acme", "acme2"):
+        async with Scheduler(LEDGER) as scheduler:
+            scheduler.add_model("chat", base_url=service.url, price=PRICE)
+            scheduler.add_model("free", base_url=service.url)
+            await finished(scheduler, "model/chat", {"prompt": "tea"}, tenant=tenant)
+            batch = await scheduler.submit_many("model/free", [{"prompt": "tea"}] * 2, tenant=tenant)
+            await scheduler.wait(batch.id)
+            (live,) = await scheduler.usage()
+    async with AsyncClient(LEDGER) as client:
+        assert await client.usage() == [live] == [UsageRow(9, 63, 18, 81, 0.045, unpriced=6)]
+        assert [(row.model, row.calls, row.cost) for row in await client.usage(by="model", tenant="acme")] == [
+            ("chat", 2, 0.03),
+            ("free", 4, 0),
+        ]
+        assert [(row.tenant, row.calls) for row in await client.usage(by="tenant")] == [("acme", 6), ("acme2", 3)]
+        assert [(row.batch, row.calls) for row in await client.usage(by="batch", tenant="acme2")] == [
+            (None, 1),
+            (batch.id, 2),
+        ]
+        assert (await client.usage(batch=batch.id))[0].tokens == 18
+        assert await client.usage(batch=batch.id, tenant="acme") == [UsageRow()]
+        days = [row.day for row in await client.usage(by="day")]
+        assert (await client.usage(tenant="acme", since=days[0]))[0].calls == 6
+        assert await client.usage(since=days[-1] + timedelta(days=1)) == [UsageRow()]
+        with pytest.raises(InvalidInput, match="model, tenant, batch, day"):
+            await client.usage(by="week")
+
+
+async def test_the_paid_call_of_a_cancelled_task_is_counted():
+    started, ended = asyncio.Event(), asyncio.Event()
+
+    async def slow(context):
+        context.used(tokens=5)
+        started.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            ended.set()
+
+    async with Scheduler(LEDGER) as scheduler:
+        scheduler.add_handler("slow", slow)
+        task = await scheduler.submit("slow", {})
+        await started.wait()
+        await scheduler.cancel(task.id)
+        await ended.wait()
+    async with AsyncClient(LEDGER) as client:
+        assert (await client.usage())[0].tokens == 5

@@ -20,10 +20,11 @@ class Metered:
 
 
 def add_used(ended: Sequence[Ended], used: UsedByRows) -> None:
-    """Add each row's share of the reported amounts to its outcome, unless it has exact ones from `Metered`."""
+    """Add each row's share of the reported amounts to its outcome."""
     by_task: dict[int, Spend] = {}
     for tasks, amounts in used.items():
         for task, share in zip(tasks, shares(amounts, len(tasks)), strict=True):
             by_task[task] = by_task.get(task, NOTHING) + share
     for end in ended:
-        end.spend = end.spend or by_task.get(end.task)
+        if end.task in by_task:
+            end.spend = by_task[end.task]

@@ -84,6 +84,7 @@ class Core:
         self.limit_settings = LimitSettings(table)
         self.limit_settings.recover(opening.facts)
         self._reports = Reports(table, rng, self.cycle.breakers)
+        self.spending = self._reports.spending
         self._dependencies = Dependencies(table)
         self._control = TaskControl(table, opening.facts)
         self._shard_cleanup = ShardCleanup(table)
@@ -192,6 +193,8 @@ class Core:
         self.triggers.settle()
         self.runs.settle()
         self._refill()
+        if self.spending.unwritten:
+            self.spending.write()
         usage = self.executor.slots.limiters.usage
         if usage.any:
             self.table.commit.facts += usage.kept(self.table.now_us)
@@ -270,6 +273,7 @@ class Core:
             self.wanted, self.wanted_limits, self.wanted_triggers, self._settled = None, [], (), True
         self.handover.take(old.handover, old.executor, [old.table.effects, *failed], unsent, reports)
         self._reports.sizes = self.handover.sizes
+        self.spending.watched = old.spending.watched
         self.executor.slots.inherit(old.executor.slots)
         for lane, handler, rows in old.executor.prefetch.all():
             self.executor.prefetch.set_allowance(lane, handler, rows)
@@ -290,6 +294,8 @@ class Core:
         """Start every task that may start, including the callbacks that are due."""
         if self.table.callbacks_due:
             self._callbacks.run()
+        if self.spending.capped and not self.cycle.held:
+            self.cycle.held = self.table.effects.recalls = True
         self.cycle.run()
         # The cycle may have expired tasks that have callbacks.
         if self.table.callbacks_due:
@@ -404,6 +410,7 @@ class Core:
     def _restrict_to_batch(self, event: ev.RestrictToBatch) -> None:
         self.cycle.only = event.batch
         self.cycle.breakers.watch(event.batch, event.outage_timeout_s)
+        self.spending.watch(event.batch, event.cap)
         self.cycle.wake("only")
         self.cycle.wake("provider")
         free_keys(self.table)

@@ -20,11 +20,6 @@ class Meter:
         self._spent = [NOTHING] * rows
         self._price = price
 
-    @property
-    def tokens(self) -> int:
-        """The tokens of all rows so far."""
-        return sum(each.tokens for each in self._spent)
-
     def count(self, inputs: Sequence[ModelInput], outputs: Sequence[ModelOutput | Exception]) -> None:
         """Record what the model returned. Of errors, only an unusable answer with known token counts was paid for."""
         for given, output in zip(inputs, outputs, strict=False):
@@ -44,6 +39,11 @@ class Meter:
         known = answer.input_tokens is not None or answer.output_tokens is not None
         cost = self._price.nanocost(read, written) if self._price is not None and known else None
         return Spend(1, read, written, read + written, cost or 0, int(cost is None), 0, _reason(answer))
+
+
+def tokens_of(answer: ModelOutput) -> int:
+    """Return the input and output tokens of an answer together; 0 if the model does not say."""
+    return _count(answer.input_tokens) + _count(answer.output_tokens)
 
 
 def _count(tokens: int | None) -> int:

@@ -345,6 +345,7 @@ class Client(Blocking[AsyncClient]):
     replay = blocking(AsyncClient.replay)
     batches = blocking(AsyncClient.batches)
     tasks = blocking(AsyncClient.tasks)
+    usage = blocking(AsyncClient.usage)
     overview = blocking(AsyncClient.overview)
     emit = blocking(AsyncClient.emit)
     flush = blocking(AsyncClient.flush)

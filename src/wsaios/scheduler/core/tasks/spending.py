@@ -1,19 +1,97 @@
-"""Add the tokens and cost of finished attempts to their tasks."""
+"""Add the tokens and cost of finished attempts to their tasks, to the ledger's totals and to a batch run's cap."""
 
+from typing import Final
+
+import msgspec
+
+from wsaios.components.executor.reservation import Reservation
+from wsaios.kernel.limit import MILLION
+from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
-from wsaios.kernel.usage import NOTHING, Spend
+from wsaios.kernel.task import MODEL, Shard
+from wsaios.kernel.usage import BY_BATCH, BY_TENANT, DAY_US, NOTHING, TOKENS, Cap, Spend, Subtotal
 from wsaios.ports.engine import Ended
 from wsaios.scheduler.core.state.task_table import TaskTable
 
+_MAX_OPEN: Final = 10_000
+_Group = tuple[str, int, str, int | None]
+"""The tenant, day, handler and batch of a subtotal."""
+
 
 class Spending:
-    """Records usage in the commit that holds the attempt's outcome."""
+    """Records usage in the commit that holds the attempt's outcome.
+
+    A total is the sum of subtotals. Each subtotal belongs to one core, which overwrites it with its running sum, so no
+    core has to read a total before it adds to it.
+
+    Attributes:
+        watched: What the batch that the process is restricted to has used in this process.
+        capped: `watched` has reached its cap, so nothing may start.
+        uncounted: There is a cap, and a model's answer for that batch came without token counts.
+    """
 
     def __init__(self, table: TaskTable) -> None:
         self._table = table
+        self._open: dict[_Group, tuple[str, Spend]] = {}
+        self._opened = 0
+        self._batch = 0
+        self._cap: Cap | None = None
+        self.unwritten: dict[_Group, None] = {}
+        self.watched = NOTHING
+        self.capped = self.uncounted = False
+
+    def watch(self, batch: int, cap: Cap | None) -> None:
+        """Sum up the usage of this batch, and compare it with `cap`."""
+        self._batch, self._cap = batch, cap
+        self.capped = cap is not None and cap.reached(self.watched)
 
     def record(self, report: Ended, spend: Spend) -> None:
-        """Record what an attempt used. Call this before its outcome is applied."""
-        task = self._table.tasks.get(report.task)
+        """Record what an attempt used. Call this before its outcome is applied, which makes a repeated report stale."""
+        table = self._table
+        task, reservation = table.tasks.get(report.task), table.executor.slots.reservation((report.task, report.fence))
         if task is not None and task.state == State.RUNNING and task.fence == report.fence:
+            shard = table.shards[task.shard]
             task.body.spend = (task.body.spend or NOTHING) + spend
+        elif reservation is not None and report.freed:
+            # Its task was cancelled or paused, but the call was paid for.
+            shard, spend = reservation.shard, msgspec.structs.replace(spend, truncated=0)
+        else:
+            return
+        day = table.now_us // DAY_US
+        self._add((shard.tenant, day, shard.handler, None), spend)
+        self._add((shard.tenant, day, shard.handler, shard.batch), spend)
+        self._enforce(shard, reservation, spend)
+
+    def write(self) -> None:
+        """Add the changed subtotals to the commit."""
+        for group in self.unwritten:
+            key, spend = self._open[group]
+            tenant, day, handler, batch = group
+            value = msgspec.json.encode(Subtotal(tenant, day, handler, batch or 0, spend))
+            self._table.commit.records.append(RecordChange(BY_TENANT if batch is None else BY_BATCH, key, value))
+        self.unwritten = {}
+        if len(self._open) > _MAX_OPEN:
+            self._open = {}
+
+    def _add(self, group: _Group, spend: Spend) -> None:
+        key, before = self._open.get(group) or (self._new_key(group), NOTHING)
+        self._open[group] = key, before + spend
+        self.unwritten[group] = None
+
+    def _new_key(self, group: _Group) -> str:
+        tenant, day, _, batch = group
+        self._opened += 1
+        prefix = Subtotal.prefix(tenant if batch is None else batch, day)
+        return f"{prefix}{self._table.now_us:x}.{self._table.epoch}.{self._opened}"
+
+    def _enforce(self, shard: Shard, reservation: Reservation | None, spend: Spend) -> None:
+        """Charge a model's tokens to the rate limits, as `Context.used` does for other handlers, and check the cap."""
+        model = shard.handler.startswith(MODEL)
+        uncounted = model and spend.calls > 0 and not spend.tokens
+        if model and not uncounted and reservation is not None:
+            reservation.spent = {TOKENS: (reservation.spent or {}).get(TOKENS, 0) + spend.tokens * MILLION}
+        if self._batch and shard.batch == self._batch:
+            self.watched += spend
+            if self._cap is not None:
+                self.uncounted |= uncounted
+                self.capped = self.uncounted or self._cap.reached(self.watched)
