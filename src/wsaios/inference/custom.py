@@ -49,14 +49,19 @@ class CustomModel:
 
     async def load(self) -> None:
         """Create the instance and call its `load`. Raises `ModelUnavailable` if either fails."""
-        source = self.source
+        _ = self.source  # an import error keeps its own type
         try:
-            created = inspect.isclass(source)
-            self._instance = await self._call(partial(source, **self._config.options)) if created else source
-            if hasattr(self._instance, "load"):
-                await self._call(self._instance.load)
+            await self.create()
         except Exception as error:
             raise ModelUnavailable(self._name, f"loading failed: {type(error).__name__}: {error}") from error
+
+    async def create(self) -> None:
+        """Create the instance and call its `load`, passing on their exceptions."""
+        source = self.source
+        created = inspect.isclass(source)
+        self._instance = await self._call(partial(source, **self._config.options)) if created else source
+        if hasattr(self._instance, "load"):
+            await self._call(self._instance.load)
 
     async def unload(self) -> None:
         """Call the instance's `unload`, unless an abandoned call is still using it in a thread."""

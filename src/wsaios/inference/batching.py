@@ -1,0 +1,90 @@
+"""Divide the rows of one call into batches of similar length.
+
+The scheduler chooses the rows: at most `batch_size`, after at most 10 ms of waiting. Nothing is queued here, so an
+urgent task waits only for a call that has already started.
+"""
+
+from collections.abc import AsyncIterator, Callable, Sequence
+from typing import Final
+
+from wsaios.planning.model_inputs import estimate_tokens
+from wsaios.ports.model import Model, ModelInput, ModelOutput
+
+ENDPOINT_TOKENS: Final = 100_000
+"""The default limit for one embeddings request. OpenAI accepts 300,000, and the count here is only an estimate."""
+_REJECTED: Final = (400, 413, 422)
+
+
+def batches_by_length(lengths: Sequence[int], fits: Callable[[list[int]], bool]) -> list[list[int]]:
+    """Group row indices, shortest rows first, into batches that `fits` accepts. A row always fits alone."""
+    batches: list[list[int]] = []
+    for row in sorted(range(len(lengths)), key=lengths.__getitem__):
+        if batches and fits([*batches[-1], row]):
+            batches[-1].append(row)
+        else:
+            batches.append([row])
+    return batches
+
+
+def padded_batches(
+    lengths: Sequence[int], max_tokens: int, max_padding: int, added: Sequence[int] = (), max_width: int | None = None
+) -> list[list[int]]:
+    """Group row indices for a model that pads each row to the longest of its batch.
+
+    Args:
+        lengths: each row's tokens.
+        max_tokens: the limit on a batch's tokens, including padding and generated ones.
+        max_padding: the limit on the padding of a batch's inputs.
+        added: the most tokens that each row may generate. A batch goes on until its last row ends.
+        max_width: the limit on the longest input plus the longest output.
+    """
+
+    def fits(rows: list[int]) -> bool:
+        longest = lengths[rows[-1]]
+        width = longest + (max(added[row] for row in rows) if added else 0)
+        padding = sum(longest - lengths[row] for row in rows)
+        return width * len(rows) <= max_tokens and padding <= max_padding and width <= (max_width or width)
+
+    return batches_by_length(lengths, fits)
+
+
+class TokenLimited:
+    """Implements `Model` with a server's model, and keeps each embeddings request within `max_tokens`."""
+
+    def __init__(self, model: Model, max_tokens: int) -> None:
+        self._model = model
+        self._max_tokens = max_tokens
+
+    async def load(self) -> None:
+        """Load the server's model."""
+        await self._model.load()
+
+    async def unload(self) -> None:
+        """Unload the server's model."""
+        await self._model.unload()
+
+    async def generate(self, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
+        """Pass the call on."""
+        return await self._model.generate(inputs)
+
+    def stream(self, given: ModelInput) -> AsyncIterator[ModelOutput]:
+        """Pass the call on."""
+        return self._model.stream(given)
+
+    async def embed(self, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
+        """Request the vectors in as many requests as necessary, one after another."""
+        lengths = [estimate_tokens(each) for each in inputs]
+        if sum(lengths) <= self._max_tokens:
+            return await self._model.embed(inputs)
+        outputs: dict[int, ModelOutput | Exception] = {}
+        waiting = batches_by_length(lengths, lambda rows: sum(lengths[row] for row in rows) <= self._max_tokens)
+        while waiting:
+            rows = waiting.pop()
+            try:
+                outputs.update(zip(rows, await self._model.embed([inputs[row] for row in rows]), strict=True))
+            except Exception as error:  # noqa: BLE001  # raising would discard the vectors that are already paid for
+                if len(rows) > 1 and getattr(error, "status_code", None) in _REJECTED and not inputs[0].at_most_once:
+                    waiting += [rows[: len(rows) // 2], rows[len(rows) // 2 :]]
+                else:
+                    outputs.update(dict.fromkeys(rows, error))
+        return [outputs[row] for row in range(len(inputs))]

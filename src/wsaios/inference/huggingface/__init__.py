@@ -1,0 +1,1 @@
+"""The ``transformers`` backend. Only its worker processes import torch."""

@@ -1,0 +1,53 @@
+"""One row's answer while it is generated: when it ends, and which text may be streamed."""
+
+from collections.abc import Callable, Collection, Sequence
+
+from wsaios.ports.model import ModelOutput
+
+
+class Answer:
+    """Collects tokens until one of `end_tokens`, one of the `stops` strings, or `max_tokens`.
+
+    Attributes:
+        finish_reason: ``stop`` or ``length``; None while the answer goes on.
+    """
+
+    def __init__(
+        self, decode: Callable[[list[int]], str], end_tokens: Collection[int], stops: Sequence[str], max_tokens: int
+    ) -> None:
+        self.tokens: list[int] = []
+        self.max_tokens = max_tokens
+        self.finish_reason: str | None = None
+        self._decode = decode
+        self._end_tokens = end_tokens
+        self._stops = stops
+        self._streamed = 0
+
+    def add(self, token: int) -> None:
+        """Append a token, unless the answer has ended."""
+        if self.finish_reason is not None:
+            return
+        self.tokens.append(token)
+        if token in self._end_tokens or (self._stops and self._stop_at(self._decode(self.tokens)) is not None):
+            self.finish_reason = "stop"
+        elif len(self.tokens) >= self.max_tokens:
+            self.finish_reason = "length"
+
+    def take_piece(self) -> str:
+        """Return the new text, without an ending that may be part of a character or of a stop string."""
+        text = self._text().rstrip("\N{REPLACEMENT CHARACTER}")
+        held = max((n for stop in self._stops for n in range(len(stop)) if text.endswith(stop[:n])), default=0)
+        piece = text[self._streamed : len(text) - held]
+        self._streamed += len(piece)
+        return piece
+
+    def output(self, input_tokens: int) -> ModelOutput:
+        """Return the text that `take_piece` has not returned, with the finish reason and the token counts."""
+        return ModelOutput(self._text()[self._streamed :], self.finish_reason, input_tokens, len(self.tokens))
+
+    def _text(self) -> str:
+        text = self._decode([token for token in self.tokens if token not in self._end_tokens])
+        return text[: self._stop_at(text)]
+
+    def _stop_at(self, text: str) -> int | None:
+        return min((text.index(stop) for stop in self._stops if stop in text), default=None)

@@ -1,0 +1,64 @@
+"""Compute vectors with a sentence-transformers model, inside a worker process."""
+
+from typing import Any, Final
+
+import numpy as np
+from sentence_transformers import SentenceTransformer
+
+from wsaios.inference.batching import padded_batches
+from wsaios.inference.errors import InvalidRequest
+from wsaios.inference.huggingface.device import default_dtype, max_padding, set_up, size_mib
+from wsaios.inference.huggingface.params import EmbeddingParams, parse
+from wsaios.inference.worker.child import Call
+from wsaios.planning.model_inputs import estimate_tokens
+from wsaios.ports.model import ModelInput, ModelOutput
+
+_DECIMALS: Final = 8
+
+
+class Embedder:
+    """Implements `Runner`. As in sentence-transformers, a text is truncated at the model's maximum length."""
+
+    def __init__(
+        self, *, source: str, device: str | None, index: int, pool_size: int, batch_tokens: int, options: dict[str, Any]
+    ) -> None:
+        device = set_up(device, index, pool_size)
+        loading = dict(options)
+        weights = {"dtype": loading.pop("dtype", default_dtype(device)), **loading.pop("model_kwargs", {})}
+        self._model = SentenceTransformer(source, device=device, model_kwargs=weights, **loading)
+        self.memory_mib = size_mib(self._model)
+        self._batch_tokens = batch_tokens
+        self._max_padding = max_padding(device)
+
+    def run(self, call: Call) -> list[ModelOutput | Exception]:
+        """Embed the texts in batches of similar length."""
+        lengths = self._lengths(call.inputs)
+        outputs: dict[int, ModelOutput | Exception] = {}
+        for batch in padded_batches(lengths, self._batch_tokens, self._max_padding):
+            if call.cancelled():
+                return []
+            texts = [call.inputs[row].text for row in batch]
+            vectors = self._model.encode(texts, batch_size=len(texts), show_progress_bar=False).astype(np.float64)
+            for row, vector in zip(batch, vectors, strict=True):
+                try:
+                    outputs[row] = ModelOutput(_shortened(vector, call.inputs[row]), None, lengths[row], 0)
+                except InvalidRequest as error:
+                    outputs[row] = error
+        return [outputs[row] for row in range(len(lengths))]
+
+    def _lengths(self, inputs: list[ModelInput]) -> list[int]:
+        tokenizer = getattr(self._model, "tokenizer", None)
+        if not hasattr(tokenizer, "model_max_length") or tokenizer is None:  # static and word embeddings
+            return [estimate_tokens(each) for each in inputs]
+        encoded = tokenizer([each.text for each in inputs], truncation=True, max_length=self._model.max_seq_length)
+        return [len(tokens) for tokens in encoded["input_ids"]]
+
+
+def _shortened(vector: Any, given: ModelInput) -> list[float]:
+    """Return the first `dimensions` numbers, scaled to the length of the whole vector."""
+    dimensions = parse(given.params, EmbeddingParams).dimensions
+    if dimensions is not None:
+        if dimensions > len(vector):
+            raise InvalidRequest(f"dimensions is {dimensions}, but the model's vectors have only {len(vector)}")
+        vector = vector[:dimensions] * np.linalg.norm(vector) / (np.linalg.norm(vector[:dimensions]) or 1.0)
+    return list(vector.round(_DECIMALS).tolist())

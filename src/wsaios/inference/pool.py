@@ -1,0 +1,181 @@
+"""The instances of one model: loaded on demand, shared by all callers, and replaced after a crash."""
+
+import asyncio
+import time
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from contextlib import aclosing, asynccontextmanager, nullcontext
+from functools import partial
+
+from wsaios.config.models import ModelConfig
+from wsaios.inference.memory_budget import MemoryBudget
+from wsaios.inference.openai.failover import Warn
+from wsaios.inference.worker.model import WorkerModel
+from wsaios.kernel.errors import ModelUnavailable
+from wsaios.ports.model import Model, ModelInput, ModelOutput
+
+
+class Pool:
+    """Implements `Model` with `config.pool_size` instances. A call goes to the least busy, which loads if necessary.
+
+    `create` takes an instance's index and returns a model that is not loaded.
+
+    Attributes:
+        size_mib: The memory of one instance, as configured or as measured by its first load; 0 if unknown.
+    """
+
+    def __init__(
+        self, name: str, config: ModelConfig, create: Callable[[int], Model], budget: MemoryBudget, warn: Warn
+    ) -> None:
+        self.name = name
+        self.budget = budget
+        self.warn = warn
+        self.size_mib = config.memory_mib or 0
+        self._instances = [_Instance(self, partial(create, index)) for index in range(config.pool_size)]
+
+    @property
+    def loaded(self) -> int:
+        """The number of instances that are ready for a call."""
+        return sum(each.ready for each in self._instances)
+
+    async def load(self) -> None:
+        """Load the instances that are not loaded. Concurrent callers share one attempt, which outlives them.
+
+        Raises:
+            ModelUnavailable, UnknownHandler: it cannot be loaded or imported; the next call tries again.
+        """
+        # One at a time: only the first has to download the model and to measure it.
+        for instance in self._instances:
+            async with instance.use():
+                pass
+
+    async def unload(self) -> None:
+        """Unload every instance, or abandon loading it. A failure is logged."""
+        await asyncio.gather(*(each.unload() for each in self._instances))
+
+    async def generate(self, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
+        """Generate a text for each input."""
+        return await self._call(inputs, embeds=False)
+
+    async def stream(self, given: ModelInput) -> AsyncGenerator[ModelOutput, None]:
+        """Yield a text piece by piece. The instance is busy until the generator ends or is closed."""
+        async with self._least_busy().use() as model:
+            pieces = model.stream(given)
+            async with aclosing(pieces) if isinstance(pieces, AsyncGenerator) else nullcontext():
+                async for piece in pieces:
+                    yield piece
+
+    async def embed(self, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
+        """Compute a vector for each input."""
+        return await self._call(inputs, embeds=True)
+
+    def check_fit(self) -> None:
+        """Raise `ModelUnavailable` if the instances do not fit into the budget together."""
+        need_mib, limit_mib = self.size_mib * len(self._instances), self.budget.limit_mib
+        if limit_mib is not None and need_mib > limit_mib:
+            reason = f"it needs {need_mib} MiB with pool_size {len(self._instances)}"
+            raise ModelUnavailable(self.name, f"{reason}, but model_pool.memory_mib is {limit_mib}")
+
+    async def _call(self, inputs: Sequence[ModelInput], *, embeds: bool) -> Sequence[ModelOutput | Exception]:
+        model = None
+        try:
+            async with self._least_busy().use() as model:
+                return await (model.embed if embeds else model.generate)(inputs)
+        except Exception as error:
+            if model is not None:
+                raise
+            # If a failed load were raised, the engine would bisect the rows and load again for each half.
+            return [error] * len(inputs)
+
+    def _least_busy(self) -> "_Instance":
+        return min(self._instances, key=lambda each: (each.calls, not each.ready))
+
+
+class _Instance:
+    def __init__(self, pool: Pool, create: Callable[[], Model]) -> None:
+        self.calls = 0
+        self.used_s = 0.0
+        self._pool = pool
+        self._create = create
+        self._model: Model | None = None
+        self._loading: asyncio.Task[Model] | None = None
+        self._evicting: asyncio.Task[None] | None = None
+        self._idle = asyncio.Event()
+
+    @property
+    def ready(self) -> bool:
+        model = self._model
+        return model is not None and self._evicting is None and not (isinstance(model, WorkerModel) and model.crashed)
+
+    @asynccontextmanager
+    async def use(self) -> AsyncIterator[Model]:
+        while self._evicting is not None:
+            await asyncio.shield(self._evicting)
+        self.calls += 1
+        try:
+            if self._model is not None and self.ready:
+                yield self._model
+                return
+            if self._loading is None or self._loading.done():
+                self._loading = asyncio.create_task(self._load())
+                # Its callers may all have been cancelled by the time it fails.
+                self._loading.add_done_callback(lambda task: task.cancelled() or task.exception())
+            yield await asyncio.shield(self._loading)
+        finally:
+            self.calls -= 1
+            self.used_s = time.monotonic()
+            if not self.calls:
+                self._idle.set()
+
+    def evict(self) -> asyncio.Future[None]:
+        if self._evicting is None:
+            self._evicting = asyncio.create_task(self._evict())
+        return self._evicting
+
+    async def unload(self) -> None:
+        for task in (self._loading, self._evicting):
+            if task is not None and task.cancel():
+                await asyncio.wait([task])
+        self._evicting = None
+        await self._drop()
+        self._pool.budget.release(self)
+
+    async def _load(self) -> Model:
+        pool = self._pool
+        try:
+            await self._drop()
+            pool.check_fit()
+            await pool.budget.reserve(self, pool.size_mib)
+            model = self._create()
+            await model.load()
+            self._model = model
+            if isinstance(model, WorkerModel) and (size_mib := pool.size_mib or model.memory_mib):
+                pool.size_mib = size_mib
+                pool.check_fit()
+                pool.budget.record(self, size_mib)
+        except BaseException:
+            await self._drop()
+            pool.budget.release(self)
+            raise
+        return model
+
+    async def _evict(self) -> None:
+        if self._loading is not None:
+            await asyncio.wait([self._loading])
+        while self.calls:
+            self._idle = asyncio.Event()
+            await self._idle.wait()
+        await self._drop()
+        self._pool.budget.release(self)
+        self._evicting = None
+
+    async def _drop(self) -> None:
+        # The finished task refers to the model too, and would keep its weights in memory.
+        if self._loading is not None and self._loading.done():
+            self._loading = None
+        model, self._model = self._model, None
+        try:
+            if model is not None:
+                await model.unload()
+        except Exception as error:  # noqa: BLE001  # user code
+            reason = f"{type(error).__name__}: {error}"
+            self._pool.warn("a model could not be unloaded", model=self._pool.name, reason=reason)

@@ -1,0 +1,28 @@
+"""A user's own class inside a worker process."""
+
+import asyncio
+import pkgutil
+import sys
+from typing import Any
+
+from wsaios.config.models import ModelConfig
+from wsaios.inference.custom import CustomModel
+from wsaios.inference.worker.child import Call
+from wsaios.ports.model import ModelOutput
+
+
+class CustomRunner:
+    """Implements `Runner` with the class `backend`, whose module is looked for in `folder` first."""
+
+    memory_mib = 0
+
+    def __init__(self, backend: str, folder: str, options: dict[str, Any]) -> None:
+        sys.path.insert(0, folder)
+        config = ModelConfig(backend=backend, options=options)
+        self._model = CustomModel(backend, config, lambda: pkgutil.resolve_name(backend), 1)
+        self._loop = asyncio.Runner()
+        self._loop.run(self._model.create())
+
+    def run(self, call: Call) -> list[ModelOutput | Exception]:
+        """Call the instance. A stream gets the whole text as one piece."""
+        return self._loop.run((self._model.embed if call.method == "embed" else self._model.generate)(call.inputs))

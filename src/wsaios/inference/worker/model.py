@@ -1,0 +1,169 @@
+"""A model in a worker process, as seen from the scheduler's process."""
+
+import asyncio
+import itertools
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing, suppress
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.inference.errors import ModelCrashed, ModelError
+from wsaios.inference.worker.wire import HEADER_BYTES, Cancel, Failure, Load, Method, Reply, Run, framed
+from wsaios.kernel.errors import ModelUnavailable
+from wsaios.ports.model import ModelInput, ModelOutput
+
+CANCEL_GRACE_S: Final = 30.0
+"""How long a cancelled call may go on before its worker is killed."""
+_BOOT: Final = """
+import sys
+sys.path[:] = filter(None, sys.path)
+import json
+sys.path[:], descriptor, parent = json.loads(sys.argv.pop())
+from wsaios.inference.worker.child import main
+main(descriptor, parent)
+"""
+
+
+class WorkerModel:
+    """Implements `Model` with a `Runner`, named ``MODULE:CLASS``, in a process of its own. Calls run one at a time.
+
+    Attributes:
+        memory_mib: The size of the loaded weights, or 0 if that is unknown.
+    """
+
+    def __init__(self, name: str, runner: str, arguments: dict[str, Any]) -> None:
+        self.memory_mib = 0
+        self._name = name
+        self._load = Load(0, runner, arguments)
+        self._numbers = itertools.count(1)
+        self._replies: dict[int, asyncio.Queue[Reply | None]] = {}
+        self._deadlines: dict[int, asyncio.TimerHandle] = {}
+        self._process: subprocess.Popen[bytes]
+        self._writer: asyncio.StreamWriter
+        self._reading: asyncio.Task[None]
+
+    @property
+    def crashed(self) -> bool:
+        """Whether the process of a loaded model has ended."""
+        return self._reading.done() or self._process.poll() is not None
+
+    async def load(self) -> None:
+        """Start the process and wait until it has loaded the model. Raises `ModelUnavailable` if it cannot."""
+        ours, theirs = socket.socketpair()
+        with theirs:
+            reader, self._writer = await asyncio.open_connection(sock=ours)
+            try:
+                self._process = _start(theirs.fileno())
+            except OSError as error:
+                self._writer.close()
+                raise ModelUnavailable(self._name, f"cannot start a worker process: {error}") from None
+        self._reading = asyncio.create_task(self._read(reader))
+        try:
+            (reply,) = [each async for each in self._ask(self._load)]
+        except BaseException as error:
+            await self.unload()
+            if isinstance(error, ModelError | ModelCrashed):
+                raise ModelUnavailable(self._name, f"loading failed: {error}") from None
+            raise
+        self.memory_mib = reply.memory_mib
+
+    async def unload(self) -> None:
+        """End the process, which returns all its memory."""
+        self._kill()
+        self._writer.close()
+        await asyncio.shield(self._reading)
+
+    async def generate(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
+        """Generate a text for each input."""
+        return await self._outputs("generate", inputs)
+
+    async def stream(self, given: ModelInput) -> AsyncGenerator[ModelOutput, None]:
+        """Yield a text as it is generated. Closing the generator stops the generation."""
+        async with aclosing(self._ask(Run(next(self._numbers), "stream", [given]))) as replies:
+            async for reply in replies:
+                (output,) = _outputs_of(reply) if reply.piece is None else [ModelOutput(reply.piece)]
+                if isinstance(output, Exception):
+                    raise output
+                yield output
+
+    async def embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
+        """Compute a vector for each input."""
+        return await self._outputs("embed", inputs)
+
+    async def _outputs(self, method: Method, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
+        (reply,) = [each async for each in self._ask(Run(next(self._numbers), method, list(inputs)))]
+        return _outputs_of(reply)
+
+    async def _ask(self, request: Load | Run) -> AsyncGenerator[Reply, None]:
+        """Send a request and yield its replies. If the caller leaves before the last, cancel the request."""
+        if self._reading.done():
+            raise self._crash()
+        self._writer.write(framed(request))
+        replies = self._replies[request.number] = asyncio.Queue()
+        try:
+            while (reply := await replies.get()) is not None:
+                if reply.failure is not None:
+                    raise reply.failure.exception()
+                yield reply
+                if reply.piece is None:
+                    return
+            raise self._crash()
+        finally:
+            if request.number in self._replies and not self._writer.is_closing():
+                self._writer.write(framed(Cancel(request.number)))
+                # A request that is still queued has not had the chance to stop.
+                if request.number == min(self._replies):
+                    self._deadlines[request.number] = asyncio.get_running_loop().call_later(CANCEL_GRACE_S, self._kill)
+
+    async def _read(self, reader: asyncio.StreamReader) -> None:
+        decoder = msgspec.msgpack.Decoder(Reply)
+        try:
+            with suppress(asyncio.IncompleteReadError, OSError):
+                while True:
+                    size = int.from_bytes(await reader.readexactly(HEADER_BYTES))
+                    reply = decoder.decode(await reader.readexactly(size))
+                    self._replies[reply.number].put_nowait(reply)
+                    if reply.piece is None:
+                        del self._replies[reply.number]
+                        if deadline := self._deadlines.pop(reply.number, None):
+                            deadline.cancel()
+        finally:
+            self._kill()
+            self._writer.close()
+            await asyncio.to_thread(self._process.wait)
+            while self._replies:
+                self._replies.popitem()[1].put_nowait(None)
+
+    def _kill(self) -> None:
+        if self._process.returncode is None:
+            with suppress(ProcessLookupError, PermissionError):
+                os.killpg(self._process.pid, signal.SIGKILL)
+
+    def _crash(self) -> ModelCrashed:
+        status = self._process.returncode
+        how = f"exited with status {status}" if status >= 0 else f"ended by signal {-status}"
+        hint = "; it may have run out of memory" if status == -signal.SIGKILL else ""
+        return ModelCrashed(f"the worker process of the model {self._name} {how}{hint}")
+
+
+def _start(descriptor: int) -> "subprocess.Popen[bytes]":
+    boot = json.dumps([[str(each) for each in sys.path], descriptor, os.getpid()])
+    # In its own session, Ctrl-C does not reach it. Its output must not mix with a command's results.
+    return subprocess.Popen(  # noqa: S603  # runs this interpreter with fixed arguments
+        [sys.executable, "-u", "-c", _BOOT, boot],
+        stdin=subprocess.DEVNULL,
+        stdout=2,
+        pass_fds=[descriptor],
+        start_new_session=True,
+    )
+
+
+def _outputs_of(reply: Reply) -> list[ModelOutput | Exception]:
+    return [each.exception() if isinstance(each, Failure) else each.output for each in reply.results]

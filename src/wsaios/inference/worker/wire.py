@@ -1,0 +1,69 @@
+"""The messages between the scheduler's process and a model's worker. Each is msgpack, preceded by its length."""
+
+from typing import Any, Final, Literal
+
+import msgspec
+
+from wsaios.inference.errors import InvalidRequest, ModelError
+from wsaios.ports.model import ModelInput, ModelOutput, UnusableAnswer
+
+HEADER_BYTES: Final = 8
+Method = Literal["generate", "stream", "embed"]
+
+
+class Load(msgspec.Struct, tag=True):
+    """Create the `Runner` named ``MODULE:CLASS`` with these keyword arguments. This is the first request."""
+
+    number: int
+    runner: str
+    arguments: dict[str, Any]
+
+
+class Run(msgspec.Struct, tag=True):
+    """Call the model."""
+
+    number: int
+    method: Method
+    inputs: list[ModelInput]
+
+
+class Cancel(msgspec.Struct, tag=True):
+    """Stop a request early. It still gets a final reply."""
+
+    number: int
+
+
+class Failure(msgspec.Struct, tag=True):
+    """An exception, as its class name and message."""
+
+    kind: str
+    message: str
+
+    def exception(self) -> Exception:
+        """Return the exception to raise in the scheduler's process."""
+        for known in (InvalidRequest, UnusableAnswer):
+            if self.kind == known.__name__:
+                return known(self.message)
+        return ModelError(f"{self.kind}: {self.message}")
+
+
+class Output(msgspec.Struct, tag=True):
+    """The result for one input."""
+
+    output: ModelOutput
+
+
+class Reply(msgspec.Struct):
+    """A piece of a streamed text, or else the final reply to request `number`."""
+
+    number: int
+    piece: str | None = None
+    results: list[Output | Failure] = []
+    failure: Failure | None = None
+    memory_mib: int = 0
+
+
+def framed(message: object) -> bytes:
+    """Encode a message with its length."""
+    body = msgspec.msgpack.encode(message)
+    return len(body).to_bytes(HEADER_BYTES) + body
