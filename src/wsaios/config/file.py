@@ -1,13 +1,14 @@
 """Read ``wsaios.toml``."""
 
 import tomllib
+from collections.abc import Callable
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
-from wsaios.config.convert import check_table, key_path
-from wsaios.config.models import ModelConfig, model_config
+from wsaios.config.convert import check_table, convert, key_path
+from wsaios.config.models import ModelConfig, PoolConfig, model_config
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.planning.calls import check_name
 
@@ -19,6 +20,7 @@ class Config(msgspec.Struct, frozen=True):
 
     folder: Path
     models: dict[str, ModelConfig] = {}
+    model_pool: PoolConfig = PoolConfig()
 
 
 def read_config(path: str | Path | None, folder: Path) -> Config:
@@ -53,5 +55,12 @@ def _models(path: str, section: object) -> dict[str, ModelConfig]:
     }
 
 
-_SECTIONS: Final = {"models": _models}
+def _model_pool(path: str, section: object) -> PoolConfig:
+    return convert(path, section, PoolConfig)
+
+
+_SECTIONS: Final[dict[str, Callable[[str, object], Any]]] = {
+    "models": _models,
+    "model_pool": _model_pool,
+}
 """The parser of each top-level table. Each is a field of `Config`."""

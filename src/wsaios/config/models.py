@@ -15,12 +15,21 @@ from wsaios.planning.answer_schema import check_schema
 from wsaios.planning.model_inputs import check_params
 
 OPENAI: Final = "openai"
+TRANSFORMERS: Final = "transformers"
 Api = Literal["chat", "completions", "embeddings"]
 _Name = Annotated[str, msgspec.Meta(min_length=1)]
 _PerMillion = Annotated[float, msgspec.Meta(ge=0, le=1e6)]
+_Mib = Annotated[int, msgspec.Meta(ge=1, le=10**9)]
 _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _CLASS: Final = re.compile(r"[\w.]+:[\w.]+")
-_OPENAI_KEYS: Final = ("model", "base_url", "api_key_env", "endpoints", "timeout_s")
+_OWN_CLASS: Final = "MODULE:CLASS"
+_ONLY_FOR: Final = {
+    **dict.fromkeys(("base_url", "api_key_env", "endpoints", "timeout_s"), (OPENAI,)),
+    **dict.fromkeys(("model", "batch_tokens"), (OPENAI, TRANSFORMERS)),
+    **dict.fromkeys(("pool_size", "memory_mib"), (TRANSFORMERS, _OWN_CLASS)),
+    "device": (TRANSFORMERS,),
+    "process": (_OWN_CLASS,),
+}
 _API_PATHS: Final = ("/chat/completions", "/completions", "/embeddings")
 
 
@@ -48,13 +57,17 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The settings of one model. None selects the backend's default.
 
     Attributes:
-        backend: ``openai``, or ``MODULE:CLASS``.
-        model: The name that the server knows it by.
+        backend: ``openai``, ``transformers``, or ``MODULE:CLASS``.
+        model: The name that the server or the Hugging Face Hub knows it by, or its folder.
         system, params: Defaults for every task.
         running: Maximum concurrent calls.
         batch_size: Maximum rows per call.
         timeout_s: Time limit for one request.
-        options: Keyword arguments for the constructor of a class.
+        options: Keyword arguments for the constructor of a class, or for loading a transformers model.
+        batch_tokens: Maximum tokens per batch of a local model, or per embeddings request.
+        pool_size, memory_mib: The number of instances, and the memory that each needs.
+        preload: Whether to load the model when the scheduler starts, rather than for its first task.
+        process: Whether each instance of a class runs in a worker process.
         requests_per_minute, tokens_per_minute: Rate limits. Without them, those that the server announces apply.
         schema: The default JSON Schema of the answers, or the name of a file that holds it.
         schema_retries: How often to ask again for an answer that does not fit the schema.
@@ -72,11 +85,23 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     batch_size: Annotated[int, msgspec.Meta(ge=1, le=MAX_BATCH_SIZE)] | None = None
     timeout_s: Annotated[float, msgspec.Meta(gt=0, le=86_400)] | None = None
     options: dict[str, Any] = {}
+    batch_tokens: Annotated[int, msgspec.Meta(ge=1, le=10**9)] | None = None
+    pool_size: Annotated[int, msgspec.Meta(ge=1, le=256)] = 1
+    memory_mib: _Mib | None = None
+    preload: bool = False
+    device: _Name | None = None
+    process: bool = False
     price: Price | None = None
     requests_per_minute: Annotated[float, msgspec.Meta(ge=0.01, le=1e10)] | None = None
     tokens_per_minute: Annotated[float, msgspec.Meta(ge=1, le=1e10)] | None = None
     schema: dict[str, Any] | _Name | None = None
     schema_retries: Annotated[int, msgspec.Meta(ge=0, le=10)] = 2
+
+
+class PoolConfig(msgspec.Struct, frozen=True):
+    """The ``[model_pool]`` table. `memory_mib` limits the memory of all loaded models together."""
+
+    memory_mib: _Mib | None = None
 
 
 def model_config(path: str, table: object) -> ModelConfig:
@@ -150,12 +175,18 @@ def _check_server(path: str, config: ModelConfig | EndpointConfig) -> None:
 
 
 def _check_backend(path: str, config: ModelConfig, given: Mapping[str, object]) -> None:
-    if config.backend == OPENAI:
-        if config.options:
-            raise InvalidInput(key_path(path, "options"), "applies only to a class; request parameters go in params")
-    elif not _CLASS.fullmatch(config.backend):
-        raise InvalidInput(key_path(path, "backend"), f'must be "openai" or "MODULE:CLASS", not {config.backend!r:.80}')
-    else:
-        for key in _OPENAI_KEYS:
-            if key in given:
-                raise InvalidInput(key_path(path, key), "applies only to the openai backend; a class gets options")
+    kind = _OWN_CLASS if _CLASS.fullmatch(config.backend) else config.backend
+    if kind not in {OPENAI, TRANSFORMERS, _OWN_CLASS}:
+        reason = f'must be "openai", "transformers" or "{_OWN_CLASS}", not {config.backend!r:.80}'
+        raise InvalidInput(key_path(path, "backend"), reason)
+    if kind == OPENAI and config.options:
+        raise InvalidInput(key_path(path, "options"), "applies only to a local model; request parameters go in params")
+    for key, kinds in _ONLY_FOR.items():
+        if key in given and kind not in kinds:
+            hint = "; a class gets options" if kind == _OWN_CLASS else ""
+            raise InvalidInput(key_path(path, key), f"applies only to the {' or '.join(kinds)} backend{hint}")
+    if kind == TRANSFORMERS or config.process:
+        try:
+            msgspec.msgpack.encode(config.options)
+        except (TypeError, OverflowError) as error:
+            raise InvalidInput(key_path(path, "options"), f"cannot be sent to a worker process: {error}") from None

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing, asynccontextmanager, nullcontext
 from functools import partial
 
@@ -13,19 +13,18 @@ from wsaios.inference.worker.model import WorkerModel
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.ports.model import Model, ModelInput, ModelOutput
 
+Create = Callable[[int], Awaitable[Model]]
+"""Takes the index of an instance, and returns a model that is not loaded."""
+
 
 class Pool:
     """Implements `Model` with `config.pool_size` instances. A call goes to the least busy, which loads if necessary.
-
-    `create` takes an instance's index and returns a model that is not loaded.
 
     Attributes:
         size_mib: The memory of one instance, as configured or as measured by its first load; 0 if unknown.
     """
 
-    def __init__(
-        self, name: str, config: ModelConfig, create: Callable[[int], Model], budget: MemoryBudget, warn: Warn
-    ) -> None:
+    def __init__(self, name: str, config: ModelConfig, create: Create, budget: MemoryBudget, warn: Warn) -> None:
         self.name = name
         self.budget = budget
         self.warn = warn
@@ -91,7 +90,7 @@ class Pool:
 
 
 class _Instance:
-    def __init__(self, pool: Pool, create: Callable[[], Model]) -> None:
+    def __init__(self, pool: Pool, create: Callable[[], Awaitable[Model]]) -> None:
         self.calls = 0
         self.used_s = 0.0
         self._pool = pool
@@ -145,7 +144,7 @@ class _Instance:
             await self._drop()
             pool.check_fit()
             await pool.budget.reserve(self, pool.size_mib)
-            model = self._create()
+            model = await self._create()
             await model.load()
             self._model = model
             if isinstance(model, WorkerModel) and (size_mib := pool.size_mib or model.memory_mib):

@@ -1,5 +1,6 @@
 """Find a model in a folder or on the Hugging Face Hub, and describe the workers that run it."""
 
+import asyncio
 import json
 from functools import cached_property
 from importlib.util import find_spec
@@ -20,22 +21,29 @@ class TransformersBackend:
 
     Attributes:
         model: The model's folder or its name on the Hub, as the user gave it.
+        found: Whether the model has been looked up, so that `api` needs no network.
     """
 
     def __init__(self, name: str, config: ModelConfig, folder: Path) -> None:
         self.model = config.model or name
+        self.found = False
         self._name = name
         self._config = config
         self._folder = folder / Path(self.model).expanduser()
 
     @cached_property
     def api(self) -> Api:
-        """As configured; by default ``chat`` for a language model, and otherwise ``embeddings``. May use the network.
+        """The result of `find`. The first use may wait for the network."""
+        return self.find()
+
+    def find(self) -> Api:
+        """Look the model up. Returns its configured API, else ``chat`` for a language model, else ``embeddings``.
 
         Raises:
             MissingExtra, ModelUnavailable: the libraries or the model are missing.
         """
         description = self._description
+        self.found = True
         if self._config.api is not None:
             return self._config.api
         if description.name == "modules.json":
@@ -53,8 +61,9 @@ class TransformersBackend:
         files = sorted(file for kind in ("safetensors", "bin") for file in self._folder.glob(f"*.{kind}"))
         return [(file.name, file.stat().st_size, file.stat().st_mtime_ns) for file in files if file.exists()]
 
-    def create(self, index: int) -> WorkerModel:
+    async def create(self, index: int) -> WorkerModel:
         """Return instance number `index`, not yet loaded."""
+        await asyncio.to_thread(self.find)
         config = self._config
         settings = {
             "source": str(self._folder) if self._folder.is_dir() else self.model,

@@ -92,7 +92,7 @@ class Child:
 
 def main(descriptor: int, parent: int) -> None:
     """Serve the process `parent` on an inherited socket."""
-    os.set_inheritable(descriptor, False)
+    os.set_inheritable(descriptor, False)  # noqa: FBT003  # positional only
     child = Child(socket.socket(fileno=descriptor))
     threading.Thread(target=child.receive, daemon=True).start()
     threading.Thread(target=_exit_with, args=(parent,), daemon=True).start()

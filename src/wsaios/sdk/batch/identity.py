@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.sdk.models.handler import ServedModel
 
@@ -26,6 +27,8 @@ def model_identity(model: ServedModel) -> dict[str, Any]:
     """Return the settings of a model that affect its answers."""
     config, backend = model.config, model.backend
     names = sorted({str(each.model) for each in backend.endpoints}) if isinstance(backend, OpenAiModel) else None
+    if isinstance(backend, TransformersBackend):
+        names = [backend.model]
     settings: dict[str, Any] = {
         "system": config.system,
         "params": config.params,
@@ -38,9 +41,11 @@ def model_identity(model: ServedModel) -> dict[str, Any]:
 
 
 def model_revision(model: ServedModel) -> str | None:
-    """Return the revision of a model's server addresses, or of the source of its class."""
+    """Return the revision of a model's server addresses, of its weights, or of the source of its class."""
     if isinstance(model.backend, OpenAiModel):
         return f"address:{fingerprint(sorted({each.base_url.rstrip('/') for each in model.backend.endpoints}))}"
+    if isinstance(model.backend, TransformersBackend):
+        return f"version:{fingerprint(model.backend.version())}"
     return source_revision(model.config.backend, model.backend.source)
 
 

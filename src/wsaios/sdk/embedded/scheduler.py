@@ -259,17 +259,18 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         task of an embedding model gives `text`, and its result is the vector.
 
         Args:
-            name: also the default for `model`, the name that the server knows it by.
-            backend: ``"openai"`` for any OpenAI-compatible server, or your own model as a class, an instance or
-                ``"MODULE:CLASS"``. That needs `generate` or `embed`, which takes a list of `ModelInput` and returns a
-                text, a vector or a `ModelOutput` for each. `load` and `unload` are optional.
-            **options: the keys of a ``[models.NAME]`` table: `model`, `api`, `base_url`, `api_key_env`, `endpoints`,
-                `system`, `params`, `running`, `batch_size`, `timeout_s`, and `options` for a class's constructor.
+            name: also the default for `model`, the name that the server or the Hugging Face Hub knows it by.
+            backend: ``"openai"`` for any OpenAI-compatible server, ``"transformers"`` for a model on this machine, or
+                your own model as a class, an instance or ``"MODULE:CLASS"``. That needs `generate` or `embed`, which
+                takes a list of `ModelInput` and returns a text, a vector or a `ModelOutput` for each. `load` and
+                `unload` are optional.
+            **options: the keys of a ``[models.NAME]`` table, such as `model`, `base_url`, `system`, `params`,
+                `running`, `batch_size`, `pool_size`, `preload`, and `options` for a class's constructor.
 
         Raises:
             InvalidInput: an option is invalid, or the name is in use.
         """
-        self._add_model(check_name("name", name), *declaration(backend, options))
+        self._add_model(check_name("name", name), *declaration(name, backend, options))
 
     def _add_model(self, name: str, config: ModelConfig, source: object = None) -> None:
         handler = check_name("name", f"{MODEL}{name}")
@@ -277,6 +278,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             raise InvalidInput("name", f"the model {name!r} is already declared, in code or in the configuration file")
         model = self._models.add(name, config, source)
         self.add_handler(handler, model, batch_size=model.batch_size, running=model.running)
+        if self._started:
+            self._models.preload()
 
     async def start(self) -> None:
         """Acquire the ledger, recover the work of a crashed owner, and start running tasks.
@@ -387,6 +390,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             self.home.unbind()
             raise
         self.standby, self._started = standby, True
+        self._models.preload()
 
     def _ready(self, plan: WorkflowPlan) -> None:
         """Check that a workflow can run here, and register the handlers that it calls."""

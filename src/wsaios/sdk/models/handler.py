@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
@@ -12,18 +12,19 @@ from wsaios.engines.invoke.arguments import Unfit
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.inference.custom import CustomModel
+from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.openai.model import OpenAiModel
-from wsaios.kernel.errors import InvalidInput, MissingExtra
+from wsaios.inference.pool import Pool
+from wsaios.kernel.errors import InvalidInput, MissingExtra, OperatorError
 from wsaios.planning.model_inputs import model_input
 from wsaios.planning.openai.requests import is_request, request_input
-from wsaios.ports.model import Model, ModelInput, ModelOutput, UnusableAnswer
+from wsaios.ports.model import ModelInput, ModelOutput, UnusableAnswer
 from wsaios.sdk.models.calls import Answer, Call
 from wsaios.sdk.models.meter import Meter
 from wsaios.sdk.models.structured import ResponseFormats, Structured
 from wsaios.sdk.models.whole_requests import answer_requests
 
-Backend = OpenAiModel | CustomModel
-_TEXTS_PER_REQUEST: Final = 32
+Backend = OpenAiModel | CustomModel | TransformersBackend
 
 
 class _Unusable(GiveUp):
@@ -34,20 +35,21 @@ class ServedModel:
     """A batched handler that loads its model on first use, and returns the bare value of each output.
 
     Attributes:
+        backend: Describes the model. Calls go to `pool`, which loads and unloads its instances.
         running: The default limit on concurrent calls.
         batch_size: The default number of rows per call.
     """
 
-    def __init__(self, name: str, config: ModelConfig, backend: Backend, running: int) -> None:
+    def __init__(
+        self, name: str, config: ModelConfig, backend: Backend, pool: Pool, running: int, batch_size: int
+    ) -> None:
         self.name = name
         self.config = config
         self.backend = backend
         self.running = running
-        batched = isinstance(backend, OpenAiModel) and self.embeds
-        self.batch_size = config.batch_size or (_TEXTS_PER_REQUEST if batched else 1)
-        self._model: Model = backend
+        self.batch_size = batch_size
+        self.pool = pool
         self._formats = ResponseFormats()
-        self._loading: asyncio.Future[None] | None = None
 
     @property
     def embeds(self) -> bool:
@@ -63,6 +65,11 @@ class ServedModel:
 
     async def __call__(self, rows: list[object], context: Context) -> list[Any]:
         """Return the text, the vector or the error of each row."""
+        if isinstance(self.backend, TransformersBackend) and not self.backend.found:
+            try:
+                await asyncio.to_thread(self.backend.find)
+            except OperatorError as error:
+                return [error] * len(rows)
         checked = [self._checked(row, at, once=context.at_most_once) for at, row in enumerate(rows)]
         inputs = [each for each in checked if isinstance(each, ModelInput)]
         if not inputs:
@@ -85,37 +92,14 @@ class ServedModel:
 
     async def _call(self, meter: Meter, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
         """Send inputs to the model, and count what its answers used."""
-        await self.load()
         try:
-            outputs = await (self._model.embed if self.embeds else self._model.generate)(inputs)
+            outputs = await (self.pool.embed if self.embeds else self.pool.generate)(inputs)
         except UnusableAnswer as error:
             # Its token counts cover the whole request, so only the first row is charged.
             meter.count(inputs, [error])
             return [error] * len(inputs)
         meter.count(inputs, outputs)
         return outputs
-
-    async def load(self) -> None:
-        """Load the model unless it is loaded. Concurrent callers share one attempt, which outlives their cancellation.
-
-        Raises:
-            ModelUnavailable, UnknownHandler: it cannot be loaded or imported; the next call tries again.
-        """
-        if self._loading is None or (self._loading.done() and not self._is_loaded()):
-            self._loading = asyncio.ensure_future(self._model.load())
-        await asyncio.shield(self._loading)
-
-    async def unload(self) -> None:
-        """Unload the model if it is loaded, or abandon loading it."""
-        if self._is_loaded():
-            await self._model.unload()
-        elif self._loading is not None:
-            self._loading.cancel()
-        self._loading = None
-
-    def _is_loaded(self) -> bool:
-        loading = self._loading
-        return loading is not None and loading.done() and not loading.cancelled() and loading.exception() is None
 
     def _checked(self, row: object, at: int, *, once: bool) -> ModelInput | Unfit:
         try:

@@ -1,32 +1,44 @@
-"""Find models by name: declared ones, built-in ones, and the short forms for OpenAI-compatible servers."""
+"""Find models by name: declared ones, built-in ones, and the short forms ``openai:NAME`` and ``hf:NAME``."""
 
+import asyncio
 import inspect
 import os
 from collections.abc import Collection, Mapping
+from contextlib import suppress
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
 from wsaios.config.file import Config
-from wsaios.config.models import OPENAI, ModelConfig, model_config
+from wsaios.config.models import OPENAI, TRANSFORMERS, ModelConfig, model_config
 from wsaios.config.schema_file import read_schema
+from wsaios.inference.batching import ENDPOINT_TOKENS, TokenLimited
 from wsaios.inference.custom import CustomModel
+from wsaios.inference.huggingface.backend import TransformersBackend
+from wsaios.inference.memory_budget import MemoryBudget
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.openai.server import URL_VARIABLE
+from wsaios.inference.pool import Create, Pool
 from wsaios.inference.weights import MINILM
+from wsaios.inference.worker.model import WorkerModel
 from wsaios.kernel.errors import InvalidInput, UnknownModel
+from wsaios.ports.model import Model
 from wsaios.scheduler.runtime.log import Log
 from wsaios.sdk.handler_import import import_function
-from wsaios.sdk.models.handler import ServedModel
+from wsaios.sdk.models.handler import Backend, ServedModel
 
 SHORT_FORM: Final = f"{OPENAI}:"
+LOCAL_FORM: Final = "hf:"
+BATCH_SIZE: Final = 32
+"""The default number of rows per call of a transformers model or an embeddings API."""
 RUNNING: Final = 32
-"""The default number of concurrent requests to a server. A class gets one call at a time: it may not be thread-safe."""
+"""The default number of concurrent requests to a server. A local instance gets one call at a time."""
 
 
 def is_short_form(name: str) -> bool:
-    """Return whether a model's name has the form ``openai:NAME``."""
-    return name.startswith(SHORT_FORM) and name != SHORT_FORM
+    """Return whether a model's name has the form ``openai:NAME`` or ``hf:NAME``."""
+    return any(name.startswith(form) and name != form for form in (SHORT_FORM, LOCAL_FORM))
 
 
 def is_served(name: str, declared: Collection[str]) -> bool:
@@ -38,16 +50,18 @@ def is_served(name: str, declared: Collection[str]) -> bool:
     if name in declared or is_short_form(name):
         return True
     if name != MINILM:
-        raise UnknownModel(name, [*{*declared, MINILM}, f"{SHORT_FORM}NAME"])
+        raise UnknownModel(name, [*{*declared, MINILM}, f"{SHORT_FORM}NAME", f"{LOCAL_FORM}NAME"])
     return False
 
 
-def declaration(backend: object, options: Mapping[str, Any]) -> tuple[ModelConfig, object]:
+def declaration(name: str, backend: object, options: Mapping[str, Any]) -> tuple[ModelConfig, object]:
     """Validate the arguments of `Scheduler.add_model`. Returns the settings, and the class or instance if one is given.
 
     Raises:
         InvalidInput: names the argument.
     """
+    if backend == OPENAI and name.startswith(LOCAL_FORM):
+        backend, options = TRANSFORMERS, {"model": _local_name(name), **options}
     if isinstance(backend, str):
         return model_config("", {"backend": backend, **options}), None
     kind = backend if inspect.isclass(backend) else type(backend)
@@ -55,7 +69,17 @@ def declaration(backend: object, options: Mapping[str, Any]) -> tuple[ModelConfi
         raise InvalidInput("backend", f"{kind.__name__} has no method generate or embed")
     if kind is not backend and "options" in options:
         raise InvalidInput("options", "they go to the constructor, so give the class rather than an instance")
+    if kind is not backend and options.get("pool_size", 1) != 1:
+        raise InvalidInput("pool_size", "to have several instances created, give the class rather than an instance")
+    if options.get("process") and (kind is not backend or kind.__module__ == "__main__" or "." in kind.__qualname__):
+        raise InvalidInput("process", "a worker imports the class, so give one from the top level of another module")
     return model_config("", {"backend": f"{kind.__module__}:{kind.__name__}", **options}), backend
+
+
+def _local_name(name: str) -> str:
+    """Return the model in ``hf:NAME_OR_FOLDER``. A folder is relative to the working directory."""
+    model = name.removeprefix(LOCAL_FORM)
+    return str(Path(model).resolve()) if model and Path(model).is_dir() else model
 
 
 class Models:
@@ -69,21 +93,25 @@ class Models:
         self.config = config
         self.served: dict[str, ServedModel] = {}
         self._log = log
+        self._budget = MemoryBudget(config.model_pool.memory_mib)
+        self._preloading: dict[str, asyncio.Task[None]] = {}
 
     def add(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
         """Add a model, without importing or loading anything. `source` replaces the class that `config` names."""
         if isinstance(config.schema, str):
             config = msgspec.structs.replace(config, schema=read_schema(config.schema, self.config.folder))
+        running, rows = config.running or config.pool_size, 1
+        backend: Backend
         if config.backend == OPENAI:
-            backend = OpenAiModel(name.removeprefix(SHORT_FORM), config, self._log.warning)
-            model = ServedModel(name, config, backend, config.running or RUNNING)
+            backend, create = self._on_server(name, config)
+            running, rows = config.running or RUNNING, BATCH_SIZE if backend.api == "embeddings" else 1
+        elif config.backend == TRANSFORMERS:
+            backend = TransformersBackend(name, config, self.config.folder)
+            create, rows = backend.create, BATCH_SIZE
         else:
-
-            def find() -> object:
-                return import_function(config.backend, self.config.folder, "backend") if source is None else source
-
-            running = config.running or 1
-            model = ServedModel(name, config, CustomModel(name, config, find, running), running)
+            backend, create = self._of_class(name, config, source)
+        pool = Pool(name, config, create, self._budget, self._log.warning)
+        model = ServedModel(name, config, backend, pool, running, config.batch_size or rows)
         self.served[name] = model
         return model
 
@@ -96,8 +124,10 @@ class Models:
             UnknownModel: no model has this name.
         """
         config = self.config.models.get(name)
-        if config is None:
-            bare = name not in {"", MINILM, SHORT_FORM} and (base_url or os.environ.get(URL_VARIABLE))
+        if config is None and name.startswith(LOCAL_FORM) and name != LOCAL_FORM:
+            config = ModelConfig(backend=TRANSFORMERS, model=_local_name(name))
+        elif config is None:
+            bare = name not in {"", MINILM, SHORT_FORM, LOCAL_FORM} and (base_url or os.environ.get(URL_VARIABLE))
             if not (bare or is_served(name, self.config.models)):
                 return None
             config = ModelConfig(base_url=base_url)
@@ -106,14 +136,49 @@ class Models:
     async def load(self) -> None:
         """Load all models now. Raises `ModelUnavailable` for the first that fails."""
         for model in self.served.values():
-            await model.load()
+            await model.pool.load()
+
+    def preload(self) -> None:
+        """Start to load the models that have `preload` set. A failure is logged, and the first task tries again."""
+        # From another thread, a model can be added but not loaded.
+        with suppress(RuntimeError):
+            loop = asyncio.get_running_loop()
+            for name, model in self.served.items():
+                if model.config.preload and name not in self._preloading:
+                    self._preloading[name] = loop.create_task(self._preload(model))
 
     async def unload(self) -> None:
         """Unload all models. A failure is logged, so that the others are still unloaded."""
-        for name, model in self.served.items():
-            try:
-                await model.unload()
-            except Exception as error:  # noqa: BLE001  # user code
-                self._log.warning(
-                    "a model could not be unloaded", model=name, reason=f"{type(error).__name__}: {error}"
-                )
+        while self._preloading:
+            self._preloading.popitem()[1].cancel()
+        for model in self.served.values():
+            await model.pool.unload()
+        self._budget.reset()
+
+    async def _preload(self, model: ServedModel) -> None:
+        try:
+            await model.pool.load()
+        except Exception as error:  # noqa: BLE001  # user code
+            self._log.warning("a model could not be preloaded", model=model.name, reason=str(error))
+
+    def _on_server(self, name: str, config: ModelConfig) -> tuple[OpenAiModel, Create]:
+        backend = OpenAiModel(name.removeprefix(SHORT_FORM), config, self._log.warning)
+
+        async def create(_: int) -> Model:
+            return TokenLimited(backend, config.batch_tokens or ENDPOINT_TOKENS)
+
+        return backend, create
+
+    def _of_class(self, name: str, config: ModelConfig, source: object) -> tuple[CustomModel, Create]:
+        def find() -> object:
+            return import_function(config.backend, self.config.folder, "backend") if source is None else source
+
+        backend = CustomModel(name, config, find, 1)
+
+        async def create(_: int) -> Model:
+            if not config.process:
+                return CustomModel(name, config, lambda: backend.source, config.running or 1)
+            arguments = {"backend": config.backend, "folder": str(self.config.folder), "options": config.options}
+            return WorkerModel(name, "wsaios.inference.worker.custom_runner:CustomRunner", arguments)
+
+        return backend, create
