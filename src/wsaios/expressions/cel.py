@@ -1,5 +1,6 @@
 """Compile and evaluate CEL with the `common-expression-language` library."""
 
+import logging
 import re
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
@@ -10,6 +11,7 @@ from wsaios.expressions.faults import fault_of, reason_of
 from wsaios.expressions.picks import Picking
 from wsaios.expressions.pieces import Piecewise, pipes_in
 from wsaios.expressions.scan import Scan, scan
+from wsaios.expressions.standard import Functions, standardized
 from wsaios.kernel.codec.json_value import JsonValue, checked
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput, MissingExtra
 from wsaios.kernel.expression import Expression, Reference
@@ -17,7 +19,7 @@ from wsaios.kernel.expression import Expression, Reference
 FUNCTIONS: Final = frozenset(
     {
         *("size", "contains", "startsWith", "endsWith", "matches"),
-        *("int", "uint", "double", "string", "bytes", "dyn", "type", "has"),
+        *("bool", "int", "uint", "double", "string", "bytes", "dyn", "type", "has"),
         *("duration", "timestamp", "getDate", "getDayOfMonth", "getDayOfWeek", "getDayOfYear", "getFullYear"),
         *("getHours", "getMilliseconds", "getMinutes", "getMonth", "getSeconds"),
     }
@@ -97,19 +99,25 @@ class Cel:
         for name, position in seen.calls:
             if name not in FUNCTIONS:
                 raise InvalidExpression(source, f"there is no function {name!r}", position, name)
-        return CelExpression(source, program, seen, self)
+        rewritten, functions = standardized(source)
+        try:
+            program = self._library(rewritten) if functions else program
+        except ValueError:
+            raise InvalidExpression(source, "it is nested too deeply") from None
+        return CelExpression(source, program, functions, seen, self)
 
 
 class CelExpression:
     """An expression compiled by the CEL library."""
 
-    def __init__(self, source: str, program: _Program, seen: Scan, language: Cel) -> None:
+    def __init__(self, source: str, program: _Program, functions: Functions, seen: Scan, language: Cel) -> None:
         self.source = source
         self.references = tuple(seen.references)
         self.picks = seen.picks
         self.pipes = pipes_in(source, seen)
         self.costly = bool(seen.macros)
         self._program = program
+        self._functions = functions
         self._language = language
         self._scan = seen
         self._wanted = _wanted(self.references)
@@ -125,7 +133,7 @@ class CelExpression:
         language.spent += reading(read)
         language.spent += admit(self.source, self._scan, read, context, language.max_steps)
         try:
-            value = self._program.execute(_only(self._wanted, context))
+            value = self._program.execute(_only(self._wanted, context) | self._functions)
         except Exception as error:  # noqa: BLE001  # any error from the library is a failure of this expression
             raise ExpressionFailed(self.source, reason_of(error, self.references)) from None
         try:
@@ -211,5 +219,7 @@ def _library() -> Callable[[str], _Program]:
         from cel import compile as compiled  # noqa: PLC0415  # slow to import
     except ImportError as error:
         raise MissingExtra("CEL, the expression language,", "workflows") from error
+    # The library logs each error of a Python function, which is also raised.
+    logging.getLogger("cel").setLevel(logging.ERROR)
     library: Callable[[str], _Program] = compiled
     return library

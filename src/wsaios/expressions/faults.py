@@ -13,6 +13,7 @@ _UNEXPECTED: Final = re.compile(r"(?:mismatched|extraneous) input '(.*?)' expect
 _AT: Final = re.compile(r"no viable alternative at input '(.*)'", re.DOTALL)
 _TOKEN: Final = re.compile(r"token recognition error at: '(.*)'", re.DOTALL)
 _MISSING: Final = re.compile(r"missing '(.*?)' at '(.*)'", re.DOTALL)
+_OWN: Final = re.compile(r"Python function call failed: \w+: (.*)\. Check function", re.DOTALL)
 _END: Final = "<EOF>"
 _TYPES: Final = "the types do not match; nothing is converted implicitly, so use int(), double() or string()"
 
@@ -40,6 +41,8 @@ def reason_of(error: Exception, references: Sequence[Reference]) -> str:
         paths = (each.path for each in references if key in each.path[1:])
         parent = next((".".join(path[: path.index(key, 1)]) for path in paths), "")
         return f"there is no {key!r}" + (f" in {parent}" if parent else "")
+    if own := _OWN.search(text):
+        return own[1]
     unknown = _UNKNOWN.search(text)
     if unknown is None:
         text = " ".join(text.split()).removesuffix(".").removesuffix(" Check function arguments and their types")

@@ -86,10 +86,8 @@ class Picking:
                 raise ExpressionFailed(self.source, f"there is no {key!r}")
             here = here[key]
         if pick.sized:
-            # Counting the bytes of a string takes linear time, so leave it to the original expression, which is charged
-            # for it.
-            if not isinstance(here, list | dict):
-                raise ExpressionFailed(self.source, "the value has no size that is known in constant time")
+            if not isinstance(here, list | dict | str):
+                raise ExpressionFailed(self.source, "the value has no size")
             return len(here)
         value: JsonValue = here
         return value

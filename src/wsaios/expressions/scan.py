@@ -130,10 +130,11 @@ Token = tuple[str, str, int]
 
 def scan(source: str) -> Scan:
     """Analyze `source`, which must be a valid expression."""
-    return _Scanner(_tokens(source)).run()
+    return _Scanner(tokens_of(source)).run()
 
 
-def _tokens(source: str) -> list[Token]:
+def tokens_of(source: str) -> list[Token]:
+    """Return the kind, text and position of each token, without spaces and comments."""
     return [
         (str(found.lastgroup), found[0], found.start())
         for found in _TOKEN.finditer(source)

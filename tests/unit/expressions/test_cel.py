@@ -110,7 +110,7 @@ def test_a_missing_name_is_told_with_what_stands_before_it(cel: Cel, names: str,
     [
         ("input.n.x", "a value that is not an object"),
         ("input.n + 1.5", "the types do not match"),
-        ("string(true)", "'string' does not take a value of this type"),
+        ("string([1])", "'string' does not take a value of this type"),
         ("1 / 0", "division by zero"),
         ("9223372036854775807 + 1", "overflow"),
         ("[1][3]", "out of bounds"),
@@ -240,13 +240,13 @@ def test_what_is_costly_in_a_bracket_is_priced_as_a_whole() -> None:
         cel.compile(" + ".join(terms)).evaluate(values)
 
 
-def test_the_size_of_a_text_costs_more_for_a_longer_one() -> None:
+def test_the_size_of_a_text_costs_the_same_for_a_longer_one() -> None:
     spent = []
     for length in (10, 1_000_000):
         cel = Cel()
         assert cel.compile("size(input.x) - 1").evaluate({"input": {"x": "x" * length}}) == length - 1
         spent.append(cel.spent)
-    assert spent[1] > 10 * spent[0]
+    assert spent[1] == spent[0]
 
 
 def told(expression: Expression, context: dict[str, JsonValue]) -> object:
