@@ -10,14 +10,15 @@ import msgspec
 
 from wsaios.cli.errors import exit_with_error, reporting_errors
 from wsaios.cli.simulate.options import SimulateOptions
-from wsaios.cli.simulate.settings import lanes_of, orderings_of, setting_of, trace_options
+from wsaios.cli.simulate.settings import RECORDED, lanes_of, orderings_of, setting_of, trace_options
 from wsaios.cli.terminal.output import print_json, print_lines, table
 from wsaios.cli.terminal.progress import Progress, progress_for
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.policy import Ordering
+from wsaios.kernel.policy import Mlfq, Ordering
 from wsaios.simulation.figures import Result, result
 from wsaios.simulation.page import page
+from wsaios.simulation.quanta import with_longer_quanta
 from wsaios.simulation.replay import Replay, ReplayResult, ReplaySettings
 from wsaios.simulation.trace import Trace, TraceOptions, adjusted
 
@@ -34,7 +35,7 @@ def simulate(request: SimulateOptions) -> None:
             _check_report_path(request.out)
         reading = trace_options(request)
         trace = adjusted(_trace(request, reading), reading)
-        orderings = orderings_of(request, trace)
+        orderings = {name: _feasible(name, each, trace) for name, each in orderings_of(request, trace).items()}
         setting = setting_of(request, trace)
         progress = progress_for(quiet=request.as_json)
         try:
@@ -52,6 +53,20 @@ def simulate(request: SimulateOptions) -> None:
             # Write the report even if standard output cannot be written.
             if request.out is not None:
                 _write(request.out, page(trace, setting.all_slots, results, runs))
+
+
+def _feasible(name: str, ordering: Ordering, trace: Trace) -> Ordering:
+    """Lengthen MLFQ quanta that the user did not choose if they are too short for the trace, and say so."""
+    if name == RECORDED or "quanta_ms" in name:
+        return ordering
+    scaled = with_longer_quanta(ordering, trace)
+    if scaled != ordering and isinstance(policy := scaled.policy, Mlfq):
+        quanta = ",".join(f"{each:.0f}" for each in policy.quanta_ms)
+        print_stderr(
+            f"{name}: the default quanta are too short to replay this trace quickly; using "
+            f"mlfq:quanta_ms={quanta}:boost_s={policy.boost_s:g}. Give quanta_ms to choose others."
+        )
+    return scaled
 
 
 def _print_results(request: SimulateOptions, setting: ReplaySettings, trace: Trace, results: Sequence[Result]) -> None:
