@@ -5,7 +5,7 @@ import os
 import sys
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from typing import Final, TextIO
+from typing import Any, Final, TextIO
 
 import typer
 
@@ -24,9 +24,29 @@ def prepare() -> None:
     sys.stdin = sys.stdin or os.fdopen(0, closefd=False)
     sys.stdout = sys.stdout or os.fdopen(1, "w", closefd=False)
     sys.stderr = sys.stderr or os.fdopen(2, "w", closefd=False)
+    sys.stdout, sys.stderr = _buffered(sys.stdout), _buffered(sys.stderr)
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")
+
+
+def _buffered(stream: TextIO) -> TextIO:
+    """Return a stream that writes all of each text at once, in place of an unbuffered one.
+
+    With ``PYTHONUNBUFFERED``, Python drops the rest of a text when a signal interrupts its write to a full pipe.
+    """
+    if not isinstance(getattr(stream, "buffer", None), io.FileIO):
+        return stream
+    raw = io.FileIO(stream.fileno(), "w", closefd=False)
+    raw.name = stream.name
+    return io.TextIOWrapper(_FlushingWriter(raw), stream.encoding, write_through=True)
+
+
+class _FlushingWriter(io.BufferedWriter):
+    def write(self, data: Any, /) -> int:
+        written = super().write(data)
+        self.flush()
+        return written
 
 
 def write(texts: Iterable[str]) -> None:
