@@ -42,6 +42,7 @@ from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.prune import Pruning
 from wsaios.scheduler.runtime.state_watchers import StateWatchers
 from wsaios.scheduler.service.inspect import Read
+from wsaios.scheduler.service.missing_handlers import MissingHandlerLog
 from wsaios.scheduler.service.service import Service
 
 TRIGGER_PARSERS: Final = TriggerParsers(ZoneInfo, Cel())
@@ -108,6 +109,7 @@ class Wiring:
         )
         self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log)
         self.lifecycle = Lifecycle(self.loop, self.engine, reader, self.pruning, settings.grace_s)
+        self._missing_handlers = MissingHandlerLog(self.loop, self.log)
         self._language = Cel(CEL_STEPS, CEL_PIECE_STEPS)
         self._rng = random.Random()  # noqa: S311  # used for jitter, not for secrets
         self._tuned = False
@@ -123,12 +125,15 @@ class Wiring:
         self._declared = declared
         self._reads.renew()
         recovery = await self.lifecycle.start(who)
+        if self.settings.serves and not self.settings.only_client:
+            self._missing_handlers.start()
         TUNING.enter()
         self._tuned = True
         return recovery
 
     async def stop(self, closing: Callable[[], None] = lambda: None) -> None:
         """Shut down gracefully. `closing` is passed to `Lifecycle.stop`."""
+        self._missing_handlers.stop()
         await self.lifecycle.stop(closing)
         self.state_watchers.stop()
         if self._tuned:

@@ -1,0 +1,41 @@
+"""Log the handlers and lanes that ready tasks wait for but that this scheduler does not have."""
+
+import asyncio
+from typing import Final
+
+from wsaios.scheduler.runtime.log import Log
+from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.explain import missing_handlers_and_lanes
+
+INTERVAL_S: Final = 1.0
+
+
+class MissingHandlerLog:
+    """Logs each once, when two checks in a row find it: a workflow's handlers are registered after its tasks exist."""
+
+    def __init__(self, loop: Loop, log: Log) -> None:
+        self._loop, self._log = loop, log
+        self._timer: asyncio.TimerHandle | None = None
+        self._seen: set[str] = set()
+        self._logged: set[str] = set()
+
+    def start(self) -> None:
+        """Check periodically, for as long as the scheduler runs."""
+        self.stop()
+        self._check()
+
+    def stop(self) -> None:
+        """Stop checking."""
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _check(self) -> None:
+        if not self._loop.running():
+            return
+        core = self._loop.core
+        missing = set() if core is None else set(missing_handlers_and_lanes(core))
+        for reason in sorted(missing & self._seen - self._logged):
+            self._logged.add(reason)
+            self._log.warning("tasks cannot start; add what is missing to this program, or cancel them", reason=reason)
+        self._seen = missing
+        self._timer = asyncio.get_running_loop().call_later(INTERVAL_S, self._check)
