@@ -11,6 +11,7 @@ from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.models import ModelConfig, PoolConfig, model_config
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.planning.calls import check_name
+from wsaios.planning.documents import read_document
 
 FILE_NAME: Final = "wsaios.toml"
 
@@ -32,13 +33,13 @@ def read_config(path: str | Path | None, folder: Path) -> Config:
     source = FILE_NAME if path is None else str(path)
     file = folder / source
     try:
-        document = tomllib.loads(file.read_text(encoding="utf-8-sig"))
+        document = tomllib.loads(read_document(file, source))
     except OSError as error:
         if path is None and isinstance(error, FileNotFoundError):
             return Config(folder)
         raise InputError(source, "", f"cannot be read: {error.strerror or error}") from None
-    except UnicodeDecodeError:
-        raise InputError(source, "", "is not valid UTF-8; save the file as UTF-8") from None
+    except RecursionError:
+        raise InputError(source, "", "is nested too deeply") from None
     except tomllib.TOMLDecodeError as error:
         raise InputError(source, "", f"is not valid TOML: {error}") from None
     try:

@@ -10,6 +10,14 @@ DECODE_ERRORS: Final = (msgspec.DecodeError, ValueError, RecursionError)
 """The exceptions that decoding raises for invalid JSON."""
 
 _ERROR_MESSAGE: Final = re.compile(r"(?:JSON is malformed: )?(.*?)(?: \(byte (\d+)\))?(?: - at `.*)?", re.DOTALL)
+_TRAILING_COMMA: Final = "a trailing comma before a closing bracket is not allowed; remove it"
+_MISTAKES: Final = {
+    ("//", "/*", "#"): "JSON has no comments; remove this one",
+    ("'", "“", "”"): 'strings and keys need straight double quotes (")',
+    ("True", "False", "None"): "write true, false and null in lower case, not as in Python",
+    ("\t",): r"invalid control character: a string contains a tab; write it as \t",
+    ("，", "："): "this is a full-width comma or colon; use the ASCII one",
+}
 
 
 class JsonFault(NamedTuple):
@@ -29,7 +37,7 @@ def fault_of(text: str, decode_error: Exception | None = None) -> JsonFault | No
         json.loads(text, parse_constant=_refuse_constant)
     except json.JSONDecodeError as error:
         reason = error.msg.removesuffix(" starting at").removesuffix(" at")
-        return JsonFault(reason[:1].lower() + reason[1:], error.pos)
+        return _usual_mistake(text, reason, error.pos) or JsonFault(reason[:1].lower() + reason[1:], error.pos)
     except RecursionError:
         return JsonFault("nested too deeply", None)
     except ValueError as error:
@@ -48,6 +56,19 @@ def json_type_name(value: object) -> str:
     if isinstance(value, str):
         return "a string"
     return "an array" if isinstance(value, list) else "an object"
+
+
+def _usual_mistake(text: str, reason: str, position: int) -> JsonFault | None:
+    """Name the mistake at `position`, if it is one that people often make in JSON that they write by hand."""
+    rest = text[position : position + 8]
+    before = text[:position].rstrip()
+    # Python 3.13 and later point at the comma, earlier versions at the bracket.
+    if "trailing comma" in reason:
+        return JsonFault(_TRAILING_COMMA, position)
+    if before.endswith(",") and rest.startswith(("]", "}")):
+        return JsonFault(_TRAILING_COMMA, len(before) - 1)
+    mistake = next((said for starts, said in _MISTAKES.items() if rest.startswith(starts)), None)
+    return None if mistake is None or "escape" in reason else JsonFault(mistake, position)
 
 
 def _refuse_constant(name: str) -> object:

@@ -11,8 +11,9 @@ from wsaios.expressions import Cel
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InputError, InvalidDefinition, InvalidInput
 from wsaios.kernel.flaw import Flaw
+from wsaios.planning.documents import read_bounded
 from wsaios.planning.workflow.callees import Find, check_callees
-from wsaios.planning.workflow.check import check_text, check_value, format_of
+from wsaios.planning.workflow.check import MAX_BYTES, check_text, check_value, format_of
 from wsaios.planning.workflow.finding import Finding, Findings
 from wsaios.planning.workflow.plan import WorkflowPlan
 
@@ -154,7 +155,9 @@ def read_plan(path: str | Path, handlers: Collection[str] | None = None, find: F
     source = str(path)
     form = format_of(source)
     try:
-        data = Path(path).read_bytes()
+        data = read_bounded(Path(path), source, MAX_BYTES)
+    except InputError:
+        raise
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error)
         raise InputError(source, "", f"it cannot be read: {reason}") from error

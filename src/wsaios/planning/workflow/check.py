@@ -9,6 +9,7 @@ import msgspec
 from wsaios.kernel.errors import InputError, InvalidDefinition
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.flaw import Flaw
+from wsaios.planning.documents import encoding_fault, encoding_of
 from wsaios.planning.workflow.callees import Find, check_callees
 from wsaios.planning.workflow.definition import Definition, canonical, version_of
 from wsaios.planning.workflow.finding import Finding, Findings, Path, TextSpan
@@ -49,7 +50,7 @@ def check_text(
     """Parse and validate a definition, and return its plan.
 
     Args:
-        data: the definition in UTF-8.
+        data: the definition in UTF-8 or UTF-16.
         source: its name in errors.
         form: its format.
         language: the expression compiler.
@@ -113,10 +114,10 @@ def _decoded(data: bytes, findings: Findings) -> str:
         findings.append(Finding((), "limit", message))
         return ""
     try:
-        return data.decode("utf-8-sig")
+        return data.decode(encoding_of(data))
     except UnicodeDecodeError as error:
-        text = data[: error.start].decode("utf-8-sig", "replace")
-        message = f"byte {error.start} is not valid UTF-8"
+        text = data[: error.start].decode(encoding_of(data), "replace")
+        message = encoding_fault(data, error)
         findings.append(Finding((), "syntax", message, offset=len(text)))
         return text
 

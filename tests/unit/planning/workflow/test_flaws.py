@@ -145,7 +145,7 @@ def test_what_is_no_yaml_that_json_can_carry_is_told(text: str, told: str) -> No
 @pytest.mark.parametrize(
     "text, kind, told",
     [
-        ('{"name": "n",\n "steps": [],⟦}', "syntax", "property name"),
+        ('{"name": "n",\n "steps": []⟦,}', "syntax", "trailing comma"),
         ('{"name": "n",\n "steps": ⟦[]}', "type", "at least 1 element"),
         ('{"name": "n",\r\n "steps": ⟦[]}', "type", "at least 1 element"),
         ('{"name": ⟦NaN}', "syntax", "NaN is not a JSON number"),

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from wsaios.kernel.errors import MissingExtra
 from wsaios.planning.workflow.finding import Finding, Findings, Path, TextSpan
+from wsaios.planning.workflow.formats.yaml_errors import syntax_finding
 
 MAX_BYTES: Final = 16 << 20
 MAX_VALUES: Final = 2_000_000
@@ -50,16 +51,8 @@ def read_yaml(text: str, findings: Findings) -> Any:
     except _Refused as refused:
         findings.append(refused.finding)
     except reader.errors as error:
-        findings.append(_syntax(error))
+        findings.append(syntax_finding(text, error))
     return None
-
-
-def _syntax(error: Exception) -> Finding:
-    mark = getattr(error, "problem_mark", None) or getattr(error, "context_mark", None)
-    parts = [getattr(error, "context", None), getattr(error, "problem", None) or getattr(error, "reason", None)]
-    reason = ", ".join(str(part) for part in parts if part) or "the text cannot be parsed"
-    offset = mark.index if mark is not None else getattr(error, "position", 0)
-    return Finding((), "syntax", f"invalid YAML: {reason}", offset=offset)
 
 
 class _Open:

@@ -1,0 +1,65 @@
+"""Read and decode the small text files that are parsed whole, such as definitions and configuration."""
+
+import codecs
+from contextlib import suppress
+from pathlib import Path
+
+from wsaios.kernel.errors import InputError
+
+
+def read_bounded(path: Path, source: str, max_bytes: int) -> bytes:
+    """Read a file without holding more than `max_bytes` of it. `source` names it in errors.
+
+    Raises:
+        InputError: the file is larger.
+        OSError: the file cannot be read.
+    """
+    with path.open("rb") as file:
+        data = bytearray()
+        while len(data) <= max_bytes and (chunk := file.read(1 << 20)):
+            data += chunk
+    if len(data) > max_bytes:
+        raise InputError(source, "", f"the file is larger than {max_bytes >> 20} MiB, which is the limit")
+    return bytes(data)
+
+
+def read_document(path: Path, source: str, max_bytes: int = 16 << 20) -> str:
+    """Read a file in UTF-8 or UTF-16, with its line endings as ``LF``.
+
+    Raises:
+        InputError: the file is too large or has another encoding.
+        OSError: the file cannot be read.
+    """
+    data = read_bounded(path, source, max_bytes)
+    try:
+        return data.decode(encoding_of(data)).replace("\r\n", "\n")
+    except UnicodeDecodeError as error:
+        raise InputError(source, "", encoding_fault(data, error)) from None
+
+
+def encoding_of(data: bytes) -> str:
+    """Return the Unicode encoding that a byte order mark, or the zero byte of a first ASCII character, shows."""
+    if data.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
+        return "utf-32"
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return "utf-16"
+    if len(data) > 1 and data[:2].count(0) == 1:
+        return "utf-16-le" if data[0] else "utf-16-be"
+    return "utf-8-sig"
+
+
+def encoding_fault(data: bytes, error: UnicodeDecodeError) -> str:
+    """Say which byte could not be decoded, and which encoding the file probably has."""
+    if error.encoding != "utf-8":
+        return f"byte {error.start} is not valid {error.encoding.upper()}; save the file as UTF-8"
+    likely = ""
+    with suppress(UnicodeDecodeError):
+        data.decode("cp1252")
+        likely = "the file looks like Windows-1252 (cp1252); "
+    with suppress(UnicodeDecodeError):
+        other = [each for each in data[: error.start + 4096].decode("gb18030", "ignore") if not each.isascii()]
+        data.decode("gb18030")
+        # An accented letter and the letter after it also decode, but to a character outside the common GB2312 set.
+        if len("".join(other).encode("gb2312", "ignore")) > len(other):
+            likely = "the file looks like GB18030 (GBK); "
+    return f"byte {error.start} is not valid UTF-8; {likely}save it as UTF-8"
