@@ -95,7 +95,7 @@ class Cause(IntEnum):
     Attributes:
         NONE: The exception is not a known provider error.
         RATE_LIMIT: The service asked for fewer calls.
-        OVERLOAD: It is unavailable and named no time to wait.
+        OVERLOAD: It is overloaded or unavailable, as with status 503.
         OUTAGE: No complete response arrived, or a gateway answered in its place.
         ACCOUNT: It rejected the key, the account or the model.
         REQUEST: It rejected this request, and would do so again.

@@ -66,6 +66,12 @@ def run(
             help="Request parameter such as temperature=0, parsed as JSON if possible. Repeatable.",
         ),
     ] = None,
+    schema: Annotated[
+        str | None,
+        typer.Option(
+            "--schema", metavar="FILE", help="JSON Schema that each answer must fit. Results are parsed JSON."
+        ),
+    ] = None,
     config: ConfigOption = None,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Print the first prompts and a token estimate, and call nothing.")
@@ -162,7 +168,9 @@ def run(
         model=model,
         base_url=base_url,
         config=config,
-        prompt=PromptOptions(template=prompt, file=prompt_file, system=system, params=tuple(param or ())),
+        prompt=PromptOptions(
+            template=prompt, file=prompt_file, system=system, params=tuple(param or ()), schema=schema
+        ),
         mapping=tuple(mapping or ()),
         id_column=id_column,
         limit=limit,

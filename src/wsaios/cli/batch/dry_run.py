@@ -16,15 +16,16 @@ from wsaios.sdk.batch.prompts import Preview, preview
 def print_preview(request: BatchRequest, *, as_json: bool) -> None:
     """Validate the request and its input, and print the first prompts and a token estimate. Opens no ledger."""
     with reporting_errors(as_json=as_json):
-        if request.model is None:
+        if request.handler is not None:
             raise InvalidInput("--dry-run", "applies only to --model; to try a handler, use --limit")
         with only_json() if as_json else nullcontext():
             plan = prepare(request, Path.cwd(), lambda _size: None, lambda _done: None)
-        found = preview(plan.arguments(), plan.models.served.get(request.model))
+        model = str(plan.request.model)
+        found = preview(plan.arguments(), plan.models.served.get(model))
         if as_json:
             print_json(plain(found))
         else:
-            print_lines(map(printable, _lines(found, request.model)))
+            print_lines(map(printable, _lines(found, model)))
 
 
 def _lines(found: Preview, model: str) -> Iterator[str]:

@@ -36,6 +36,9 @@ _BY_STATUS: Final = {
     504: Cause.OUTAGE,
     529: Cause.RATE_LIMIT,
 }
+_WRONG_URL: Final = (404, 405)
+_MODEL_CLIENTS: Final = ("wsaios.inference.", "openai", "anthropic")
+"""These call one URL for all rows, so a 404 means a wrong base URL. With another client it may concern one row."""
 _BY_AWS_CODE: Final = {
     "accessdeniedexception": Cause.ACCOUNT,
     "expiredtokenexception": Cause.ACCOUNT,
@@ -125,11 +128,10 @@ def classify(error: BaseException) -> ProviderError | None:
 
 def _classify_response(error: BaseException, response: Response) -> ProviderError | None:
     cause, wait_s = _cause(error, response), _wait_s(error, response)
-    if cause == Cause.OVERLOAD and wait_s is not None:
-        cause = Cause.RATE_LIMIT
+    told_to_wait = cause == Cause.RATE_LIMIT or (cause == Cause.OVERLOAD and wait_s is not None)
     # HTTP steps and callbacks decide for themselves which other statuses they retry.
     own = type(error).__module__.startswith("wsaios.engines.http")
-    if cause is None or (own and not (cause == Cause.RATE_LIMIT and response.status in RETRY_AFTER_STATUSES)):
+    if cause is None or (own and not (told_to_wait and response.status in RETRY_AFTER_STATUSES)):
         return None
     return ProviderError(cause, error, wait_s or 0.0)
 
@@ -142,9 +144,14 @@ def _cause(error: BaseException, response: Response) -> Cause | None:
         next((cause for cause, pattern in patterns if pattern.search(text)), None)
         or _BY_AWS_CODE.get(response.code)
         or _BY_STATUS.get(response.status)
+        or (Cause.ACCOUNT if response.status in _WRONG_URL and _is_from_model_client(error) else None)
     )
     final = rejected and response.headers.get("x-should-retry", "").lower() == "false"
     return Cause.REQUEST if final and cause != Cause.ACCOUNT else cause
+
+
+def _is_from_model_client(error: BaseException) -> bool:
+    return type(error).__module__.startswith(_MODEL_CLIENTS)
 
 
 def _wait_s(error: BaseException, response: Response) -> float | None:

@@ -27,6 +27,7 @@ _CONNECT_S: Final = 10.0
 _KEEP_ALIVE_S: Final = 4.0
 """Below the 5 s after which uvicorn and llama.cpp close an idle connection, so that no request races with that."""
 _MESSAGE_CHARS: Final = 1000
+_WRONG_URL: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
 _HEADERS: Final = {"content-type": "application/json", "user-agent": f"wsaios/{__version__}"}
 
 
@@ -144,6 +145,8 @@ def _api_error(server: Server, response: aiohttp.ClientResponse, data: bytes) ->
         message = f"it redirects to {headers['location'].partition('?')[0]}; correct the base URL"
     status = response.status if response.status >= HTTPStatus.MULTIPLE_CHOICES else "with an error"
     text = f"{server.label} answered {status}: {message.strip()[:_MESSAGE_CHARS] or 'no message'}"
+    if response.status in _WRONG_URL:
+        text += "; check the model's name and the base URL, which usually ends in /v1"
     return ApiError(text, response.status, headers, body)
 
 

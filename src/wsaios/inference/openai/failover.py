@@ -12,7 +12,7 @@ from wsaios.inference.openai.server import Server
 T = TypeVar("T")
 Warn = Callable[..., None]
 """Logs a message with keyword fields."""
-_ACCOUNT: Final = frozenset({401, 402, 403, 404})
+_ACCOUNT: Final = frozenset({401, 402, 403, 404, 405})
 _NOT_PROCESSED: Final = _ACCOUNT | {408, 429, 503, 529}
 
 

@@ -31,7 +31,7 @@ class Prompts(msgspec.Struct, frozen=True):
     Attributes:
         embeds: whether the model takes `text`, rather than `prompt` or `messages`.
         template: the template, or None to use the column that is named like the argument.
-        shared: `system` and `params`, if given. Every task stores them, so that any scheduler makes the same request.
+        shared: `system`, `params` and `schema`, if given. Every task stores them, so that any scheduler asks the same.
         lines: set if each row is a whole request. The `params` in `shared` then override those of its body.
     """
 

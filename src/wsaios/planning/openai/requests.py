@@ -83,7 +83,7 @@ def parts_of(given: ModelInput, *, embeds: bool) -> list[ModelInput]:
     if url != CHAT and not all(isinstance(each["content"], str) for each in given.messages):
         raise InvalidInput(f"body.{INPUT_FIELDS[url]}", "this model takes text, not token ids")
     choices = choices_of(request)
-    if len(conversations) * choices > _MAX_OUTPUTS:
+    if outputs_of(request) > _MAX_OUTPUTS:
         raise InvalidInput(f"body.{INPUT_FIELDS[url]}", f"a request can ask for at most {_MAX_OUTPUTS:,} outputs")
     params = {name: value for name, value in given.params.items() if value is not None and name not in _NOT_FOR_MODELS}
     # With one seed, all choices would be the same.
@@ -95,6 +95,13 @@ def parts_of(given: ModelInput, *, embeds: bool) -> list[ModelInput]:
 def choices_of(request: ApiRequest) -> int:
     """Return how many outputs a request asks for, per prompt."""
     return 1 if request.url == EMBEDDINGS else request.body.get("n") or 1
+
+
+def outputs_of(request: ApiRequest) -> int:
+    """Return how many texts or vectors a request asks for in all."""
+    items = _items(request.body[INPUT_FIELDS[request.url]])
+    one_prompt = request.url == CHAT or isinstance(items[0], int)
+    return choices_of(request) * (1 if one_prompt else len(items))
 
 
 def _items(value: str | list[Any]) -> list[Any]:

@@ -1,6 +1,8 @@
 """Keep a batch run from overwriting files that belong to another batch, the ledger or the user."""
 
+import os
 from collections.abc import Callable, Iterable
+from itertools import count
 from pathlib import Path
 from typing import Final
 
@@ -14,7 +16,6 @@ from wsaios.sdk.batch.identity import changes
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import errors_beside
 
-_HINT: Final = "name another --out, or add --fresh to start over and replace it"
 _SEALED: Final = "sealed"
 _META_LABELS: Final = (
     ("digest", "the content of the input"),
@@ -29,6 +30,7 @@ _META_LABELS: Final = (
     ("template", "the prompt template"),
     ("system", "--system"),
     ("params", "--param"),
+    ("schema", "--schema"),
     ("models", "the model's settings"),
 )
 
@@ -47,7 +49,7 @@ def refuse_foreign(plan: BatchPlan, batches: Iterable[BatchView]) -> None:
         if shared:
             if batch.meta.get("key") != plan.key and not _is_false_start(plan, batch, shared):
                 name = plan.request.out if str(plan.paths.results) in shared else plan.paths.errors
-                raise InvalidInput("--out", f"{name} belongs to {_describe_other(batch, plan)}; {_HINT}")
+                raise InvalidInput("--out", f"{name} belongs to {_describe_other(batch, plan)}; {_hint(plan)}")
             return
 
 
@@ -73,7 +75,7 @@ def refuse_unknown(plan: BatchPlan, existing: Iterable[Path]) -> None:
     for path in existing:
         if not plan.request.fresh:
             reason = f"{path} exists, and no batch of this ledger is known to have written it"
-            raise InvalidInput("--out", f"{reason}; {_HINT}")
+            raise InvalidInput("--out", f"{reason}; {_hint(plan)}")
 
 
 def unless_outdated(plan: BatchPlan, found: Batch | None, note: Callable[[str], None]) -> Batch | None:
@@ -111,6 +113,13 @@ def replaced_batches(plan: BatchPlan, batches: Iterable[BatchView], current: str
 def owns_out(plan: BatchPlan, batch: Batch | None) -> bool:
     """Return whether the batch was submitted with the same output files as the plan."""
     return batch is not None and batch.meta.get("out") == str(plan.paths.results)
+
+
+def _hint(plan: BatchPlan) -> str:
+    out = Path(plan.request.out)
+    names = (out.with_name(f"{out.stem}-{number}{out.suffix}") for number in count(2))
+    free = next(name for name in names if not (os.path.lexists(name) or os.path.lexists(errors_beside(name))))
+    return f"name another --out, such as {free}, or add --fresh to start over and replace it"
 
 
 def _is_false_start(plan: BatchPlan, batch: BatchView, files: Iterable[str]) -> bool:

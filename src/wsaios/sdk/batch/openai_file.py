@@ -1,21 +1,28 @@
 """Recognize an input file in the OpenAI Batch format."""
 
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Final
 
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.planning.inputs.prompts import RequestLines
+from wsaios.planning.inputs.reader import kind_of, read_rows
 from wsaios.planning.inputs.rows import Row
 from wsaios.planning.openai.batch_lines import InvalidLine, is_batch_line, parse_line
+from wsaios.sdk.batch.input_file import InputFile
 from wsaios.sdk.batch.output.formats import writer_for
 
+_PROMPT_COLUMNS: Final = ("prompt", "messages", "text")
 
-def request_lines(first: Row, source: str, *, model_given: bool) -> RequestLines | None:
-    """Return what all lines must share with the first row, or None if that is not a line of a batch file.
+
+def request_lines(source: str, *, model_given: bool) -> RequestLines | None:
+    """Return what all lines must share with the first one, or None if the file has another format.
 
     Raises:
-        InputError: the line is invalid, or neither it nor the command names a model.
+        InputError: the first line is invalid, or neither it nor the command names a model.
     """
-    if not is_batch_line(first.values) or not first.values.keys().isdisjoint({"prompt", "messages", "text"}):
+    first = _first_row(source)
+    if first is None or not is_batch_line(first.values) or not first.values.keys().isdisjoint(_PROMPT_COLUMNS):
         return None
     try:
         line = parse_line(first.values)
@@ -26,10 +33,19 @@ def request_lines(first: Row, source: str, *, model_given: bool) -> RequestLines
     return RequestLines(line.url, None if model_given else line.model)
 
 
-def refuse_options(out: str, given: dict[str, object]) -> None:
-    """Raise `InvalidInput` if `out` is not JSON Lines, or if any of the flags in `given` has a value."""
-    for flag, value in given.items():
+def refuse_options(out: str, options: Mapping[str, object]) -> None:
+    """Raise `InvalidInput` if `out` is not JSON Lines, or if any of `options`, which are by flag, is set."""
+    for flag, value in options.items():
         if value:
             raise InvalidInput(flag, "does not apply to a file in the OpenAI Batch format")
     if writer_for(Path(out)) is not None:
         raise InvalidInput("--out", "a file in the OpenAI Batch format gives JSON Lines; name a .jsonl file")
+
+
+def _first_row(source: str) -> Row | None:
+    try:
+        kind = kind_of(source)
+        rows = read_rows(InputFile(source).chunks(), source=source, kind=kind)
+        return next(rows) if kind in {"json", "jsonl"} else None
+    except InputError:
+        return None  # the check of the whole input reports it

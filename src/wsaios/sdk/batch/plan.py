@@ -22,11 +22,13 @@ from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
 from wsaios.planning.calls import check_integer, check_name, retries, stages_of
 from wsaios.planning.inputs.batch_key import batch_key
 from wsaios.planning.inputs.mapping import ColumnMapping, row_id
-from wsaios.planning.inputs.prompts import Prompts
+from wsaios.planning.inputs.prompts import Prompts, RequestLines
 from wsaios.planning.inputs.reader import CheckedInput, RowSelection, check, entries, kind_of, read_rows
 from wsaios.planning.limits import of_handler, rate_of
+from wsaios.planning.openai.batch_lines import ID_FIELD
 from wsaios.sdk.batch.identity import fingerprint, model_identity, model_revision, source_revision
 from wsaios.sdk.batch.input_file import InputFile, OnBytes
+from wsaios.sdk.batch.openai_file import refuse_options, request_lines
 from wsaios.sdk.batch.output.kept_columns import KeptColumns
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
 from wsaios.sdk.batch.result_files import Paths, RowId
@@ -38,7 +40,7 @@ MAX_WAIT_S = 0.01
 
 
 class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """The options of a ``batch run``. Exactly one of `handler` and `model` must be set."""
+    """The options of a ``batch run``. It needs either `handler` or `model`, unless the input's lines name the model."""
 
     source: str
     out: str
@@ -106,6 +108,11 @@ class BatchPlan(msgspec.Struct, frozen=True):
     revisions: dict[str, str]
     kept: KeptColumns | None = None
 
+    @property
+    def openai_format(self) -> bool:
+        """Whether the input, and therefore the output, is in the OpenAI Batch format."""
+        return self.intake.prompts is not None and self.intake.prompts.lines is not None
+
     def meta(self) -> dict[str, Any]:
         """Return the metadata stored with the batch, which distinguishes it from other batches."""
         request = self.request
@@ -168,6 +175,7 @@ def prepare(request: BatchRequest, folder: Path, on_size: Callable[[int], None],
         InvalidInput, InputError: names the option, or the position in the input.
         UnknownHandler, UnknownModel, MissingExtra: a handler or model is not available.
     """
+    request, lines = _with_request_lines(request)
     if (request.handler is None) == (request.model is None):
         raise InvalidInput("--handler", "give either --handler module:function or --model NAME")
     if request.resume and request.fresh:
@@ -181,11 +189,13 @@ def prepare(request: BatchRequest, folder: Path, on_size: Callable[[int], None],
     handlers = Handlers()
     models = _models(request, folder)
     handler, size, required, accepted = _callee(request, handlers, models, folder)
-    prompts = _prompts(request, models, folder)
+    prompts = _prompts(request, models, folder, lines)
     if request.overflow not in OVERFLOWS:
         raise InvalidInput("--overflow", f"must be one of {', '.join(OVERFLOWS)}, not {request.overflow!r:.80}")
     check_integer("--buffer", request.buffer, 1, MAX_BUFFER)
     stages_of(request.callee, request.way or (), "--then")
+    if lines is not None and isinstance(models.served[str(request.model)].backend, OpenAiModel):
+        size = request.batch_size or 1  # each line is a request of its own, even for embeddings
     then_handlers = [_then_handler(each, handlers, models, folder) for each in request.then]
     tries = retries({"max_attempts": request.max_attempts} if request.max_attempts is not None else {})
     lanes = lanes_of(Settings())
@@ -203,6 +213,18 @@ def prepare(request: BatchRequest, folder: Path, on_size: Callable[[int], None],
     return BatchPlan(
         request, file, intake, checked, paths, handlers, specs, key, folder, models, _revisions(handlers), kept
     )
+
+
+def _with_request_lines(request: BatchRequest) -> tuple[BatchRequest, RequestLines | None]:
+    """Fill in the model and the id column if the input is in the OpenAI Batch format and is not read as plain rows."""
+    prompt = request.prompt
+    plain = request.handler is not None or request.mapping or prompt.template is not None or prompt.file is not None
+    lines = None if plain else request_lines(request.source, model_given=request.model is not None)
+    if lines is None:
+        return request, None
+    options = {"--system": prompt.system, "--schema": prompt.schema, "--id": request.id_column not in {None, ID_FIELD}}
+    refuse_options(request.out, options | {"--then": request.then, "--keep-columns": request.keep_columns})
+    return msgspec.structs.replace(request, model=lines.model or request.model, id_column=ID_FIELD), lines
 
 
 def _models(request: BatchRequest, folder: Path) -> Models:
@@ -224,9 +246,10 @@ def _models(request: BatchRequest, folder: Path) -> Models:
     return models
 
 
-def _prompts(request: BatchRequest, models: Models, folder: Path) -> Prompts | None:
+def _prompts(request: BatchRequest, models: Models, folder: Path, lines: RequestLines | None) -> Prompts | None:
     if request.model is not None:
-        return prompts_of(request.prompt, models.served.get(request.model), folder, mapped=bool(request.mapping))
+        model = models.served.get(request.model)
+        return prompts_of(request.prompt, model, folder, mapped=bool(request.mapping), lines=lines)
     if request.prompt.given:
         raise InvalidInput(min(request.prompt.given), "applies only to --model, not to --handler")
     return None

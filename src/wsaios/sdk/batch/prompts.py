@@ -6,10 +6,12 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.config.schema_file import read_schema
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.planning.inputs.prompts import Prompts
+from wsaios.planning.inputs.prompts import Prompts, RequestLines
 from wsaios.planning.inputs.template import Template
 from wsaios.planning.model_inputs import estimate_tokens, model_input, parse_params
+from wsaios.planning.openai.requests import outputs_of
 from wsaios.sdk.batch.input_file import is_text
 from wsaios.sdk.models.handler import ServedModel
 
@@ -17,19 +19,20 @@ _SHOWN_ROWS: Final = 3
 
 
 class PromptOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The values of ``--prompt``, ``--prompt-file``, ``--system`` and ``--param``."""
+    """The values of ``--prompt``, ``--prompt-file``, ``--system``, ``--param`` and ``--schema``."""
 
     template: str | None = None
     file: str | None = None
     system: str | None = None
     params: tuple[str, ...] = ()
+    schema: str | None = None
 
     @property
     def given(self) -> dict[str, str]:
         """The text of each option that is set, by flag."""
         params = " ".join(self.params) if self.params else None
         every = {"--prompt": self.template, "--prompt-file": self.file, "--system": self.system, "--param": params}
-        return {flag: text for flag, text in every.items() if text is not None}
+        return {flag: text for flag, text in (every | {"--schema": self.schema}).items() if text is not None}
 
 
 class Preview(msgspec.Struct, frozen=True):
@@ -47,7 +50,9 @@ class Preview(msgspec.Struct, frozen=True):
     max_output_tokens: int | None
 
 
-def prompts_of(options: PromptOptions, model: ServedModel | None, folder: Path, *, mapped: bool) -> Prompts | None:
+def prompts_of(
+    options: PromptOptions, model: ServedModel | None, folder: Path, *, mapped: bool, lines: RequestLines | None = None
+) -> Prompts | None:
     """Return how rows become arguments for `model`, which is None for a built-in one; None to pass them unchanged.
 
     Raises:
@@ -60,31 +65,42 @@ def prompts_of(options: PromptOptions, model: ServedModel | None, folder: Path, 
     if template is not None and mapped:
         raise InvalidInput("--map", "cannot be combined with a template, whose placeholders name the columns")
     embeds = model is None or model.embeds
-    if embeds and options.system is not None:
-        raise InvalidInput("--system", "an embedding model takes no system text")
+    for flag, what in (("--system", "system text"), ("--schema", "schema")):
+        if embeds and flag in options.given:
+            raise InvalidInput(flag, f"an embedding model takes no {what}")
     if model is None:
+        if lines is not None:
+            raise InvalidInput("--model", "the built-in model cannot answer a file in the OpenAI Batch format")
         if options.params:
             raise InvalidInput("--param", "the built-in model takes no parameters")
         return None if template is None else Prompts(embeds=True, template=template)
-    shared: dict[str, Any] = {} if options.system is None else {"system": options.system}
-    if options.params:
-        shared["params"] = parse_params(options.params)
-    return Prompts(embeds, template, shared)
+    return Prompts(embeds, template, _shared(options, folder), lines)
 
 
 def preview(rows: Iterable[Mapping[str, object]], model: ServedModel | None) -> Preview:
     """Render every row's arguments for `model` (None for a built-in one), without calling it."""
     first: list[dict[str, Any]] = []
     count = tokens = 0
-    limit = None
+    limits: int | None = 0
     for row in rows:
         given = model_input(row, embeds=True, system=None, params={}) if model is None else model.input_of(row)
         count += 1
         tokens += estimate_tokens(given)
         limit = given.params.get("max_completion_tokens", given.params.get("max_tokens"))
+        outputs = 1 if given.request is None else outputs_of(given.request)
+        limits = limits + limit * outputs if limits is not None and isinstance(limit, int) and limit > 0 else None
         if count <= _SHOWN_ROWS:
             first.append({"messages": given.messages, "params": given.params})
-    return Preview(count, first, tokens, limit * count if isinstance(limit, int) and limit > 0 else None)
+    return Preview(count, first, tokens, limits)
+
+
+def _shared(options: PromptOptions, folder: Path) -> dict[str, Any]:
+    shared: dict[str, Any] = {} if options.system is None else {"system": options.system}
+    if options.params:
+        shared["params"] = parse_params(options.params)
+    if options.schema is not None:
+        shared["schema"] = read_schema(options.schema, folder)
+    return shared
 
 
 def _template(options: PromptOptions, folder: Path) -> Template | None:

@@ -14,6 +14,7 @@ import msgspec
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Outcome
+from wsaios.planning.openai.batch_lines import error_line, output_line
 from wsaios.ports.failpoints import Failpoint
 from wsaios.sdk.batch.input_file import is_text
 from wsaios.sdk.batch.output.formats import check_extension, writer_for
@@ -79,8 +80,16 @@ class ResultFiles:
     """
 
     def __init__(
-        self, paths: Paths, stages: Sequence[str], results: IO[bytes], errors: IO[bytes], kept: KeptColumns | None
+        self,
+        paths: Paths,
+        stages: Sequence[str],
+        results: IO[bytes],
+        errors: IO[bytes],
+        kept: KeptColumns | None,
+        *,
+        openai_format: bool = False,
     ) -> None:
+        self._openai_format = openai_format
         self._paths = paths
         self._stages = stages
         self._results = results
@@ -97,6 +106,9 @@ class ResultFiles:
 
     def add(self, number: int, row_id: RowId, outcome: Outcome, result: bytes) -> None:
         """Write the outcome of data row `number` (counted from 1)."""
+        if self._openai_format:
+            self._add_openai_line(str(row_id), outcome, result)
+            return
         kept = None if self._inputs is None else next(self._inputs, None)
         if outcome.state == _SUCCEEDED:
             more = b"," + _encode(kept)[1:-1] if kept else b""
@@ -113,6 +125,13 @@ class ResultFiles:
             error["handler"] = self._stages[-1 - len(outcome.body.then)]
         self._errors.write(_encode(error) + b"\n")
         self._failed = True
+
+    def _add_openai_line(self, custom_id: str, outcome: Outcome, result: bytes) -> None:
+        if outcome.state == _SUCCEEDED:
+            self._results.write(output_line(outcome.id, custom_id, result))
+        else:
+            self._errors.write(error_line(outcome.id, custom_id, outcome.state, outcome.failure))
+            self._failed = True
 
     async def finish(self) -> list[str]:
         """Call `sync` without blocking the event loop."""
@@ -192,7 +211,12 @@ class ResultFiles:
 
 @contextmanager
 def result_files(
-    paths: Paths, stages: Sequence[str], rerun_suffix: str = "", kept: KeptColumns | None = None
+    paths: Paths,
+    stages: Sequence[str],
+    rerun_suffix: str = "",
+    kept: KeptColumns | None = None,
+    *,
+    openai_format: bool = False,
 ) -> Iterator[ResultFiles]:
     """Open the temporary output files, and delete on exit those that were not installed.
 
@@ -203,7 +227,7 @@ def result_files(
     """
     try:
         with _open_lines(paths.results) as results, _open_lines(paths.errors) as errors:
-            yield ResultFiles(paths, stages, results, errors, kept)
+            yield ResultFiles(paths, stages, results, errors, kept, openai_format=openai_format)
     except OSError as error:
         hint = f"nothing is lost, run the same command again{rerun_suffix}"
         reason = f"{paths.results} cannot be written: {error.strerror or error}; {hint}"

@@ -238,7 +238,8 @@ class BatchRun:
         self._listener.phase("write", batch.rows)
         ranges = [IdRange(*part) for part in batch.ranges]
         expected_rows = zip(walk(ranges), plan.row_ids(), strict=True)
-        with result_files(plan.paths, (plan.request.callee, *plan.request.then), self.rerun_suffix, plan.kept) as files:
+        stages = (plan.request.callee, *plan.request.then)
+        with result_files(plan.paths, stages, self.rerun_suffix, plan.kept, openai_format=plan.openai_format) as files:
             number = 0
             async for outcome, result in wiring.service.waits.outcomes(batch.ranges):
                 task, row_id = next(expected_rows)

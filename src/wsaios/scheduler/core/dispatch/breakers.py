@@ -54,6 +54,8 @@ class _Breaker(msgspec.Struct):
         probe_us: The earliest time for the next probe.
         success_us: When the latest successful call ended.
         success_began_us: The latest start of a successful call.
+        overloads: The number of consecutive calls that met an overload.
+        overloaded_us: When those began.
     """
 
     fault: ProviderFault
@@ -65,6 +67,8 @@ class _Breaker(msgspec.Struct):
     probe_us: int = 0
     success_us: int = 0
     success_began_us: int = 0
+    overloads: int = 0
+    overloaded_us: int = 0
 
     def close(self) -> None:
         """Let calls start again, and end the series of failures."""
@@ -82,6 +86,8 @@ class Breakers:
     A row that meets an outage or an account error keeps its attempt and moves to the back of the queue, so probes try
     other rows. While a breaker is open, one row runs at a time. When only failed rows remain and the provider has
     served other rows meanwhile, those rows are blamed: their failures count from then on, so the batch can end.
+
+    An overload opens no breaker, since each row waits by itself, but one that lasts for the timeout stops the batch.
 
     Nothing here is stored. A new core finds the outage again.
 
@@ -142,11 +148,15 @@ class Breakers:
             self._table.effects.recalls = True
         return True
 
-    def answered(self, task: Task, *, succeeded: bool) -> None:
+    def answered(self, task: Task, *, succeeded: bool, overload: Failure | None = None) -> None:
         """Record that a running task's call ended with neither an outage nor an account error."""
+        if overload is not None and self.watches(task):
+            self._overloaded(task, ProviderFault(Cause.OVERLOAD, overload))
         breaker = self.active.get(task.shard)
         if breaker is None:
             return
+        if overload is None:
+            breaker.overloads = 0
         breaker.rows.pop(task.id, None)
         if succeeded:
             breaker.success_us = breaker.since_us = self._table.now_us
@@ -154,6 +164,14 @@ class Breakers:
         # A call that began before the breaker opened says nothing about new calls.
         if not breaker.opened_us or _is_probe(task, breaker):
             breaker.close()
+
+    def _overloaded(self, task: Task, fault: ProviderFault) -> None:
+        breaker = self.active.setdefault(task.shard, _Breaker(fault))
+        if not breaker.overloads:
+            breaker.overloaded_us = self._table.now_us
+        breaker.overloads += 1
+        if not breaker.opened_us or _is_probe(task, breaker):
+            breaker.fault = fault
 
     def rows_allowed(self, shard: int, most: int) -> int:
         """Return how many of `most` rows of a shard may start now: all, one as a probe, or none."""
@@ -172,6 +190,9 @@ class Breakers:
         for shard, breaker in self.active.items():
             if breaker.failures and self.stop is None:
                 self._decide(shard, breaker)
+            overloaded = breaker.overloads >= OPENING_FAILURES and self.stop is None
+            if overloaded and self._reached(breaker.overloaded_us + self._timeout_us):
+                self.stop = breaker.fault
 
     def _decide(self, shard: int, breaker: _Breaker) -> None:
         only_failed_rows = self._only_failed_rows_remain()

@@ -225,7 +225,8 @@ class Reports:
         """
         if report.cause not in _FOR_ALL_ROWS:
             if report.verdict not in {Verdict.TIMED_OUT, Verdict.CANCELLED}:
-                self._breakers.answered(task, succeeded=False)
+                overload = failure if report.cause == Cause.OVERLOAD else None
+                self._breakers.answered(task, succeeded=False, overload=overload)
             return False
         fault, alone = ProviderFault(report.cause, failure), report.verdict != Verdict.FAILED_TOGETHER
         if not self._breakers.failed(task, fault, alone=alone) or self._options(task).at_most_once:
@@ -240,7 +241,7 @@ class Reports:
         task.key = max(new, task.key + 1)
 
     def _refusal_counts(self, task: Task, report: Ended) -> bool:
-        if report.cause == Cause.OVERLOAD and not self._breakers.watches(task):
+        if report.cause == Cause.OVERLOAD and not report.retry_after_s and not self._breakers.watches(task):
             return task.fence % OVERLOADS_AN_ATTEMPT == 0
         return refusal_counts(task.fence)
 

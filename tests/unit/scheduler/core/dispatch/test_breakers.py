@@ -146,9 +146,23 @@ def test_without_a_timeout_these_are_ordinary_failures(cause):
 
 
 def test_an_overload_uses_no_attempt_in_a_protected_batch():
-    job = Job(1, options=Options(max_attempts=1))
+    job = Job(1, timeout_s=3000, options=Options(max_attempts=1))
     job.run(lambda row: Cause.OVERLOAD if job.calls[row] < 3 * OVERLOADS_AN_ATTEMPT else None)
     assert job.ended == {"succeeded": 1}
+
+
+@pytest.mark.parametrize("rows", [1, 300])
+def test_an_endless_overload_stops_the_batch_at_the_timeout(rows):
+    job = Job(rows, timeout_s=20)
+    job.run(lambda _: Cause.OVERLOAD)
+    assert (job.stop.cause, job.ended) == (Cause.OVERLOAD, {})
+    assert 20 < job.seconds < 21
+
+
+def test_an_overload_that_lets_some_rows_through_does_not_stop_the_batch():
+    job = Job(200, timeout_s=90)
+    job.run(lambda _: Cause.OVERLOAD if job.seconds < 200 and job.calls.total() % 20 else None)
+    assert (job.stop, job.ended) == (None, {"succeeded": 200})
 
 
 def test_an_endless_overload_fails_any_other_task_soon():
