@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.config.convert import check_table, convert, key_path
-from wsaios.config.models import ModelConfig, PoolConfig, model_config
+from wsaios.config.models import ModelConfig, PoolConfig, Price, model_config
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.planning.calls import check_name
 from wsaios.planning.documents import read_document
@@ -22,6 +22,7 @@ class Config(msgspec.Struct, frozen=True):
     folder: Path
     models: dict[str, ModelConfig] = {}
     model_pool: PoolConfig = PoolConfig()
+    prices: dict[str, Price] = {}
 
 
 def read_config(path: str | Path | None, folder: Path) -> Config:
@@ -60,8 +61,13 @@ def _model_pool(path: str, section: object) -> PoolConfig:
     return convert(path, section, PoolConfig)
 
 
+def _prices(path: str, section: object) -> dict[str, Price]:
+    return {name: convert(key_path(path, name), table, Price) for name, table in check_table(path, section).items()}
+
+
 _SECTIONS: Final[dict[str, Callable[[str, object], Any]]] = {
     "models": _models,
     "model_pool": _model_pool,
+    "prices": _prices,
 }
 """The parser of each top-level table. Each is a field of `Config`."""

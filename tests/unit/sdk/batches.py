@@ -48,6 +48,9 @@ class Listener:
     def advance(self, done: int, failed: int = 0) -> None:
         self.last = (done, failed)
 
+    def used(self, usage) -> None:
+        self.usage = usage
+
     def note(self, text: str) -> None:
         self.notes.append(text)
         self.on_note(text)

@@ -74,7 +74,7 @@ def run(
     ] = None,
     config: ConfigOption = None,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Print the first prompts and a token estimate, and call nothing.")
+        bool, typer.Option("--dry-run", help="Print the first prompts and estimate tokens and cost. Call nothing.")
     ] = False,
     then: Annotated[
         list[str] | None,
@@ -130,6 +130,36 @@ def run(
     learn: Annotated[
         bool, typer.Option("--learn", help="Adapt concurrency automatically when the service rate-limits calls.")
     ] = False,
+    rpm: Annotated[
+        float | None,
+        typer.Option(
+            "--rpm", metavar="NUMBER", help="The model's requests per minute. Default: as its server announces."
+        ),
+    ] = None,
+    tpm: Annotated[
+        float | None,
+        typer.Option(
+            "--tpm", metavar="NUMBER", help="The model's tokens per minute. Default: as its server announces."
+        ),
+    ] = None,
+    price: Annotated[
+        str | None,
+        typer.Option(
+            "--price", metavar="INPUT,OUTPUT", help="The model's price per million tokens, such as 0.15,0.60."
+        ),
+    ] = None,
+    max_cost: Annotated[
+        float | None,
+        typer.Option("--max-cost", metavar="AMOUNT", help="Stop once the batch has cost this much. Needs a price."),
+    ] = None,
+    max_tokens: Annotated[
+        int | None,
+        typer.Option(
+            "--max-tokens",
+            metavar="NUMBER",
+            help="Stop once the batch has used this many tokens. To limit each answer, use --param max_tokens=N.",
+        ),
+    ] = None,
     outage_timeout_s: Annotated[
         float,
         typer.Option(
@@ -155,9 +185,10 @@ def run(
     If the command is stopped or killed, run it again without --fresh to resume.
 
     Exit status: 0 (success), 1 (some rows failed), 2 (bad usage or input, or the provider rejects the account),
-    75 (the provider is down), 130 or 143 (stopped by SIGINT or SIGTERM).
+    75 (the provider is down, or --max-cost or --max-tokens is reached), 130 or 143 (stopped by SIGINT or SIGTERM).
     """
     from wsaios.cli.batch.run import run_batch
+    from wsaios.sdk.batch.budget import Budget
     from wsaios.sdk.batch.plan import BatchRequest
     from wsaios.sdk.batch.prompts import PromptOptions
 
@@ -188,6 +219,9 @@ def run(
         keep_columns=keep_columns,
         outage_timeout_s=outage_timeout_s,
         keep_going=keep_going,
+        budget=Budget(
+            price=price, requests_per_minute=rpm, tokens_per_minute=tpm, max_cost=max_cost, max_tokens=max_tokens
+        ),
     )
     if dry_run:
         from wsaios.cli.batch.dry_run import print_preview

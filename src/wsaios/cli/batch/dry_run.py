@@ -8,13 +8,14 @@ from pathlib import Path
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount
 from wsaios.sdk.batch.plan import BatchRequest, prepare
 from wsaios.sdk.batch.prompts import Preview, preview
 
 
 def print_preview(request: BatchRequest, *, as_json: bool) -> None:
-    """Validate the request and its input, and print the first prompts and a token estimate. Opens no ledger."""
+    """Validate the request and its input, and print the first prompts and the estimates. Opens no ledger."""
     with reporting_errors(as_json=as_json):
         if request.handler is not None:
             raise InvalidInput("--dry-run", "applies only to --model; to try a handler, use --limit")
@@ -44,3 +45,7 @@ def _lines(found: Preview, model: str) -> Iterator[str]:
     yield f"input: about {amount(found.estimated_input_tokens, 'token')} (a rough estimate from the character count)"
     if found.max_output_tokens is not None:
         yield f"output: at most {amount(found.max_output_tokens, 'token')}"
+    if found.estimated_input_cost is not None:
+        most = found.max_output_cost
+        output = "" if most is None else f", and at most {format_cost(most)} for the output"
+        yield f"cost: about {format_cost(found.estimated_input_cost)} for the input{output}"

@@ -19,6 +19,7 @@ from wsaios.cli.terminal.eta import speed
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.progress import progress_for
 from wsaios.cli.terminal.streams import print_stderr
+from wsaios.kernel.usage import format_usage
 from wsaios.kernel.views import amount
 from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
 from wsaios.sdk.batch.plan import BatchRequest, prepare
@@ -28,6 +29,7 @@ from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.remote.owner_lookup import refuse_owned
 
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
+_BEFORE_RESUMING: Final = {"cap": "raise the cap, and ", "uncounted": "remove the cap, and "}
 _SHOW_CURSOR: Final = b"\x1b[?25h"
 _CLEAR_LINE: Final = b"\r\x1b[2K"
 
@@ -83,11 +85,13 @@ def run_batch(request: BatchRequest, *, ledger: str | None, grace_s: float, quie
 
 def _exit_status(summary: Summary) -> int:
     if summary.stopped is not None:
-        return BAD_USAGE if summary.stopped.reason == "account" else TRY_AGAIN
+        return BAD_USAGE if summary.stopped.reason in {"account", "uncounted"} else TRY_AGAIN
     return SOME_FAILED if summary.unsuccessful else OK
 
 
 def _stop_message(stop: Stop, request: BatchRequest) -> str:
+    if stop.reason in {"cap", "uncounted"}:
+        return f"wsaios: {stop.message}"
     if stop.reason == "account":
         return f"wsaios: the provider rejects every call; check the key, the credit and the model: {stop.message}"
     return f"wsaios: the provider has been down for {request.outage_timeout_s:g} s (--outage-timeout): {stop.message}"
@@ -140,12 +144,15 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     if not summary.finished:
         yield f"{name} stopped: {parts}, {summary.rows - summary.ended:,} to go of {amount(summary.rows, 'row')}"
         yield from _error_lines(summary)
-        yield f"run the same command again{suffix} to resume"
-        if summary.stopped is not None:
+        yield from _usage_lines(summary)
+        reason = "" if summary.stopped is None else summary.stopped.reason
+        yield f"{_BEFORE_RESUMING.get(reason, '')}run the same command again{suffix} to resume"
+        if reason in {"account", "outage"}:
             yield "if the error concerns only some rows, add --keep-going to let them fail"
         return
     yield f"{name}: {amount(summary.rows, 'row')}, {parts}"
     yield from _error_lines(summary)
+    yield from _usage_lines(summary)
     if summary.ran:
         before = f", {summary.ended - summary.ran:,} finished earlier" if summary.ended > summary.ran else ""
         yield f"{amount(summary.ran, 'row')} in {summary.seconds:.1f} s ({speed(summary.rate)} rows/s){before}"
@@ -159,6 +166,13 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         where = " from the stage that failed" if request.then else ""
         out = f" with --out {quote(summary.first_out)}" if summary.first_out != summary.out else ""
         yield f"to run them again{where}: wsaios batch replay {summary.id}, then the same command{suffix}{out}"
+
+
+def _usage_lines(summary: Summary) -> Iterator[str]:
+    if summary.usage is not None and (summary.usage.tokens or summary.usage.cost):
+        yield f"usage: {format_usage(summary.usage)}"
+    if summary.truncated:
+        yield f"truncated: the token limit cut off {amount(summary.truncated, 'result')}"
 
 
 def _error_lines(summary: Summary) -> Iterator[str]:

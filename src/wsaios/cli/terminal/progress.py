@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, Protocol, TextIO
 
 from wsaios.cli.terminal.eta import RateEstimator, span, speed
 from wsaios.cli.terminal.streams import try_write
+from wsaios.kernel.usage import Usage, format_cost
 
 if TYPE_CHECKING:
     from rich.progress import Progress as RichProgress
@@ -28,6 +29,9 @@ _PHASE_LABELS: Final = {
 _IN_BYTES: Final = ("check", "copy")
 _BRIEF_BYTES: Final = 4 << 20
 _BRIEF_ROWS: Final = 20_000
+_TOKEN_UNITS: Final = ((10**9, "B"), (10**6, "M"), (10**3, "k"))
+_LABEL_AND_BAR: Final = 15
+"""The least width of the label and the bar. If usage leaves less, only the numbers are shown."""
 _WIDE: Final = 72
 _PLAIN_TERMINALS: Final = ("dumb", "unknown")
 Clock = Callable[[], float]
@@ -41,6 +45,9 @@ class Progress(Protocol):
 
     def advance(self, done: int, failed: int = 0) -> None:
         """Report how much of the current phase is done, and how many rows have failed."""
+
+    def used(self, usage: Usage) -> None:
+        """Report the tokens and cost so far, which the next `advance` shows."""
 
     def note(self, text: str) -> None:
         """Show a message to the user."""
@@ -56,6 +63,9 @@ class SilentProgress:
         """Do nothing."""
 
     def advance(self, done: int, failed: int = 0) -> None:
+        """Do nothing."""
+
+    def used(self, usage: Usage) -> None:
         """Do nothing."""
 
     def note(self, text: str) -> None:
@@ -75,7 +85,7 @@ class LineProgress:
 
     def phase(self, phase: str, total: int) -> None:
         """Reset the counters. Announce the phase if it is long, unless it is the ``run`` phase."""
-        self._phase, self._total = phase, total
+        self._phase, self._total, self._usage = phase, total, ""
         self._estimator = RateEstimator(total)
         self._due_s = self._now_s() + _EVERY_S
         self._tenth = 1 if phase == "run" else _NEVER
@@ -94,8 +104,12 @@ class LineProgress:
             self._tenth = tenths + 1
         self._due_s = now_s + _EVERY_S
         self._last_printed = (done, failed)
-        self._stream.write(f"{progress_line(self._phase, done, self._total, failed, self._estimator)}\n")
+        self._stream.write(f"{progress_line(self._phase, done, self._total, failed, self._estimator)}{self._usage}\n")
         self._stream.flush()
+
+    def used(self, usage: Usage) -> None:
+        """Add the tokens and cost to the following lines of this phase."""
+        self._usage = _usage_text(usage)
 
     def note(self, text: str) -> None:
         """Print the message on its own line."""
@@ -120,7 +134,7 @@ class BarProgress:
         self._bar: RichProgress = Progress(*before, counts, console=console, auto_refresh=False, expand=True)
         self._task = self._bar.add_task("", total=None, counts="", visible=False)
         self._estimator = RateEstimator(0)
-        self._phase = ""
+        self._phase = self._usage = ""
         self._total = 0
         self._frame_s = 0.0
         self._shown = False
@@ -132,6 +146,7 @@ class BarProgress:
         self._estimator = RateEstimator(total)
         self._shown = phase == "run" or not _brief(phase, total)
         if self._shown:
+            self._usage = ""
             self._bar.update(
                 self._task, description=_PHASE_LABELS[phase], total=total or 1, completed=0, counts="", visible=True
             )
@@ -143,8 +158,14 @@ class BarProgress:
         if not self._shown or (now_s < self._frame_s and done < self._total):
             return
         self._frame_s = now_s + _FRAME_S
-        counts = progress_counts(self._phase, done, self._total, failed, self._estimator)
+        counts = progress_counts(self._phase, done, self._total, failed, self._estimator) + self._usage
+        if self._usage and len(counts) > self._bar.console.width - _LABEL_AND_BAR:
+            self._bar.columns = self._bar.columns[-1:]
         self._bar.update(self._task, completed=done, counts=counts, refresh=True)
+
+    def used(self, usage: Usage) -> None:
+        """Add the tokens and cost to the bar of this phase."""
+        self._usage = _usage_text(usage)
 
     def note(self, text: str) -> None:
         """Print the message above the bar."""
@@ -170,6 +191,10 @@ class BestEffortProgress:
     def advance(self, done: int, failed: int = 0) -> None:
         """Report progress to the wrapped display."""
         self._guarded(lambda: self._inner.advance(done, failed))
+
+    def used(self, usage: Usage) -> None:
+        """Report usage to the wrapped display."""
+        self._guarded(lambda: self._inner.used(usage))
 
     def note(self, text: str) -> None:
         """Show a message in the wrapped display."""
@@ -206,6 +231,13 @@ def progress_counts(phase: str, done: int, total: int, failed: int, estimator: R
         return f"{done / _MIB:,.0f}/{total / _MIB:,.0f} MiB, {estimator.rate / _MIB:,.0f} MiB/s{left}"
     failures = f"{failed:,} failed, " if phase == "run" else ""
     return f"{done:,}/{total:,} rows, {failures}{speed(estimator.rate)} rows/s{left}"
+
+
+def _usage_text(usage: Usage) -> str:
+    """Format tokens and cost briefly."""
+    size, suffix = next((each for each in _TOKEN_UNITS if usage.tokens >= each[0]), (1, ""))
+    tokens = f"{usage.tokens / size:.1f}{suffix}" if suffix else f"{usage.tokens:,}"
+    return f", {tokens} tokens" + (f", cost {format_cost(usage.cost)}" if usage.calls > usage.unpriced else "")
 
 
 def _brief(phase: str, total: int) -> bool:

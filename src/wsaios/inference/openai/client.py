@@ -12,6 +12,7 @@ from typing import Any, Final
 import aiohttp
 import msgspec
 
+from wsaios.inference.openai.allowance import OnAllowance, allowance_of
 from wsaios.inference.openai.errors import (
     ApiError,
     ConnectionDropped,
@@ -37,7 +38,8 @@ class HttpClient:
     Its methods raise the errors of `wsaios.inference.openai.errors`, or `UnusableAnswer` for a body that is not JSON.
     """
 
-    def __init__(self, timeout_s: float) -> None:
+    def __init__(self, timeout_s: float, on_allowance: OnAllowance) -> None:
+        self._on_allowance = on_allowance
         self._timeout_s = timeout_s
         self._session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(limit=0, keepalive_timeout=_KEEP_ALIVE_S),
@@ -80,6 +82,8 @@ class HttpClient:
                 ssl=server.tls or True,
                 allow_redirects=False,
             ) as response:
+                if allowance := allowance_of(response.headers):
+                    self._on_allowance(allowance)
                 if response.status >= HTTPStatus.MULTIPLE_CHOICES:
                     raise _api_error(server, response, await response.read())
                 yield response

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import msgspec
 
 from wsaios.config.models import Api, ModelConfig
+from wsaios.inference.openai.allowance import OnAllowance
 from wsaios.inference.openai.answers import check_answer, piece_of, vectors_of, whole_response
 from wsaios.inference.openai.errors import ConnectionDropped
 from wsaios.inference.openai.failover import Failover, Warn
@@ -30,11 +31,13 @@ class OpenAiModel:
     Attributes:
         endpoints: The endpoints, with the model's defaults applied.
         api: As configured; by default ``embeddings`` if the model's name contains "embed", and otherwise ``chat``.
+        on_allowance: Receives the rate limits that responses announce. Set it before `load`.
     """
 
     def __init__(self, name: str, config: ModelConfig, warn: Warn) -> None:
         self.endpoints = endpoints_of(name, config)
         self.api: Api = config.api or ("embeddings" if "embed" in str(self.endpoints[0].model).lower() else "chat")
+        self.on_allowance: OnAllowance = lambda _: None
         self._name = name
         self._timeout_s = config.timeout_s or TIMEOUT_S
         self._warn = warn
@@ -50,7 +53,7 @@ class OpenAiModel:
         from wsaios.inference.openai.client import HttpClient  # noqa: PLC0415  # aiohttp is slow to import
 
         self._failover = Failover(self.servers(), [each.weight for each in self.endpoints], self._warn)
-        self._client = HttpClient(self._timeout_s)
+        self._client = HttpClient(self._timeout_s, self.on_allowance)
 
     async def unload(self) -> None:
         """Close the connections."""

@@ -26,6 +26,7 @@ from wsaios.planning.inputs.prompts import Prompts, RequestLines
 from wsaios.planning.inputs.reader import CheckedInput, RowSelection, check, entries, kind_of, read_rows
 from wsaios.planning.limits import of_handler, rate_of
 from wsaios.planning.openai.batch_lines import ID_FIELD
+from wsaios.sdk.batch.budget import Budget
 from wsaios.sdk.batch.identity import fingerprint, model_identity, model_revision, source_revision
 from wsaios.sdk.batch.input_file import InputFile, OnBytes
 from wsaios.sdk.batch.openai_file import refuse_options, request_lines
@@ -66,6 +67,7 @@ class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
     keep_columns: bool = False
     outage_timeout_s: float = 600.0
     keep_going: bool = False
+    budget: Budget = Budget()
 
     @property
     def callee(self) -> str:
@@ -203,7 +205,8 @@ def prepare(request: BatchRequest, folder: Path, on_size: Callable[[int], None],
         spec_of(each, check_lane(each, lanes), rows, MAX_WAIT_S, tries)
         for each, rows in ((handler, size), *then_handlers)
     )
-    specs = tuple(msgspec.structs.replace(spec, limit=_limit(request, spec.name, models)) for spec in specs)
+    specs = tuple(_limited(spec, request, models) for spec in specs)
+    request.budget.check(request.model, models, handlers)
     intake = RowSelection(file.source, kind, columns, request.id_column, request.limit, required, accepted, prompts)
     on_size(file.size_bytes)
     checked = check(lambda: file.chunks(on_bytes), intake)
@@ -238,7 +241,7 @@ def _models(request: BatchRequest, folder: Path) -> Models:
     if request.model is not None:
         check_name("--model", request.callee)
         _limit(request, request.callee, models)  # rejects an invalid --running before the model gets it
-        models.find(request.model, base_url, request.running)
+        models.find(request.model, base_url, request.running, **request.budget.model_settings())
     if base_url is not None and models.served.keys() <= models.config.models.keys():
         raise InvalidInput(
             "--base-url", "applies only to a model that is not declared or built in, such as openai:NAME"
@@ -274,6 +277,12 @@ def _callee(
     handler = handlers.add(request.callee, model.function, lane=request.lane or model.lane, batched=True)
     names = frozenset({model.argument})
     return handler, size or model.batch_size, names, names
+
+
+def _limited(spec: HandlerSpec, request: BatchRequest, models: Models) -> HandlerSpec:
+    spec = msgspec.structs.replace(spec, limit=_limit(request, spec.name, models))
+    served = models.served.get(spec.name.removeprefix(MODEL)) if spec.name.startswith(MODEL) else None
+    return spec if served is None else served.limits.attach(spec)
 
 
 def _limit(request: BatchRequest, handler: str, models: Models) -> Limit | None:

@@ -8,6 +8,7 @@ import msgspec
 
 from wsaios.config.schema_file import read_schema
 from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.usage import BILLION
 from wsaios.planning.inputs.prompts import Prompts, RequestLines
 from wsaios.planning.inputs.template import Template
 from wsaios.planning.model_inputs import estimate_tokens, model_input, parse_params
@@ -42,12 +43,15 @@ class Preview(msgspec.Struct, frozen=True):
         first: The `messages` and `params` of the first rows.
         estimated_input_tokens: An estimate from the number of characters in all rows.
         max_output_tokens: The sum of the rows' token limits; None if there is no limit.
+        estimated_input_cost, max_output_cost: What those tokens cost; None without a price, or without a limit.
     """
 
     rows: int
     first: list[dict[str, Any]]
     estimated_input_tokens: int
     max_output_tokens: int | None
+    estimated_input_cost: float | None = None
+    max_output_cost: float | None = None
 
 
 def prompts_of(
@@ -91,7 +95,11 @@ def preview(rows: Iterable[Mapping[str, object]], model: ServedModel | None) -> 
         limits = limits + limit * outputs if limits is not None and isinstance(limit, int) and limit > 0 else None
         if count <= _SHOWN_ROWS:
             first.append({"messages": given.messages, "params": given.params})
-    return Preview(count, first, tokens, limits)
+    price = None if model is None else model.config.price
+    if price is None:
+        return Preview(count, first, tokens, limits)
+    output_cost = None if limits is None else price.nanocost(0, limits) / BILLION
+    return Preview(count, first, tokens, limits, price.nanocost(tokens, 0) / BILLION, output_cost)
 
 
 def _shared(options: PromptOptions, folder: Path) -> dict[str, Any]:

@@ -106,15 +106,16 @@ class ResultFiles:
 
     def add(self, number: int, row_id: RowId, outcome: Outcome, result: bytes) -> None:
         """Write the outcome of data row `number` (counted from 1)."""
+        truncated = outcome.state == _SUCCEEDED and outcome.body.spend is not None and outcome.body.spend.truncated > 0
+        self.truncated += truncated
         if self._openai_format:
             self._add_openai_line(str(row_id), outcome, result)
             return
         kept = None if self._inputs is None else next(self._inputs, None)
         if outcome.state == _SUCCEEDED:
             more = b"," + _encode(kept)[1:-1] if kept else b""
-            if outcome.body.spend is not None and outcome.body.spend.truncated:
+            if truncated:
                 more = b',"%b":true%b' % (self._marker.encode(), more)
-                self.truncated += 1
             self._results.write(b'{"id":%b,"result":%b%b}\n' % (_encode(row_id), result, more))
             return
         failure, word = outcome.failure, State(outcome.state).word

@@ -14,12 +14,14 @@ from wsaios.kernel.errors import Interrupted, LedgerBroken, LedgerUnavailable, U
 from wsaios.kernel.ids import IdRange, decode, encode, walk
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, BatchState
+from wsaios.kernel.usage import NOTHING, Usage
 from wsaios.kernel.views import BatchView
 from wsaios.ledger.location import locate
 from wsaios.ports.events import Hold, RestrictToBatch, Scope
 from wsaios.scheduler.service.read_retry import read_with_retry
+from wsaios.scheduler.service.usage import batch_spend
 from wsaios.sdk.batch.blockers import describe_limits, explain_stall, refuse_paused
-from wsaios.sdk.batch.committed import read_committed
+from wsaios.sdk.batch.committed import read_committed, read_spend
 from wsaios.sdk.batch.conflicts import (
     owns_out,
     refuse_foreign,
@@ -33,6 +35,7 @@ from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.provider_watch import ProviderWatch
 from wsaios.sdk.batch.result_files import result_files
 from wsaios.sdk.batch.summary import Stop, Summary, summary_of
+from wsaios.sdk.batch.usage_watch import UsageWatch
 from wsaios.sdk.working_dir import lanes_from, ledger_from
 
 Phase = Literal["check", "accept", "run", "write"]
@@ -51,6 +54,9 @@ class BatchListener(Protocol):
 
     def advance(self, done: int, failed: int = 0) -> None:
         """Report how much of the current phase is done, and how many of those rows failed."""
+
+    def used(self, usage: Usage) -> None:
+        """Report the tokens and cost of the batch so far. Not called while it has used none."""
 
     def note(self, text: str) -> None:
         """Show a message to the user."""
@@ -72,13 +78,16 @@ class BatchRun:
         self._before = 0
         self._stopped: Stop | None = None
         self._errors: tuple[ErrorCount, ...] = ()
+        self._spent = NOTHING
+        self._truncated: int | None = None
         self._wiring: Wiring
         self._grace_s = grace_s
 
     async def go(self) -> Summary:
         """Acquire the ledger, run the remaining rows and write the files. After `stop`, return a partial summary.
 
-        The run also stops by itself if the provider rejects the account or stays down; the summary then says so.
+        The run also stops by itself if the provider rejects the account or stays down, or at its cap on tokens or
+        cost; the summary then says so.
 
         Raises:
             InvalidInput, InputError: ``--out`` belongs to another batch or to the ledger, or the input has changed.
@@ -189,30 +198,44 @@ class BatchRun:
     async def _run(self, batch: Batch) -> None:
         wiring, listener = self._wiring, self._listener
         await refuse_paused(wiring, self._url, self._plan, batch)
+        for model in self._plan.models.served.values():
+            model.limits.publish = wiring.register_handler
         await self._plan.models.load()
         for note in await describe_limits(wiring, self._plan, batch):
             listener.note(note)
+        request = self._plan.request
+        self._spent = await read_with_retry(wiring.loop, batch_spend, wiring.service.records, batch.id)
+        if self._spent.unpriced and request.budget.max_cost is not None:
+            listener.note(f"--max-cost leaves out the earlier calls without a price ({self._spent.unpriced:,})")
+        usage = UsageWatch(wiring, request.budget, batch.id, self._spent)
         finished = asyncio.ensure_future(wiring.service.waits.batch_end(batch.id))
         listener.phase("run", batch.rows)
-        request = self._plan.request
-        wiring.loop.post(RestrictToBatch(batch.id, None if request.keep_going else request.outage_timeout_s))
+        outage_timeout_s = None if request.keep_going else request.outage_timeout_s
+        wiring.loop.post(RestrictToBatch(batch.id, outage_timeout_s, request.budget.cap(self._spent)))
         wiring.loop.post(Hold(held=False))
         try:
-            await self._report_progress(batch, finished)
+            await self._report_progress(batch, finished, usage)
             if self._stopped is not None:
                 return
             await finished
         finally:
             finished.cancel()
         self._batch = final = await read_with_retry(wiring.loop, wiring.service.batch, batch.id)
+        self._report_usage(usage)
         listener.advance(final.rows, final.rows - final.ended.get(State.SUCCEEDED, 0))
 
-    async def _report_progress(self, batch: Batch, finished: "asyncio.Future[BatchView]") -> None:
+    def _report_usage(self, usage: UsageWatch) -> None:
+        self._spent = usage.spent()
+        if self._spent.tokens or self._spent.nanocost:
+            self._listener.used(self._spent.view())
+
+    async def _report_progress(self, batch: Batch, finished: "asyncio.Future[BatchView]", usage: UsageWatch) -> None:
         wiring, listener = self._wiring, self._listener
         done, since_s, stall_s, unavailable = -1, time.monotonic(), STALL_S, False
         provider = ProviderWatch(wiring, self._plan, listener.note)
         while not finished.done():
-            self._stopped = provider.check()
+            self._report_usage(usage)
+            self._stopped = provider.check() or usage.check()
             if self._stopped is not None:
                 return
             try:
@@ -251,6 +274,7 @@ class BatchRun:
                     self._listener.advance(number)
             if next(expected_rows, None) is not None:
                 raise LedgerBroken(self._url, f"row {number + 1} of {encode(batch.id, 'batch')} has no outcome")
+            self._truncated = files.truncated
             for warning in await files.finish():
                 self._listener.note(warning)
             if files.differ():
@@ -260,16 +284,21 @@ class BatchRun:
 
     async def _read_committed(self) -> None:
         batch = self._batch
-        if batch is not None and batch.ended.get(State.SUCCEEDED, 0) < batch.rows:
-            # If the ledger cannot be read now, the last counts that were read from it stand.
-            with suppress(LedgerUnavailable, LedgerBroken):
+        if batch is None:
+            return
+        # If the ledger cannot be read now, the last counts that were read from it stand.
+        with suppress(LedgerUnavailable, LedgerBroken):
+            self._spent = await asyncio.to_thread(read_spend, self._wiring.ledger, batch.id)
+            if batch.ended.get(State.SUCCEEDED, 0) < batch.rows:
                 self._batch, self._errors = await asyncio.to_thread(read_committed, self._wiring.ledger, batch)
 
     def _summary(self) -> Summary:
         batch, seconds = self._batch, time.monotonic() - self._began_s
         completed = self._work is not None and not self._work.cancelled() and self._stopped is None
         summary = summary_of(self._plan, batch, self._before, completed=completed, seconds=seconds, ledger=self._url)
-        return replace(summary, top_errors=self._errors, stopped=self._stopped)
+        usage = self._spent.view() if self._spent.calls else None
+        truncated = self._spent.truncated if self._truncated is None else self._truncated
+        return replace(summary, top_errors=self._errors, stopped=self._stopped, usage=usage, truncated=truncated)
 
 
 def _is_finished(batch: Batch) -> bool:

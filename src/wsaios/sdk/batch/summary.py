@@ -7,6 +7,7 @@ import msgspec
 from wsaios.kernel.ids import encode
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
+from wsaios.kernel.usage import Usage
 from wsaios.sdk.batch.error_counts import ErrorCount
 from wsaios.sdk.batch.plan import BatchPlan
 
@@ -14,9 +15,9 @@ _TERMINAL_STATES: Final = (State.SUCCEEDED, State.FAILED, State.CANCELLED, State
 
 
 class Stop(msgspec.Struct, frozen=True):
-    """Why a run stopped by itself, with the provider's last error."""
+    """Why a run stopped by itself, with the provider's last error or the cap that was reached."""
 
-    reason: Literal["account", "outage"]
+    reason: Literal["account", "outage", "cap", "uncounted"]
     message: str
 
 
@@ -29,6 +30,8 @@ class Summary(msgspec.Struct, frozen=True):
         errors: the errors file, or None if no row failed.
         top_errors: the most frequent errors of the rows that finished without a result.
         stopped: why the run stopped by itself, or None.
+        usage: the tokens and cost of the batch, including its earlier runs; None if it has used none.
+        truncated: the results that the token limit cut off.
     """
 
     id: str | None
@@ -47,6 +50,8 @@ class Summary(msgspec.Struct, frozen=True):
     ledger: str
     top_errors: tuple[ErrorCount, ...] = ()
     stopped: Stop | None = None
+    usage: Usage | None = None
+    truncated: int = 0
 
     @property
     def ended(self) -> int:

@@ -248,7 +248,10 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         spec = spec_of(handler, kind, batch_size or 1, max_wait_s, tries, calls)
         if preemptible or limit is not None:
             spec = msgspec.structs.replace(spec, preemptible=preemptible, limit=limit)
-        self._specs[name] = spec
+        self._register(spec)
+
+    def _register(self, spec: HandlerSpec) -> None:
+        self._specs[spec.name] = spec
         if self._wiring.loop.running():
             self._wiring.register_handler(spec)
 
@@ -265,7 +268,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
                 takes a list of `ModelInput` and returns a text, a vector or a `ModelOutput` for each. `load` and
                 `unload` are optional.
             **options: the keys of a ``[models.NAME]`` table, such as `model`, `base_url`, `system`, `params`,
-                `running`, `batch_size`, `pool_size`, `preload`, and `options` for a class's constructor.
+                `running`, `price`, `batch_size`, `pool_size`, `preload`, and `options` for a class's constructor.
 
         Raises:
             InvalidInput: an option is invalid, or the name is in use.
@@ -278,6 +281,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             raise InvalidInput("name", f"the model {name!r} is already declared, in code or in the configuration file")
         model = self._models.add(name, config, source)
         self.add_handler(handler, model, batch_size=model.batch_size, running=model.running)
+        model.limits.publish = self._register
+        self._register(model.limits.attach(self._specs[handler]))
         if self._started:
             self._models.preload()
 

@@ -21,6 +21,7 @@ from wsaios.planning.openai.requests import is_request, request_input
 from wsaios.ports.model import ModelInput, ModelOutput, UnusableAnswer
 from wsaios.sdk.models.calls import Answer, Call
 from wsaios.sdk.models.meter import Meter
+from wsaios.sdk.models.rate_limits import RateLimits
 from wsaios.sdk.models.structured import ResponseFormats, Structured
 from wsaios.sdk.models.whole_requests import answer_requests
 
@@ -38,6 +39,7 @@ class ServedModel:
         backend: Describes the model. Calls go to `pool`, which loads and unloads its instances.
         running: The default limit on concurrent calls.
         batch_size: The default number of rows per call.
+        limits: Adds the requests and tokens per minute to the handler's spec.
     """
 
     def __init__(
@@ -49,6 +51,10 @@ class ServedModel:
         self.running = running
         self.batch_size = batch_size
         self.pool = pool
+        self.limits = RateLimits(config, remote=isinstance(backend, OpenAiModel))
+        # What one of several endpoints announces does not hold for the model as a whole.
+        if isinstance(backend, OpenAiModel) and len(backend.endpoints) == 1:
+            backend.on_allowance = self.limits.announce
         self._formats = ResponseFormats()
 
     @property
@@ -99,6 +105,7 @@ class ServedModel:
             meter.count(inputs, [error])
             return [error] * len(inputs)
         meter.count(inputs, outputs)
+        self.limits.observe(inputs, outputs)
         return outputs
 
     def _checked(self, row: object, at: int, *, once: bool) -> ModelInput | Unfit:

@@ -100,6 +100,9 @@ class Models:
         """Add a model, without importing or loading anything. `source` replaces the class that `config` names."""
         if isinstance(config.schema, str):
             config = msgspec.structs.replace(config, schema=read_schema(config.schema, self.config.folder))
+        if config.price is None:
+            prices, known_as = self.config.prices, config.model or name.removeprefix(SHORT_FORM)
+            config = msgspec.structs.replace(config, price=prices.get(name) or prices.get(known_as))
         running, rows = config.running or config.pool_size, 1
         backend: Backend
         if config.backend == OPENAI:
@@ -115,8 +118,8 @@ class Models:
         self.served[name] = model
         return model
 
-    def find(self, name: str, base_url: str | None, running: int | None = None) -> ServedModel | None:
-        """Add and return the model that a command names; None if it is built in. `running` overrides its setting.
+    def find(self, name: str, base_url: str | None, running: int | None = None, **settings: Any) -> ServedModel | None:
+        """Add and return the model that a command names; None if it is built in. The keywords override its settings.
 
         If there is a `base_url` or OPENAI_BASE_URL, any other name is a model on that server.
 
@@ -131,7 +134,7 @@ class Models:
             if not (bare or is_served(name, self.config.models)):
                 return None
             config = ModelConfig(base_url=base_url)
-        return self.add(name, msgspec.structs.replace(config, running=running or config.running))
+        return self.add(name, msgspec.structs.replace(config, running=running or config.running, **settings))
 
     async def load(self) -> None:
         """Load all models now. Raises `ModelUnavailable` for the first that fails."""

@@ -2,6 +2,7 @@
 
 from wsaios.kernel.limit import Learn
 
+_PAUSE_US = 1_000_000
 _ROOM_LEFT = 2.0
 """The limit grows only while usage is within this margin: 1 for a round's growth, 1 for the limit's fractional part."""
 
@@ -35,6 +36,9 @@ class AdaptiveLimit:
 
     def refused(self, began_us: int, now_us: int, wait_us: int) -> None:
         """Record that the service refused a call that started at `began_us`, and asked to wait `wait_us`."""
+        if not wait_us and self._allowed <= self.how.least:
+            # Fewer calls at a time are impossible, so only a pause keeps every waiting task from being refused in turn.
+            wait_us = _PAUSE_US
         self.closed_us = max(self.closed_us, now_us + wait_us)
         if began_us > self._cut_us:
             self._allowed = max(float(self.how.least), self._allowed * self.how.cut)

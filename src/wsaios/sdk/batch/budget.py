@@ -1,0 +1,85 @@
+"""The options of a ``batch run`` that concern tokens and cost: the price, the rate limits and the caps."""
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.config.models import Price
+from wsaios.engines.invoke.handlers import Handler
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.usage import BILLION, Cap, Spend, format_cost
+from wsaios.kernel.views import amount
+from wsaios.planning.calls import check_integer, seconds
+from wsaios.sdk.models.registry import Models
+
+_MAX_RATE: Final = 1e10
+
+
+class Budget(msgspec.Struct, frozen=True, kw_only=True):
+    """The values of ``--price``, ``--rpm``, ``--tpm``, ``--max-cost`` and ``--max-tokens``.
+
+    None of them is part of the batch key. The caps apply to the whole batch, including its earlier runs.
+    """
+
+    price: str | None = None
+    requests_per_minute: float | None = None
+    tokens_per_minute: float | None = None
+    max_cost: float | None = None
+    max_tokens: int | None = None
+
+    def model_settings(self) -> dict[str, Any]:
+        """Return the settings of ``--model`` that the options replace. Raises `InvalidInput`, naming the option."""
+        settings: dict[str, Any] = {} if self.price is None else {"price": _price(self.price)}
+        if self.requests_per_minute is not None:
+            settings["requests_per_minute"] = seconds("--rpm", self.requests_per_minute, 0.01, _MAX_RATE, what="number")
+        if self.tokens_per_minute is not None:
+            settings["tokens_per_minute"] = seconds("--tpm", self.tokens_per_minute, 1, _MAX_RATE, what="number")
+        return settings
+
+    def check(self, model: str | None, models: Models, handlers: Iterable[Handler]) -> None:
+        """Raise `InvalidInput` for an option that is out of range, or that could have no effect on this run."""
+        for flag, value in (
+            ("--price", self.price),
+            ("--rpm", self.requests_per_minute),
+            ("--tpm", self.tokens_per_minute),
+        ):
+            if value is not None and model not in models.served:
+                raise InvalidInput(flag, "applies only to a --model that is not built in; to limit calls, use --rate")
+        if self.max_tokens is not None:
+            check_integer("--max-tokens", self.max_tokens, 1, 10**15)
+            if not any(handler.context is not None for handler in handlers):
+                hint = "use --model, or call context.used(input_tokens=…, output_tokens=…) in the handler"
+                raise InvalidInput("--max-tokens", f"nothing in this run reports tokens; {hint}")
+        if self.max_cost is not None:
+            seconds("--max-cost", self.max_cost, 1 / BILLION, 1e9, what="number")
+            if not models.served:
+                raise InvalidInput("--max-cost", "needs a model with a price; for a handler, use --max-tokens")
+            for name, served in models.served.items():
+                if served.config.price is None:
+                    how = "give --price INPUT,OUTPUT per million tokens, or " if name == model else ""
+                    raise InvalidInput("--max-cost", f"{name} has no price; {how}set its price in wsaios.toml")
+
+    def cap(self, spent: Spend) -> Cap | None:
+        """Return what a batch that has already `spent` this much may still use, or None without a cap."""
+        if self.max_cost is None and self.max_tokens is None:
+            return None
+        return Cap(
+            None if self.max_tokens is None else self.max_tokens - spent.tokens,
+            None if self.max_cost is None else round(self.max_cost * BILLION) - spent.nanocost,
+        )
+
+    def reached(self, spent: Spend) -> str:
+        """Describe the cap that the batch has reached."""
+        if self.max_tokens is not None and spent.tokens >= self.max_tokens:
+            return f"the batch has used {amount(spent.tokens, 'token')}, which reaches --max-tokens {self.max_tokens}"
+        return f"the batch has cost {format_cost(spent.view().cost)}, which reaches --max-cost {self.max_cost:g}"
+
+
+def _price(text: str) -> Price:
+    try:
+        parts = dict(zip(("input", "output"), map(float, text.split(",")), strict=True))
+        return msgspec.convert(parts, Price)
+    except (ValueError, msgspec.ValidationError):
+        reason = f"must be INPUT,OUTPUT per million tokens, such as 0.15,0.60, not {text!r:.80}"
+        raise InvalidInput("--price", reason) from None
