@@ -1,6 +1,7 @@
 """Check constraints/versions.txt against the installed packages.
 
 The file must pin exactly the direct and transitive dependencies of pyproject.toml, at their installed versions.
+GPU libraries and local version labels such as ``+cpu`` are left out, so that every build of torch fits.
 ``--write`` regenerates it from the environment. To upgrade a package, run ``.venv/bin/python -m pip install -U NAME``
 first.
 
@@ -21,7 +22,8 @@ from packaging.utils import canonicalize_name
 ROOT = Path(__file__).resolve().parent.parent
 VERSIONS = ROOT / "constraints" / "versions.txt"
 PROJECT = "wsaios"
-UNWANTED = ("torch", "nvidia-", "triton")
+GPU_LIBRARIES = ("cuda-", "nvidia-", "triton")
+"""Only some builds of torch need these, and those pin them. A pin here would conflict with the other builds."""
 HEADER = """\
 # Every version that is installed, exact. Rewritten by `python -m tools.pins --write`, compared by `make pins`.
 """
@@ -55,7 +57,7 @@ def resolve(pyproject: Path) -> tuple[dict[str, str], set[str]]:
     while waiting:
         requirement = waiting.pop()
         name = canonicalize_name(requirement.name)
-        if name == PROJECT:
+        if name == PROJECT or name.startswith(GPU_LIBRARIES):
             continue
         reachable.add(name)
         if requirement.marker and not requirement.marker.evaluate({"extra": ""}):
@@ -64,7 +66,7 @@ def resolve(pyproject: Path) -> tuple[dict[str, str], set[str]]:
             if (name, extra) not in seen:
                 seen.add((name, extra))
                 distribution = metadata.distribution(name)
-                installed[name] = distribution.version
+                installed[name] = distribution.version.partition("+")[0]
                 waiting += _needs(distribution, extra)
     return installed, reachable
 
@@ -92,11 +94,11 @@ def read_pins(text: str) -> tuple[dict[str, str], list[str]]:
     for number, line in enumerate(text.splitlines(), 1):
         if not line.strip() or line.startswith("#"):
             continue
-        match = re.fullmatch(r"([a-z0-9-]+)==([A-Za-z0-9.+!]+)", line)
+        match = re.fullmatch(r"([a-z0-9-]+)==([A-Za-z0-9.!]+)", line)
         if match is None:
             problems.append(f"{VERSIONS.name}, line {number}: {line!r} is not an exact pin of the form name==version")
-        elif match[1].startswith(UNWANTED):
-            problems.append(f"{VERSIONS.name}, line {number}: {match[1]} is a forbidden dependency")
+        elif match[1].startswith(GPU_LIBRARIES):
+            problems.append(f"{VERSIONS.name}, line {number}: {match[1]} is a GPU library, which must not be pinned")
         else:
             pins[match[1]] = match[2]
     return pins, problems

@@ -66,7 +66,16 @@ def test_differences_between_pins_and_environment_are_named() -> None:
 
 @pytest.mark.parametrize(
     "line",
-    ["numpy>=2", "numpy", "--index-url https://example.org/simple", "numpy @ file:///tmp/numpy.whl", "torch==2.9.0"],
+    [
+        "numpy>=2",
+        "numpy",
+        "--index-url https://example.org/simple",
+        "numpy @ file:///tmp/numpy.whl",
+        "torch==2.13.0+cpu",
+        "nvidia-cublas==13.1",
+        "triton==3.6",
+        "cuda-bindings==13.0",
+    ],
 )
 def test_only_exact_wanted_versions_may_stand_among_the_pins(line: str) -> None:
     pinned, problems = pins.read_pins(f"# versions\n{line}\nrich==15.0.0\n")
