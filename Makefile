@@ -53,6 +53,7 @@ test: test-setup ## run the tests of every subsystem, except the slow ones
 	$(PYTEST) -m "not slow"
 
 test-slow: test-setup ## run the slow tests: crash rounds, real timeouts and server outages
+	-@$(PY) -m tests.servers.transformers_serve
 	$(PYTEST) -m slow
 
 test-install: $(READY) ## install outside the checkout, with the newest and the lowest dependencies, and run it

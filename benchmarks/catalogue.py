@@ -29,6 +29,7 @@ HEADLINE: Final = (
 )
 """The measures shown in docs/explanation/performance.md."""
 _HOW: Final = {"as_completed": "as_completed", "wait": "batch.wait", "single": "{callers:,} callers"}
+_LOCAL_WAYS: Final = ("batched", "single", "direct")
 _CPU: Final = Figure("cpu_us", "CPU time per task, this process only", "µs", detail=True)
 _SUBMIT: Final = Figure("submit_per_s", "rows accepted", "/s", detail=True)
 _SUBMIT_LATENCY: Final = Figure("submit_p50_ms", "until submit returns, p50", "ms", FDATASYNC, detail=True)
@@ -55,6 +56,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     shapes = ((1, False), (100, False), (16, True))
     measures += [_shards(n_shards, mixed=mixed, rounds=2_000 if quick else 50_000) for n_shards, mixed in shapes]
     measures += [_definitions(form, n // 100 if quick else n) for form, n in (("json", 100_000), ("yaml", 10_000))]
+    measures.append(_local_model(quick=quick))
     measures.append(_simulator(2_000 if quick else 1_000_000))
     return [*measures, _blocked(max(1_000, many // 10), 50 if quick else 300), _waiting(many)]
 
@@ -238,6 +240,19 @@ def _definitions(form: str, steps: int) -> Measure:
         Figure("load_s", "load the validated definition from its stored text", "s", detail=True),
     )
     return Measure(f"definitions.{form}", "definitions", figures, {"form": form, "steps": steps}, durable=False)
+
+
+def _local_model(*, quick: bool) -> Measure:
+    batched = "SmolLM2 rows of 16 tokens, dynamic batching"
+    figures = (
+        Figure("batched_per_s", batched, "/s", Baseline("one row at a time", key="single_per_s")),
+        Figure("batched_per_s", f"{batched}, overhead", "/s", Baseline("direct calls", key="direct_per_s")),
+        Figure("single_per_s", "one row at a time", "/s", detail=True),
+        Figure("direct_per_s", "the same batches, transformers alone", "/s", detail=True),
+        *(Figure(f"{how}_per_cpu_s", f"{how}, rows per CPU second", "/s", detail=True) for how in _LOCAL_WAYS),
+    )
+    rows, batches, singles = (4, 1, 1) if quick else (32, 2, 8)
+    return Measure("local_model", "local_model", figures, {"rows": rows, "batches": batches, "singles": singles})
 
 
 def _simulator(n: int) -> Measure:

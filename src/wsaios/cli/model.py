@@ -1,4 +1,4 @@
-"""``wsaios model``: download built-in models."""
+"""``wsaios model``: download local models."""
 
 from typing import Annotated
 
@@ -8,18 +8,18 @@ from wsaios.cli.errors import reporting_errors
 from wsaios.cli.options import JsonOption
 from wsaios.cli.terminal.output import print_json, print_lines
 
-model = typer.Typer(name="model", help="Download built-in models.", no_args_is_help=True)
+model = typer.Typer(name="model", help="Download local models.", no_args_is_help=True)
 
 
 @model.command()
 def pull(
-    name: Annotated[str, typer.Argument(metavar="NAME", help="The model's name, such as all-MiniLM-L6-v2.")],
+    name: Annotated[str, typer.Argument(metavar="NAME", help="all-MiniLM-L6-v2, or hf:NAME for any other model.")],
     *,
     as_json: JsonOption = False,
 ) -> None:
     """Download a model's missing files from the Hugging Face Hub and check that it loads.
 
-    The files go into the folder named by WSAIOS_MODELS if it is set, otherwise into the Hugging Face cache.
+    The files go into the Hugging Face cache; those of the built-in model go into WSAIOS_MODELS if that is set.
     """
     with reporting_errors(as_json=as_json):
         from wsaios.inference import models

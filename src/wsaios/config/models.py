@@ -16,6 +16,8 @@ from wsaios.planning.model_inputs import check_params
 
 OPENAI: Final = "openai"
 TRANSFORMERS: Final = "transformers"
+LOCAL_FORM: Final = "hf:"
+"""The prefix of a name that needs no declaration: ``hf:NAME_OR_FOLDER``."""
 Api = Literal["chat", "completions", "embeddings"]
 _Name = Annotated[str, msgspec.Meta(min_length=1)]
 _PerMillion = Annotated[float, msgspec.Meta(ge=0, le=1e6)]

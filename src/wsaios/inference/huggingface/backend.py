@@ -61,6 +61,13 @@ class TransformersBackend:
         files = sorted(file for kind in ("safetensors", "bin") for file in self._folder.glob(f"*.{kind}"))
         return [(file.name, file.stat().st_size, file.stat().st_mtime_ns) for file in files if file.exists()]
 
+    async def pull(self) -> Path:
+        """Load the model once, which downloads exactly the files that it needs. Returns their folder."""
+        model = await self.create(0)
+        await model.load()
+        await model.unload()
+        return self._description.parent
+
     async def create(self, index: int) -> WorkerModel:
         """Return instance number `index`, not yet loaded."""
         await asyncio.to_thread(self.find)

@@ -11,7 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.config.file import Config
-from wsaios.config.models import OPENAI, TRANSFORMERS, ModelConfig, model_config
+from wsaios.config.models import LOCAL_FORM, OPENAI, TRANSFORMERS, ModelConfig, model_config
 from wsaios.config.schema_file import read_schema
 from wsaios.inference.batching import ENDPOINT_TOKENS, TokenLimited
 from wsaios.inference.custom import CustomModel
@@ -29,7 +29,6 @@ from wsaios.sdk.handler_import import import_function
 from wsaios.sdk.models.handler import Backend, ServedModel
 
 SHORT_FORM: Final = f"{OPENAI}:"
-LOCAL_FORM: Final = "hf:"
 BATCH_SIZE: Final = 32
 """The default number of rows per call of a transformers model or an embeddings API."""
 RUNNING: Final = 32

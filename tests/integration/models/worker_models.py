@@ -1,0 +1,28 @@
+"""A model for tests of worker processes."""
+
+import os
+import signal
+import time
+from pathlib import Path
+
+
+class Obedient:
+    """Does what each prompt says, and otherwise answers with its process id."""
+
+    def __init__(self, broken=False):
+        if broken:
+            raise OSError("no weights")
+
+    def generate(self, inputs):
+        return [self._answer(each.text) for each in inputs]
+
+    def _answer(self, text):
+        if text == "crash":
+            os.kill(os.getpid(), signal.SIGKILL)
+        if text == "raise":
+            raise ValueError("bad row")
+        if text == "wait":
+            Path("waiting").write_text(str(os.getpid()))
+            while not Path("go").exists():
+                time.sleep(0.01)
+        return os.getpid()
