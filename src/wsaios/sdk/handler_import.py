@@ -24,6 +24,15 @@ def import_function(text: str, folder: Path, option: str = "--handler") -> Calla
         UnknownHandler: the module or function does not exist, or the import raised. In that case the message ends with
             the user's frames of the traceback.
     """
+    found = import_object(text, folder, option)
+    if not callable(found):
+        name, _, attribute = text.partition(":")
+        raise UnknownHandler(text, f"{attribute} in {name} is {type(found).__name__}, which cannot be called")
+    return found
+
+
+def import_object(text: str, folder: Path, option: str) -> object:
+    """Import and return whatever `text` names as ``module:attribute``; see `import_function`."""
     name, colon, attribute = text.partition(":")
     parts = [*name.split("."), *attribute.split(".")]
     if not colon or not all(part.isidentifier() for part in parts):
@@ -37,10 +46,7 @@ def import_function(text: str, folder: Path, option: str = "--handler") -> Calla
         if not hasattr(found, part):
             raise UnknownHandler(text, _describe_missing(found, name, attribute, folder))
         found = getattr(found, part)
-    if not callable(found):
-        raise UnknownHandler(text, f"{attribute} in {name} is {type(found).__name__}, which cannot be called")
-    function: Callable[..., Any] = found
-    return function
+    return found
 
 
 def _module(name: str, text: str, folder: Path) -> ModuleType:

@@ -27,6 +27,7 @@ from wsaios.config.models import ModelConfig
 from wsaios.engines.callback import CALLBACK_OPTIONS, Callback
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.slot_release import releasing_slot
+from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput, NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import Limit
@@ -76,7 +77,8 @@ from wsaios.sdk.workflows import check_arguments
 F = TypeVar("F", bound=Callable[..., Any])
 _HANDLER_WAIT_S: Final = 1.0
 """If a handler runs this long after a task that it created called stop or drain, assume that it awaits that call."""
-_HANDLER_OPTIONS: Final = (*ATTEMPT_OPTIONS, *USAGE_OPTIONS, *CALL_DEFAULTS, "preemptible", "running", "rates", "learn")
+_OWN_OPTIONS: Final = ("preemptible", "running", "rates", "learn", "schema")
+_HANDLER_OPTIONS: Final = (*ATTEMPT_OPTIONS, *USAGE_OPTIONS, *CALL_DEFAULTS, *_OWN_OPTIONS)
 
 
 class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
@@ -131,6 +133,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         configured = read_config(config, Path.cwd())
         self._handlers = Handlers()
         self._specs: dict[str, HandlerSpec] = {}
+        self._schemas: dict[str, dict[str, Any] | None] = {}
         self._wiring = Wiring(self.url, chosen, self._handlers, self._specs)
         self._service = self._wiring.service
         self._dispatcher = Dispatcher(self._service)
@@ -198,6 +201,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         - `learn`: True or a `Learn`, to adapt the number of running tasks to refused calls.
         - `preemptible`: True to give a call's slot to better-ranked work of a higher priority class. A coroutine is
           suspended at its next `Context.checkpoint`; a process is terminated, and its task runs again.
+        - `schema`: a JSON Schema for the arguments of tasks that arrive over the network. Defaults to one derived from
+          the function's annotations.
 
         Raises:
             InvalidInput: an option is invalid, or the function cannot be a handler.
@@ -226,6 +231,9 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         if batch_size is not None:
             check_integer("batch_size", batch_size, 1, MAX_BATCH_SIZE)
         preemptible = options.pop("preemptible", False)
+        schema = checked(options.pop("schema", None), "schema")
+        if not isinstance(schema, dict | None):
+            raise InvalidInput("schema", f"must be a JSON Schema as a dict, not {type(schema).__name__}")
         limit = of_handler(name, options.pop("running", None), options.pop("rates", None), options.pop("learn", None))
         unknown = set(options) - {*ATTEMPT_OPTIONS, *USAGE_OPTIONS, *CALL_DEFAULTS}
         if unknown:
@@ -248,6 +256,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         spec = spec_of(handler, kind, batch_size or 1, max_wait_s, tries, calls)
         if preemptible or limit is not None:
             spec = msgspec.structs.replace(spec, preemptible=preemptible, limit=limit)
+        self._schemas[name] = schema
         self._register(spec)
 
     def _register(self, spec: HandlerSpec) -> None:
