@@ -59,10 +59,11 @@ from wsaios.api.requests import (
 from wsaios.api.streams import BatchFeed, CompletionStream, arguments_of
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import Batch
+from wsaios.kernel.task import Batch, BatchState
 from wsaios.kernel.views import BatchView, RowResult, RunView, Status
-from wsaios.planning.calls import check_integer
+from wsaios.planning.calls import check_integer, check_name
 from wsaios.ports.events import Closed
+from wsaios.ports.filters import BatchFilter, TaskFilter
 from wsaios.scheduler.service.batch_results import results_page
 from wsaios.scheduler.service.service import Service
 from wsaios.scheduler.service.usage import usage_rows
@@ -116,6 +117,7 @@ class Dispatcher:
                 run=request.run,
                 step=request.step,
                 sent=ClientToken(request.token, request.again),
+                tenant=request.tenant,
             ),
             OrderBy: lambda request: service.settings.order_by(request.policy, fair_share=request.fair_share),
             LimitBy: lambda request: service.settings.limit(request.limits),
@@ -130,7 +132,9 @@ class Dispatcher:
             GetUsage: lambda request: usage_rows(
                 service.records, request.by, request.tenant, request.batch, request.since
             ),
-            OverviewOf: lambda _: inspector.overview(),
+            OverviewOf: lambda request: inspector.overview(
+                _filter("tenant", request.tenant), live_only=request.live_only
+            ),
             Flush: lambda _: service.control.flush(),
             DeclareTrigger: lambda request: service.triggers.put(request.spec),
             TriggerAct: lambda request: service.triggers.act(request.verb, request.name),
@@ -141,7 +145,7 @@ class Dispatcher:
                 request.collection, request.prefix, request.after, request.limit, descending=request.descending
             ),
             EmitEvent: lambda request: service.triggers.emit(
-                request.name, request.data, request.token, again=request.again
+                request.name, request.data, request.token, again=request.again, tenant=request.tenant
             ),
         }
 
@@ -251,7 +255,11 @@ class Dispatcher:
 
     async def _runs(self, request: ListRuns) -> list[RunView]:
         return await self._service.workflows.runs(
-            request.states, request.before, check_integer("limit", request.limit, 1, _MAX_LIST)
+            request.states,
+            request.before,
+            check_integer("limit", request.limit, 1, _MAX_LIST),
+            _filter("tenant", request.tenant),
+            _filter("workflow", request.workflow),
         )
 
     async def _follow_open(self, request: FollowOpen) -> int:
@@ -270,11 +278,21 @@ class Dispatcher:
             stream.stop()
 
     async def _batches(self, request: ListBatches) -> list[BatchView]:
-        return await self._service.inspector.batches(check_integer("limit", request.limit, 1, _MAX_LIST))
+        known = {state.name.lower(): int(state) for state in BatchState}
+        for word in request.states:
+            if word not in known:
+                raise InvalidInput("states", f"unknown batch state {word!r:.80}; the states are {', '.join(known)}")
+        tenant, handler = _filter("tenant", request.tenant), _filter("handler", request.handler)
+        where = BatchFilter(
+            request.before or MAX_NUMBER, tenant, handler, tuple(map(known.__getitem__, request.states))
+        )
+        return await self._service.inspector.batches(check_integer("limit", request.limit, 1, _MAX_LIST), where)
 
     async def _tasks(self, request: ListTasks) -> list[Status]:
         limit = check_integer("limit", request.limit, 1, _MAX_LIST)
-        return await self._service.inspector.tasks(request.states, request.after, limit)
+        tenant, handler = _filter("tenant", request.tenant), _filter("handler", request.handler)
+        where = TaskFilter(tuple(request.states), tenant, request.batch, handler, request.newest_first)
+        return await self._service.inspector.tasks(where, request.after, limit)
 
     def _new_handle(self, streams: dict[int, S]) -> int:
         if len(streams) >= OPEN_AT_ONCE:
@@ -288,6 +306,10 @@ def _open_stream(streams: dict[int, S], handle: int) -> S:
     if stream is None:
         raise InvalidInput("handle", f"{handle} is not open on this connection")
     return stream
+
+
+def _filter(field: str, name: str) -> str:
+    return name and check_name(field, name)
 
 
 def _first(ids: list[int]) -> int:

@@ -296,17 +296,22 @@ class RunDefinition(Read[bytes], frozen=True, tag="run_definition"):
 
 
 class ListRuns(Read[list[RunView]], frozen=True, tag="runs"):
-    """List runs, newest first, in one of `states` (empty: any state) and with an id below `before` (0: any id)."""
+    """List runs, newest first, in one of `states` (empty: any state) and with an id below `before` (0: any id).
+
+    `tenant` and `workflow` match any value if they are empty.
+    """
 
     states: list[str]
     before: Number
     limit: int
+    tenant: str = ""
+    workflow: str = ""
 
 
 class SignalOn(Write[int], frozen=True, tag="signal"):
     """Deliver an event to the steps that wait for it, and return how many accepted it.
 
-    `run` and `step` narrow the recipients; 0 and the empty string match any.
+    `run`, `step` and `tenant` narrow the recipients; 0 and the empty string match any.
     """
 
     deduplicated: ClassVar[bool] = True
@@ -316,6 +321,7 @@ class SignalOn(Write[int], frozen=True, tag="signal"):
     step: str = ""
     token: Token = ""
     again: bool = False
+    tenant: str = ""
 
     def changes(self) -> Changes:
         """Return ``"runs"``: a signal advances the runs that wait for it."""
@@ -380,17 +386,28 @@ class FollowEnd(Read[None], frozen=True, tag="follow_end"):
 
 
 class ListBatches(Read[list[BatchView]], frozen=True, tag="batches"):
-    """List batches, newest first."""
+    """List batches, newest first, with an id below `before`. A filter that is empty or 0 matches any value."""
 
     limit: int
+    before: Number = 0
+    tenant: str = ""
+    handler: str = ""
+    states: list[str] = []
 
 
 class ListTasks(Read[list[Status]], frozen=True, tag="tasks"):
-    """List tasks in id order, in one of `states` (empty: any state) and with an id above `after`."""
+    """List tasks in id order, in one of `states` (empty: any state) and with an id above `after`.
+
+    With `newest_first`, list those with an id below `after` instead. A filter that is empty or 0 matches any value.
+    """
 
     states: list[Number]
     after: Number
     limit: int
+    tenant: str = ""
+    batch: Number = 0
+    handler: str = ""
+    newest_first: bool = False
 
 
 class GetUsage(Read[list[UsageRow]], frozen=True, tag="usage"):
@@ -403,9 +420,11 @@ class GetUsage(Read[list[UsageRow]], frozen=True, tag="usage"):
 
 
 class OverviewOf(Read[Overview], frozen=True, tag="overview"):
-    """Return summary counts for the whole ledger."""
+    """Return summary counts for the whole ledger or for one `tenant`; with `live_only`, only of its live tasks."""
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER_OR_LEDGER
+    tenant: str = ""
+    live_only: bool = False
 
 
 class Flush(Request[None], frozen=True, tag="flush"):
@@ -442,7 +461,7 @@ class ListTriggers(Write[list[TriggerView]], frozen=True, tag="triggers"):
 
 
 class EmitEvent(Write[int], frozen=True, tag="emit"):
-    """Emit an event and return its id."""
+    """Emit an event and return its id. See `EmittedEvent` for `tenant`."""
 
     creates_ledger: ClassVar[bool] = True
     deduplicated: ClassVar[bool] = True
@@ -450,6 +469,7 @@ class EmitEvent(Write[int], frozen=True, tag="emit"):
     data: Any
     token: Token
     again: bool = False
+    tenant: str = ""
 
 
 class PutRecords(Write[None], frozen=True, tag="records_put"):

@@ -25,6 +25,8 @@ MEANINGS: Final = (
 STATUSES: Final[tuple[tuple[type[errors.WsaiosError], int], ...]] = (
     (errors.TaskFailed, SOME_FAILED),
     (errors.QueueFull, TRY_AGAIN),
+    (errors.RateLimited, TRY_AGAIN),
+    (errors.QuotaExceeded, TRY_AGAIN),
     (errors.IllegalTransition, UNEXPECTED),
     (errors.CallerError, BAD_USAGE),
     (errors.OperatorError, BAD_USAGE),

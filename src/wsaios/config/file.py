@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.config.access import AccessConfig, access_config
 from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.models import ModelConfig, PoolConfig, Price, model_config
 from wsaios.kernel.errors import InputError, InvalidInput
@@ -23,6 +24,7 @@ class Config(msgspec.Struct, frozen=True):
     models: dict[str, ModelConfig] = {}
     model_pool: PoolConfig = PoolConfig()
     prices: dict[str, Price] = {}
+    access: AccessConfig = msgspec.field(default_factory=AccessConfig)
 
 
 def read_config(path: str | Path | None, folder: Path) -> Config:
@@ -67,6 +69,7 @@ def _prices(path: str, section: object) -> dict[str, Price]:
 
 _SECTIONS: Final[dict[str, Callable[[str, object], Any]]] = {
     "models": _models,
+    "access": access_config,
     "model_pool": _model_pool,
     "prices": _prices,
 }

@@ -11,6 +11,9 @@ WsaiosError
 │   ├── IdempotencyConflict
 │   ├── NotPossible        the operation is not allowed in the current state
 │   ├── QueueFull          try again after `retry_after_s`
+│   ├── Unauthenticated    a network request has no valid credential
+│   ├── Forbidden          the credential does not allow the request
+│   ├── RateLimited · QuotaExceeded   try again after `retry_after_s`
 │   ├── ExpressionFailed   an expression cannot be evaluated with the given values
 │   ├── RunFailed          `result()` of a run that did not succeed
 │   └── TaskFailed         `result()` of a task that did not succeed
@@ -208,6 +211,36 @@ class QueueFull(CallerError):
         )
         self.pending_rows = pending_rows
         self.pending_bytes = pending_bytes
+        self.retry_after_s = retry_after_s
+
+
+class Unauthenticated(CallerError):
+    """A network request has no credential, or one that is unknown, expired or revoked."""
+
+
+class Forbidden(CallerError):
+    """The role, tenant or quota of the credential does not allow the request; repeating it will not help."""
+
+
+class RateLimited(CallerError):
+    """The credential has made too many requests; try again after `retry_after_s`."""
+
+    def __init__(self, limit: str, retry_after_s: float) -> None:
+        super().__init__(f"the request limit of {limit} is reached; try again in {retry_after_s:.3g} s")
+        self.limit = limit
+        self.retry_after_s = retry_after_s
+
+
+class QuotaExceeded(CallerError):
+    """A quota of the tenant has no room for this work; try again after `retry_after_s`."""
+
+    def __init__(self, tenant: str, quota: str, most: float, retry_after_s: float) -> None:
+        super().__init__(
+            f"the tenant {tenant!r} would exceed its quota {quota} = {most:.12g}; try again in {retry_after_s:.0f} s"
+        )
+        self.tenant = tenant
+        self.quota = quota
+        self.most = most
         self.retry_after_s = retry_after_s
 
 

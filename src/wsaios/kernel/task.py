@@ -17,6 +17,8 @@ PRIORITY_INPUT_MAX: Final = 1 << 31
 """The largest magnitude of a priority that is accepted. Accepted values are then clamped."""
 NAME_LENGTH: Final = 200
 DEFAULT_TENANT: Final = "default"
+TENANT_NAME: Final = "[A-Za-z0-9_][A-Za-z0-9_.@-]{0,63}"
+"""Regular expression for the tenant of a credential."""
 MAX_PAYLOAD_BYTES: Final = 1 << 20
 IDEMPOTENCY_WINDOW_S: Final = 7 * 86_400.0
 HISTORY_KEPT: Final = 32
@@ -110,6 +112,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
         accepts: Names of all its arguments; None if it accepts any.
         preemptible: Whether its calls may lose their slot to work of a higher priority class.
         limit: The limit on its calls.
+        implicit: Whether it is registered only because a workflow or trigger names it.
     """
 
     name: str
@@ -123,6 +126,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
     accepts: frozenset[str] | None = None
     preemptible: bool = False
     limit: Limit | None = None
+    implicit: bool = False
 
 
 class Processes(msgspec.Struct, frozen=True):

@@ -92,12 +92,17 @@ To add a kind, add a class here and a branch in both `planning.triggers.targets`
 
 
 class TriggerSpec(msgspec.Struct, frozen=True):
-    """The declaration of a trigger."""
+    """The declaration of a trigger.
+
+    `owner` is the tenant that declared it over the network, or empty. Such a trigger receives only that tenant's
+    events, and its handler is never imported.
+    """
 
     name: str
     when: When
     start: Start
     overlap: Overlap = "allow"
+    owner: str = ""
 
 
 class TriggerState(msgspec.Struct):
@@ -145,13 +150,18 @@ class PendingFiring(msgspec.Struct, frozen=True):
 
 
 class EmittedEvent(msgspec.Struct, frozen=True):
-    """An emitted event; `heard` means that it was delivered to workflow steps but not yet to triggers."""
+    """An emitted event; `heard` means that it was delivered to workflow steps but not yet to triggers.
+
+    An event with a `tenant` reaches only that tenant's triggers and runs. One without reaches the triggers of the
+    default tenant, which include all local ones, and the runs of every tenant.
+    """
 
     id: int
     name: str
     data: Any
     at_us: int
     heard: bool = False
+    tenant: str = ""
 
 
 class TriggerParsers(NamedTuple):

@@ -140,6 +140,7 @@ class Signal(msgspec.Struct):
             buffered for the first that does.
         step: "" for any step that waits for `event`. Otherwise this step receives it, whatever event it waits for.
         again: This is a resend; if `client_token` was accepted before, the event is not delivered twice.
+        tenant: If not empty, only this tenant's runs count as all runs.
     """
 
     token: Token
@@ -149,6 +150,7 @@ class Signal(msgspec.Struct):
     step: str = ""
     client_token: str = ""
     again: bool = False
+    tenant: str = ""
 
 
 Verb = Literal["cancel", "pause", "resume", "replay"]
@@ -282,6 +284,7 @@ class Emit(msgspec.Struct):
     data: Any
     client_token: str = ""
     again: bool = False
+    tenant: str = ""
 
 
 Event = (

@@ -14,6 +14,7 @@ import msgspec
 from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.run import Run, StepRow, StoredDefinition
 from wsaios.kernel.task import Batch, Outcome, Shard, Task
+from wsaios.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
 
 
 class ReadyAfter(msgspec.Struct, frozen=True, tag=True):
@@ -98,11 +99,16 @@ class RunsById(msgspec.Struct, frozen=True, tag=True):
 
 
 class RunsBefore(msgspec.Struct, frozen=True, tag=True):
-    """A query for runs with an id below `before` in one of `states` (any state if empty), newest first."""
+    """A query for runs with an id below `before` in one of `states` (any state if empty), newest first.
+
+    `tenant` and `workflow` match any value if they are empty.
+    """
 
     before: int
     states: tuple[int, ...]
     limit: int
+    tenant: str = ""
+    workflow: str = ""
 
 
 class StepsOf(msgspec.Struct, frozen=True, tag=True):
@@ -440,6 +446,13 @@ class Reads(Protocol):
     def task_list(self, states: Sequence[int], after: int, limit: int) -> list[TaskView]:
         """Return tasks with id > `after` in one of `states` (any if empty), by id, without payloads or results."""
 
+    def task_scan(self, where: TaskFilter, cursor: int, limit: int, rows: int) -> tuple[list[TaskView], int | None]:
+        """Return up to `limit` matching tasks after the id `cursor`, in the filter's order, and the next cursor.
+
+        The task tables have no index for these filters, so one call examines at most `rows` rows of each. The next
+        cursor is the last id examined, or None at the end.
+        """
+
     def ahead(self, shards: Sequence[int], key: int, task_id: int, limit: int) -> int:
         """Count the shards' READY tasks with a smaller (key, id), up to `limit`."""
 
@@ -449,8 +462,8 @@ class Reads(Protocol):
     def batch_by_key(self, key: str) -> Batch | None:
         """Return the newest batch with this key that was not aborted, or None."""
 
-    def batch_list(self, limit: int) -> list[Batch]:
-        """Return up to `limit` batches, newest first."""
+    def batch_list(self, limit: int, where: BatchFilter = ALL_BATCHES) -> list[Batch]:
+        """Return up to `limit` matching batches, newest first."""
 
     def outcomes(self, first: int, last: int, limit: int) -> list[tuple[Outcome, bytes]]:
         """Return the outcomes with `first` ≤ id ≤ `last`, by id, each with its result bytes (empty if it has none)."""
@@ -466,6 +479,9 @@ class Reads(Protocol):
 
     def totals(self) -> Totals:
         """Return counts over the whole ledger. This may be slow on a large one."""
+
+    def tenant_totals(self, tenant: str, live_only: bool) -> Totals:  # noqa: FBT001  # reads take positions only
+        """Return one tenant's counts by state and, unless `live_only`, the size of its arguments and results."""
 
 
 class Ledger(Protocol):

@@ -5,10 +5,12 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from typing import Any, Protocol
 
+import msgspec
+
 from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.models import resolve
 from wsaios.kernel.errors import CallerError, InvalidInput, UnknownHandler, WsaiosError
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.task import MODEL, HandlerSpec
 from wsaios.planning.workflow.definition import handler_of
 from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.runtime.log import Log
@@ -20,6 +22,7 @@ from wsaios.sdk.workflows import Workflow, plan_in, read_plan
 
 Definition = str | Path | Workflow | WorkflowPlan | Mapping[str, Any]
 """A file path, a `Workflow`, a validated plan, a dict in the JSON format, or the name of a published workflow."""
+Specs = dict[str, HandlerSpec]
 RETRY_INTERVAL_S = 1.0
 SUFFIXES = (".yaml", ".yml", ".json")
 
@@ -71,15 +74,16 @@ async def plan_from(definition: Definition) -> WorkflowPlan:
     return await asyncio.to_thread(read_plan, definition)
 
 
-def register_plan_handlers(scheduler: HasHandlers, known: Collection[str], plan: WorkflowPlan) -> None:
+def register_plan_handlers(scheduler: HasHandlers, known: Specs, plan: WorkflowPlan) -> None:
     """Register every handler that a plan calls; see `register_handlers`."""
-    register_handlers(scheduler, known, (each for step in plan.steps for each in (handler_of(step), *step.then)))
+    names = (each for step in plan.steps for each in (handler_of(step), *step.then))
+    register_handlers(scheduler, known, names, imports=plan.definition.imports)
 
 
-def register_handlers(scheduler: HasHandlers, known: Collection[str], names: Iterable[str]) -> None:
+def register_handlers(scheduler: HasHandlers, known: Specs, names: Iterable[str], *, imports: bool = True) -> None:
     """Register the handlers in `names` that are not yet `known`.
 
-    MODULE:FUNCTION is imported, and a model is loaded.
+    With `imports`, MODULE:FUNCTION is imported and a model is loaded; their specs are marked as implicit.
 
     Raises:
         UnknownHandler: lists every name that cannot be resolved.
@@ -88,13 +92,15 @@ def register_handlers(scheduler: HasHandlers, known: Collection[str], names: Ite
     for name in dict.fromkeys(names):
         if not name or name in known:
             continue
+        if not imports or not (name.startswith(MODEL) or ":" in name):
+            missing[name] = "no handler of this name is registered"
+            continue
         try:
             if name.startswith(MODEL):
                 _register_model(scheduler, known, name.removeprefix(MODEL))
-            elif ":" in name:
-                scheduler.add_handler(name, import_function(name, Path.cwd(), "handler"))
             else:
-                missing[name] = "no handler of this name is registered"
+                scheduler.add_handler(name, import_function(name, Path.cwd(), "handler"))
+            known[name] = msgspec.structs.replace(known[name], implicit=True)
         except CallerError as error:
             missing[name] = str(error).removeprefix(f"handler {name!r}: ")
     if missing:
@@ -198,7 +204,7 @@ async def restore_trigger_handlers(triggers: TriggerService, log: Log) -> None:
 
 
 async def restore_run_handlers(
-    scheduler: HasHandlers, known: Collection[str], workflows: WorkflowService, log: Log, versions: Iterable[str]
+    scheduler: HasHandlers, known: Specs, workflows: WorkflowService, log: Log, versions: Iterable[str]
 ) -> set[str]:
     """Register the handlers of these workflow versions, and return the versions for which any is missing.
 

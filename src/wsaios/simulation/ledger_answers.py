@@ -11,6 +11,7 @@ from wsaios.kernel.record import Record
 from wsaios.kernel.run import Run, RunState
 from wsaios.kernel.states import WAITING, State
 from wsaios.kernel.task import Batch, BatchState, Outcome, Task
+from wsaios.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
 from wsaios.ports.ledger import (
     Answer,
     BatchById,
@@ -103,6 +104,7 @@ def _runs(tables: Tables, query: RunsById) -> Answer:
 
 def _runs_before(tables: Tables, query: RunsBefore) -> Answer:
     rows = (r for r in tables.runs.values() if r.id < query.before and (not query.states or r.state in query.states))
+    rows = (run for run in rows if query.tenant in {"", run.tenant} and query.workflow in {"", run.name})
     return Answer(runs=_first(rows, query.limit, lambda run: -run.id))
 
 
@@ -197,6 +199,15 @@ class SimReads:
         found = (_view(tables, tables.live.get(row), tables.outcomes.get(row)) for row in nsmallest(limit, rows))
         return [view for view in found if view is not None]
 
+    def task_scan(self, where: TaskFilter, cursor: int, limit: int, rows: int) -> tuple[list[TaskView], int | None]:
+        """Return up to `limit` matching tasks after `cursor`. All rows are examined, so there is no next cursor."""
+        del rows
+        tables, (low, high) = self._read(), where.bounds(cursor, None)
+        ids = [r.id for r in tables.tasks() if low <= r.id <= high and where.matches(tables.shards[r.shard], r.state)]
+        ids.sort(reverse=where.newest_first)
+        found = (_view(tables, tables.live.get(row), tables.outcomes.get(row)) for row in ids[:limit])
+        return [view for view in found if view is not None], None
+
     def ahead(self, shards: Sequence[int], key: int, task_id: int, limit: int) -> int:
         """Count the ready tasks in `shards` that sort before (`key`, `task_id`), up to `limit`."""
         ready = (t for t in _in(self._read(), {State.READY}) if t.shard in shards)
@@ -211,9 +222,9 @@ class SimReads:
         named = [row for row in self._read().batches.values() if row.key == key and row.state != BatchState.ABORTED]
         return clone(max(named, key=_id)) if named else None
 
-    def batch_list(self, limit: int) -> list[Batch]:
-        """Return up to `limit` batches, newest first."""
-        return _first(self._read().batches.values(), limit, lambda row: -row.id)
+    def batch_list(self, limit: int, where: BatchFilter = ALL_BATCHES) -> list[Batch]:
+        """Return up to `limit` matching batches, newest first."""
+        return _first(filter(where.matches, self._read().batches.values()), limit, lambda row: -row.id)
 
     def outcomes(self, first: int, last: int, limit: int) -> list[tuple[Outcome, bytes]]:
         """Return the outcomes with ids from `first` to `last`, in id order, each with its result bytes."""
@@ -244,6 +255,19 @@ class SimReads:
         runs = counted(run for run in tables.runs.values() if run.state < RunState.SUCCEEDED)
         paused = answer(tables, PausedKeys()).facts
         return Totals(counted(tables.live.values()), counted(tables.outcomes.values()), 0, runs, paused)
+
+    def tenant_totals(self, tenant: str, live_only: bool) -> Totals:  # noqa: FBT001  # reads take positions only
+        """Return one tenant's counts by state and, unless `live_only`, the size of its arguments and results."""
+        tables = self._read()
+        own = [row for row in tables.tasks() if tables.shards[row.shard].tenant == tenant]
+        live = counted(row for row in own if isinstance(row, Task))
+        if live_only:
+            return Totals(live, {}, 0, {})
+        size = sum(
+            len(each[row.id].data) for each in (tables.payloads, tables.results) for row in own if row.id in each
+        )
+        runs = counted(run for run in tables.runs.values() if run.state < RunState.SUCCEEDED and run.tenant == tenant)
+        return Totals(live, counted(row for row in own if isinstance(row, Outcome)), size, runs)
 
     def close(self) -> None:
         """Close the reader. Later reads raise `NotRunning`."""

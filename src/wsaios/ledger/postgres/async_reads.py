@@ -3,6 +3,8 @@
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, TypeVar
 
+from msgspec.structs import asdict
+
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, Outcome, Shard, Task
 from wsaios.ledger.postgres import intake, records
@@ -10,11 +12,13 @@ from wsaios.ledger.postgres.commit import rollback
 from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.lookups import PostgresLookups
-from wsaios.ports.ledger import Answer, EndedAfter, Ends, LiveAfter, PausedKeys, Payload, Query, TaskView, Totals
+from wsaios.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
+from wsaios.ports.ledger import Answer, ById, EndedAfter, Ends, LiveAfter, PausedKeys, Payload, Query, TaskView, Totals
 
 T = TypeVar("T")
 
 _ID_MAX: Final = (1 << 63) - 1
+_INTAKE_PAGE: Final = 1000
 _PLACEHOLDER_SHARD: Final = Shard(0, "", "", "", 0, "")
 
 
@@ -26,6 +30,13 @@ async def task_view(session: Session, task_id: int) -> TaskView | None:
 async def task_list(session: Session, states: Sequence[int], after: int, limit: int) -> list[TaskView]:
     """Return tasks with id > `after` in one of `states` (empty means any), by id. Tasks in the intake are pending."""
     return await _in_snapshot(session, _list, states, after, limit)
+
+
+async def task_scan(
+    session: Session, where: TaskFilter, cursor: int, limit: int, rows: int
+) -> tuple[list[TaskView], int | None]:
+    """Return up to `limit` matching tasks among the next `rows` of each table, and the cursor after those rows."""
+    return await _in_snapshot(session, _scan, where, cursor, limit, rows)
 
 
 async def ahead(session: Session, shards: Sequence[int], key: int, task_id: int, limit: int) -> int:
@@ -43,9 +54,9 @@ async def batch_by_key(session: Session, key: str) -> Batch | None:
     return next(iter(records.batches_of(await session.rows("batch_by_key", key=key.encode()))), None)
 
 
-async def batch_list(session: Session, limit: int) -> list[Batch]:
-    """Return up to `limit` batches, newest first, including those in the intake."""
-    return await _in_snapshot(session, _batches, limit)
+async def batch_list(session: Session, limit: int, where: BatchFilter = ALL_BATCHES) -> list[Batch]:
+    """Return up to `limit` matching batches, newest first, including those in the intake."""
+    return await _in_snapshot(session, _batches, limit, where)
 
 
 async def outcomes(session: Session, first: int, last: int, limit: int) -> list[tuple[Outcome, bytes]]:
@@ -89,6 +100,11 @@ async def totals(session: Session) -> Totals:
     return await _in_snapshot(session, _totals)
 
 
+async def tenant_totals(session: Session, tenant: str, live_only: bool) -> Totals:  # noqa: FBT001  # reads take positions only
+    """Return one tenant's counts by state and, unless `live_only`, the size of its arguments and results."""
+    return await _in_snapshot(session, _tenant_live if live_only else _tenant_totals, tenant)
+
+
 class AsyncReads:
     """An awaitable version of `Reads`: each method runs this module's function of that name on a shared connection."""
 
@@ -118,9 +134,9 @@ async def _batch(session: Session, batch_id: int) -> Batch | None:
     return batches[0] if batches else await intake.batch_in(session, batch_id)
 
 
-async def _batches(session: Session, limit: int) -> list[Batch]:
-    batches = records.batches_of(await session.rows("batch_list", limit=limit))
-    batches += await intake.batches_in(session, limit)
+async def _batches(session: Session, limit: int, where: BatchFilter) -> list[Batch]:
+    batches = records.batches_of(await session.rows("batch_list", limit=limit, **asdict(where)))
+    batches += filter(where.matches, await intake.batches_in(session, limit if where == ALL_BATCHES else _ID_MAX))
     return sorted(batches, key=lambda each: -each.id)[:limit]
 
 
@@ -154,6 +170,36 @@ async def _list(session: Session, states: Sequence[int], after: int, limit: int)
     if not states or State.PENDING in states:
         views += await intake.views_after(session, after, limit)
     return sorted(views, key=lambda view: view.row.id)[:limit]
+
+
+async def _scan(
+    session: Session, where: TaskFilter, cursor: int, limit: int, rows: int
+) -> tuple[list[TaskView], int | None]:
+    order = "down" if where.newest_first else "up"
+    edge = await session.value(f"scan_edge_{order}", cursor=cursor, rows=rows - 1)
+    low, high = where.bounds(cursor, edge)
+    ids = await session.rows("scan_ids", low=low, high=high, limit=limit, **asdict(where))
+    found = await PostgresLookups(session).answer(ById(tuple(number for (number,) in ids)))
+    views = [TaskView(shard=_PLACEHOLDER_SHARD, live=task) for task in found.tasks]
+    views += [TaskView(shard=_PLACEHOLDER_SHARD, outcome=outcome) for outcome in found.outcomes]
+    views = await _with_shards(session, views)
+    after = low - 1 if not where.states or State.PENDING in where.states else high
+    while after < high and (page := await intake.views_after(session, after, _INTAKE_PAGE)):
+        views += [view for view in page if view.row.id <= high and where.matches(view.shard, State.PENDING)]
+        views = sorted(views, key=lambda view: view.row.id, reverse=where.newest_first)[:limit]
+        after = page[-1].row.id
+    return sorted(views, key=lambda view: view.row.id, reverse=where.newest_first), edge
+
+
+async def _tenant_live(session: Session, tenant: str) -> Totals:
+    return Totals(dict(await session.rows("tenant_live", tenant=tenant)), {}, 0, {})
+
+
+async def _tenant_totals(session: Session, tenant: str) -> Totals:
+    live, ended, runs = [
+        dict(await session.rows(f"tenant_{each}", tenant=tenant)) for each in ("live", "ended", "runs")
+    ]
+    return Totals(live, ended, await session.value("tenant_bytes", tenant=tenant), runs)
 
 
 async def _totals(session: Session) -> Totals:

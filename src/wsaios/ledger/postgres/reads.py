@@ -12,6 +12,7 @@ from wsaios.ledger.postgres.driver.bridge import Bridge
 from wsaios.ledger.postgres.driver.errors import LOST, translated
 from wsaios.ledger.postgres.driver.session import Session, Statement
 from wsaios.ledger.postgres.schema import reject_unfinished_copy, require
+from wsaios.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
 from wsaios.ports.ledger import Answer, Ends, Query, TaskView, Totals
 
 T = TypeVar("T")
@@ -48,6 +49,10 @@ class PostgresReads:
         """Return tasks with id > `after` in one of `states` (empty means any), by id."""
         return self._run(lambda session: async_reads.task_list(session, states, after, limit))
 
+    def task_scan(self, where: TaskFilter, cursor: int, limit: int, rows: int) -> tuple[list[TaskView], int | None]:
+        """Return up to `limit` matching tasks among the next `rows` of each table, and the cursor after those rows."""
+        return self._run(lambda session: async_reads.task_scan(session, where, cursor, limit, rows))
+
     def ahead(self, shards: Sequence[int], key: int, task_id: int, limit: int) -> int:
         """Count the ready tasks of `shards` that sort before (`key`, `task_id`), up to `limit`."""
         return self._run(lambda session: async_reads.ahead(session, shards, key, task_id, limit))
@@ -60,9 +65,9 @@ class PostgresReads:
         """Return the newest batch that has this key and is not aborted, or None."""
         return self._run(lambda session: async_reads.batch_by_key(session, key))
 
-    def batch_list(self, limit: int) -> list[Batch]:
-        """Return up to `limit` batches, newest first."""
-        return self._run(lambda session: async_reads.batch_list(session, limit))
+    def batch_list(self, limit: int, where: BatchFilter = ALL_BATCHES) -> list[Batch]:
+        """Return up to `limit` matching batches, newest first."""
+        return self._run(lambda session: async_reads.batch_list(session, limit, where))
 
     def outcomes(self, first: int, last: int, limit: int) -> list[tuple[Outcome, bytes]]:
         """Return the outcomes with `first` ≤ id ≤ `last`, by id, each with its result bytes (empty if it has none)."""
@@ -83,6 +88,10 @@ class PostgresReads:
     def totals(self) -> Totals:
         """Return the task and run counts by state, the size on disk, and the paused scopes."""
         return self._run(async_reads.totals)
+
+    def tenant_totals(self, tenant: str, live_only: bool) -> Totals:  # noqa: FBT001  # reads take positions only
+        """Return one tenant's counts by state and, unless `live_only`, the size of its arguments and results."""
+        return self._run(lambda session: async_reads.tenant_totals(session, tenant, live_only))
 
     def close(self) -> None:
         """Close the connection. Safe to call twice."""

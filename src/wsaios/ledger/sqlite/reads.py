@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import apsw
 import msgspec
+from msgspec.structs import asdict
 
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.states import ENDED, State
@@ -15,7 +16,8 @@ from wsaios.kernel.task import Batch, Outcome, Shard, Task
 from wsaios.ledger.prepared import as_json
 from wsaios.ledger.sqlite.connection import translated
 from wsaios.ledger.sqlite.lookups import SqliteLookups, in_parts
-from wsaios.ports.ledger import Answer, EndedAfter, Ends, LiveAfter, PausedKeys, Payload, Query, TaskView, Totals
+from wsaios.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
+from wsaios.ports.ledger import Answer, ById, EndedAfter, Ends, LiveAfter, PausedKeys, Payload, Query, TaskView, Totals
 
 _BATCHES: Final = msgspec.json.Decoder(list[Batch])
 _OUTCOME: Final = msgspec.json.Decoder(Outcome)
@@ -76,6 +78,20 @@ class SqliteReads:
                 views += [TaskView(shard=_PLACEHOLDER_SHARD, outcome=outcome) for outcome in outcomes]
             return self._with_shards(connection, sorted(views, key=lambda view: view.row.id)[:limit])
 
+    def task_scan(self, where: TaskFilter, cursor: int, limit: int, rows: int) -> tuple[list[TaskView], int | None]:
+        """Return up to `limit` matching tasks among the next `rows` of each table, and the cursor after those rows."""
+        with self._snapshot() as connection:
+            order = "down" if where.newest_first else "up"
+            edge = connection.execute(self._sql[f"scan_edge_{order}"], {"cursor": cursor, "rows": rows - 1}).get
+            low, high = where.bounds(cursor, edge)
+            parameters = asdict(where) | {"states": as_json(where.states), "low": low, "high": high, "limit": limit}
+            ids = _NUMBERS.decode(connection.execute(self._sql["scan_ids"], parameters).get)
+            found = self._lookups.answer(ById(tuple(ids)))
+            views = [TaskView(shard=_PLACEHOLDER_SHARD, live=task) for task in found.tasks]
+            views += [TaskView(shard=_PLACEHOLDER_SHARD, outcome=outcome) for outcome in found.outcomes]
+            views.sort(key=lambda view: view.row.id, reverse=where.newest_first)
+            return self._with_shards(connection, views), edge
+
     def ahead(self, shards: Sequence[int], key: int, task_id: int, limit: int) -> int:
         """Count the ready tasks of `shards` that sort before (`key`, `task_id`), up to `limit`."""
         parameters = {"shards": as_json(list(shards)), "key": key, "id": task_id, "limit": limit}
@@ -89,9 +105,10 @@ class SqliteReads:
         """Return the newest batch that has this key and is not aborted, or None."""
         return next(iter(_BATCHES.decode(self._one("batch_by_key", {"key": key}))), None)
 
-    def batch_list(self, limit: int) -> list[Batch]:
-        """Return up to `limit` batches, newest first."""
-        return _BATCHES.decode(self._one("batch_list", {"limit": limit}))
+    def batch_list(self, limit: int, where: BatchFilter = ALL_BATCHES) -> list[Batch]:
+        """Return up to `limit` matching batches, newest first."""
+        parameters = asdict(where) | {"states": as_json(where.states), "limit": limit}
+        return _BATCHES.decode(self._one("batch_list", parameters))
 
     def outcomes(self, first: int, last: int, limit: int) -> list[tuple[Outcome, bytes]]:
         """Return the outcomes with `first` ≤ id ≤ `last`, by id, each with its result bytes (empty if it has none)."""
@@ -136,6 +153,17 @@ class SqliteReads:
         log = None if self._path is None else self._path.with_name(f"{self._path.name}-wal")
         size += log.stat().st_size if log is not None and log.exists() else 0
         return Totals(live, ended, size, runs, paused)
+
+    def tenant_totals(self, tenant: str, live_only: bool) -> Totals:  # noqa: FBT001  # reads take positions only
+        """Return one tenant's counts by state and, unless `live_only`, the size of its arguments and results."""
+        with self._snapshot() as connection:
+            given = {"tenant": tenant}
+            live = dict(_PAIRS.decode(connection.execute(self._sql["tenant_live"], given).get))
+            if live_only:
+                return Totals(live, {}, 0, {})
+            ended = dict(_PAIRS.decode(connection.execute(self._sql["tenant_ended"], given).get))
+            runs = dict(_PAIRS.decode(connection.execute(self._sql["tenant_runs"], given).get))
+            return Totals(live, ended, int(connection.execute(self._sql["tenant_bytes"], given).get), runs)
 
     def close(self) -> None:
         """Release the connection. Safe to call twice."""

@@ -85,13 +85,17 @@ def handler_of(step: Step) -> str:
 
 
 class Definition(_Part, frozen=True, gc=False):
-    """A complete workflow. `input` declares each input by name, and `output` is a template for a run's result."""
+    """A complete workflow. `input` declares each input by name, and `output` is a template for a run's result.
+
+    Without `imports`, steps can call only registered handlers: no MODULE:FUNCTION is imported and no model is added.
+    """
 
     name: str
     steps: tuple[Step, ...]
     description: str = ""
     input: dict[str, dict[str, Any]] = {}
     output: Any = None
+    imports: bool = True
 
 
 def _amounts(given: dict[str, float]) -> Amounts | None:

@@ -3,11 +3,12 @@
 from typing import Any, Final
 
 from wsaios.kernel.limit import MAX_AMOUNT, UNIT
+from wsaios.kernel.task import TENANT_NAME
 from wsaios.planning.calls import MAX_STAGES
 
 IDENTIFIER: Final = "^[A-Za-z_][A-Za-z0-9_]{0,99}$"
 STEP_ID: Final = "^[A-Za-z_][A-Za-z0-9_-]{0,99}$"
-NAME: Final = "^[A-Za-z0-9_][A-Za-z0-9_.-]{0,99}$"
+NAME: Final = f"^({TENANT_NAME}:)?[A-Za-z0-9_][A-Za-z0-9_.-]{{0,99}}$"
 _LONGEST_S: Final = 100_000_000_000
 _MAX_COUNT: Final = 1_000_000
 
@@ -155,6 +156,7 @@ SCHEMA: Final[dict[str, Any]] = {
             "output": {
                 "description": "A run's result. Strings may contain ${ … }. Default: the results of the final steps."
             },
+            "imports": {"type": "boolean", "description": "If false, steps can call only registered handlers."},
         },
         "A set of steps and the dependencies between them.",
     ),

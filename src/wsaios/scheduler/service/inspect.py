@@ -17,12 +17,15 @@ from wsaios.kernel.stage import THEN, queues
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, Entry, Outcome, Task
 from wsaios.kernel.views import UNOWNED, BatchView, Overview, Status, Transition, Why, amount, moment, moment_or_none
-from wsaios.ports.ledger import PausedKeys, Reads, Rows, TaskView
+from wsaios.ports.filters import ALL_BATCHES, ID_MAX, BatchFilter, TaskFilter
+from wsaios.ports.ledger import PausedKeys, Reads, Rows, TaskView, Totals
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.state.working_set import over
 from wsaios.scheduler.service import explain
 
 AHEAD_COUNTED: Final = 10_000
+SCAN_ROWS: Final = 5000
+"""The rows that one query of a filtered list examines, so that other queries can run in between."""
 Read = Callable[..., Awaitable[Any]]
 
 
@@ -185,33 +188,66 @@ class Inspector:
             raise UnknownBatch(encode(number, "batch"))
         return batch_view(batch, await self._paused())
 
-    async def batches(self, limit: int) -> list[BatchView]:
-        """Return up to `limit` batches, newest first."""
-        found = await self._read(self._reads.batch_list, limit)
+    async def batches(self, limit: int, where: BatchFilter = ALL_BATCHES) -> list[BatchView]:
+        """Return up to `limit` matching batches, newest first."""
+        found = await self._read(self._reads.batch_list, limit, where)
         paused = await self._paused()
         return [batch_view(batch, paused) for batch in found]
 
-    async def tasks(self, states: Sequence[int], after: int, limit: int) -> list[Status]:
-        """Return tasks with an id above `after`, in id order. Empty `states` matches every state."""
-        return [await self.status_of(view) for view in await self._read(self._reads.task_list, states, after, limit)]
+    async def tasks(self, where: TaskFilter, after: int, limit: int) -> list[Status]:
+        """Return up to `limit` matching tasks that follow the id `after` (0: the start) in the filter's order."""
+        if where == TaskFilter(where.states):
+            views = await self._read(self._reads.task_list, where.states, after, limit)
+        else:
+            views = await self._scan(where, after or (ID_MAX if where.newest_first else 0), limit)
+        return [await self.status_of(view) for view in views]
 
-    async def overview(self) -> Overview:
-        """Return overall counts and the tasks suspected of crashing the scheduler. Can be slow on a large ledger."""
+    async def _scan(self, where: TaskFilter, cursor: int, limit: int) -> list[TaskView]:
+        low, high = where.bounds(cursor, None)
+        if where.batch:
+            batch = await self._read(self._reads.batch, where.batch)
+            ranges = [IdRange(*each) for each in batch.ranges] if batch is not None else []
+            if not ranges:
+                return []
+            low, high = max(low, min(each.first for each in ranges)), min(high, max(each.last for each in ranges))
+        views: list[TaskView] = []
+        while len(views) < limit and low <= high:
+            cursor = high + 1 if where.newest_first else low - 1
+            found, edge = await self._read(self._reads.task_scan, where, cursor, limit - len(views), SCAN_ROWS)
+            views += found
+            if edge is None:
+                break
+            low, high = (low, edge - 1) if where.newest_first else (edge + 1, high)
+        return views
+
+    async def overview(self, tenant: str = "", *, live_only: bool = False) -> Overview:
+        """Return overall counts and the tasks suspected of crashing the scheduler. Can be slow on a large ledger.
+
+        With `tenant`, return only its counts, and the size of its tasks' arguments and results.
+        """
+        if tenant:
+            return self._counts(await self._read(self._reads.tenant_totals, tenant, live_only))
         totals = await self._read(self._reads.totals)
         core = self._core()
         views = await self._read(self._reads.task_list, (State.RUNNING,), 0, AHEAD_COUNTED)
         for number in list(core.executor.suspects) if core is not None else ():
             view = await self._read(self._reads.task_view, number)
             views.extend([view] if view is not None else [])
+        return msgspec.structs.replace(
+            self._counts(totals),
+            suspects=[await self.status_of(view) for view in views if view.live and self._suspect(view.live)],
+            lacking=explain.missing_handlers_and_lanes(core) if core is not None else [],
+            paused=explain.paused_names(totals.paused),
+        )
+
+    def _counts(self, totals: Totals) -> Overview:
         return Overview(
             live={State(number).word: count for number, count in sorted(totals.live.items()) if count},
             ended={State(number).word: count for number, count in sorted(totals.ended.items()) if count},
             size_bytes=totals.size_bytes,
-            owned=core is not None,
-            suspects=[await self.status_of(view) for view in views if view.live and self._suspect(view.live)],
+            owned=self._core() is not None,
+            suspects=[],
             runs={RunState(number).word: count for number, count in sorted(totals.runs.items())},
-            lacking=explain.missing_handlers_and_lanes(core) if core is not None else [],
-            paused=explain.paused_names(totals.paused),
         )
 
     async def _paused(self) -> frozenset[str]:

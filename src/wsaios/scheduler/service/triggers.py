@@ -49,11 +49,13 @@ class TriggerService:
     def want(self, spec: TriggerSpec) -> None:
         """Import and register the function that a trigger names as MODULE:FUNCTION, unless it is registered.
 
+        Nothing is imported for a trigger that was declared over the network.
+
         Raises:
             UnknownHandler: the function cannot be imported.
         """
         name = "" if isinstance(spec.start, StartWorkflow) else spec.start.handler
-        if ":" in name and self._handler(name) is None:
+        if ":" in name and not spec.owner and self._handler(name) is None:
             self.importing(name)
 
     async def put(self, spec: TriggerSpec) -> TriggerView:
@@ -97,7 +99,7 @@ class TriggerService:
         found: list[TriggerView] = await self._post(lambda token: QueryTriggers(token, name))
         return found
 
-    async def emit(self, name: str, data: object, token: str = "", *, again: bool = False) -> int:
+    async def emit(self, name: str, data: object, token: str = "", *, again: bool = False, tenant: str = "") -> int:
         """Send an event to all existing triggers and return its number. The work it starts is committed with it.
 
         Raises:
@@ -109,4 +111,4 @@ class TriggerService:
         size = len(msgspec.json.encode(payload))
         if size > self._max_data_bytes:
             raise InvalidInput("data", f"{size} bytes as JSON; this scheduler accepts at most {self._max_data_bytes}")
-        return int(await self._post(lambda asked: Emit(asked, name, payload, token, again=again)))
+        return int(await self._post(lambda asked: Emit(asked, name, payload, token, again=again, tenant=tenant)))

@@ -145,7 +145,14 @@ class WorkflowService:
         return check_text(content, source="definition", form="json", language=self._language)
 
     async def signal(
-        self, event: str, data: object = None, *, run: int = 0, step: str = "", sent: ClientToken = FROM_HERE
+        self,
+        event: str,
+        data: object = None,
+        *,
+        run: int = 0,
+        step: str = "",
+        sent: ClientToken = FROM_HERE,
+        tenant: str = "",
     ) -> int:
         """Send an event to the steps that wait for it, or to one step of `run`, and return how many received it.
 
@@ -161,7 +168,7 @@ class WorkflowService:
             if value or not (event or step):
                 check_name(field, value)
         text = msgspec.json.encode(checked(data, "data")).decode()
-        return int(await self._post(lambda token: Signal(token, event, text, run, step, *sent)))
+        return int(await self._post(lambda token: Signal(token, event, text, run, step, *sent, tenant)))
 
     async def ended(self, number: int, timeout_s: float | None = None) -> RunView:
         """Wait for a run to finish and return its view.
@@ -214,8 +221,10 @@ class WorkflowService:
         """
         return run_view(await self._run(number))
 
-    async def runs(self, states: Sequence[str], before: int, limit: int) -> list[RunView]:
-        """Return runs with an id below `before` (0 for no bound), newest first. Empty `states` matches all.
+    async def runs(
+        self, states: Sequence[str], before: int, limit: int, tenant: str = "", workflow: str = ""
+    ) -> list[RunView]:
+        """Return runs with an id below `before` (0 for no bound), newest first. An empty filter matches all.
 
         Raises:
             InvalidInput: a state name is unknown.
@@ -224,7 +233,7 @@ class WorkflowService:
         for word in states:
             if word not in known:
                 raise InvalidInput("states", f"unknown run state {word!r}; the states are {', '.join(known)}")
-        asked = RunsBefore(before or _MAX_ID, tuple(known[word] for word in states), limit)
+        asked = RunsBefore(before or _MAX_ID, tuple(known[word] for word in states), limit, tenant, workflow)
         return [run_view(run) for run in (await self._read(self._reads.asked, asked)).runs]
 
     async def steps(self, number: int) -> list[StepView]:

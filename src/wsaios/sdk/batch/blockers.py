@@ -10,6 +10,7 @@ from wsaios.kernel.limit import EACH, Limit
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
 from wsaios.kernel.views import format_rate
+from wsaios.ports.filters import TaskFilter
 from wsaios.sdk.batch.plan import BatchPlan
 
 _MAX_LISTED: Final = 10
@@ -82,7 +83,7 @@ async def _rows(wiring: Wiring, batch: Batch, states: tuple[State, ...], most: i
     found: list[str] = []
     for part in (IdRange(*each) for each in batch.ranges):
         if len(found) < most:
-            listed = await wiring.service.inspector.tasks(states, part.first - 1, most - len(found))
+            listed = await wiring.service.inspector.tasks(TaskFilter(tuple(states)), part.first - 1, most - len(found))
             found += [each.id for each in listed if decode(each.id) <= part.last]
     return found
 

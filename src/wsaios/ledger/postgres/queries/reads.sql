@@ -40,6 +40,34 @@ WHERE state = :state::smallint AND state <> 2 AND id > :after::bigint ORDER BY i
 SELECT id, shard, state, fence, key, due_us, expires_us, body FROM live
 WHERE state = 2 AND id > :after::bigint ORDER BY id LIMIT :limit::bigint;
 
+-- name: scan_edge_up
+-- Select the id up to which neither task table has more than `rows` + 1 rows above the cursor; NULL if both end earlier.
+-- Parameters: cursor, rows
+SELECT least(
+    (SELECT id FROM live WHERE id > :cursor::bigint ORDER BY id LIMIT 1 OFFSET :rows::bigint),
+    (SELECT id FROM outcome WHERE id > :cursor::bigint ORDER BY id LIMIT 1 OFFSET :rows::bigint)
+);
+
+-- name: scan_edge_down
+-- Like scan_edge_up, for the rows below the cursor.
+-- Parameters: cursor, rows
+SELECT greatest(
+    (SELECT id FROM live WHERE id < :cursor::bigint ORDER BY id DESC LIMIT 1 OFFSET :rows::bigint),
+    (SELECT id FROM outcome WHERE id < :cursor::bigint ORDER BY id DESC LIMIT 1 OFFSET :rows::bigint)
+);
+
+-- name: scan_ids
+-- Select the ids of the matching tasks in an id range. An empty filter, or batch 0, matches any value.
+-- Parameters: low, high, states, tenant, handler, batch, newest_first, limit
+SELECT task.id FROM (
+    SELECT id, shard, state FROM live WHERE id BETWEEN :low::bigint AND :high::bigint
+    UNION ALL
+    SELECT id, shard, state FROM outcome WHERE id BETWEEN :low::bigint AND :high::bigint
+) AS task JOIN shard ON shard.id = task.shard
+WHERE (cardinality(:states::smallint[]) = 0 OR task.state = ANY (:states::smallint[]))
+    AND :tenant::text IN ('', shard.tenant) AND :handler::text IN ('', shard.handler) AND :batch::bigint IN (0, shard.batch)
+ORDER BY CASE WHEN :newest_first::boolean THEN -task.id ELSE task.id END LIMIT :limit::bigint;
+
 -- name: ahead
 -- Count the ready tasks of the given shards that sort before (key, id), up to a limit.
 -- Parameters: shards, key, id, limit
@@ -56,9 +84,12 @@ SELECT id, state, handler, tenant, created_us, sealed_us, rows, keep, key, range
 WHERE key IS NOT NULL AND key = :key::bytea AND state <> 2 ORDER BY id DESC LIMIT 1;
 
 -- name: batch_list
--- Select batches, newest first.
--- Parameters: limit
-SELECT id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta FROM batch ORDER BY id DESC LIMIT :limit::bigint;
+-- Select the batches below an id, newest first. An empty filter matches any value.
+-- Parameters: before, tenant, handler, states, limit
+SELECT id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta FROM batch
+WHERE id < :before::bigint AND (:tenant::text = '' OR tenant = :tenant::text) AND :handler::text IN ('', handler)
+    AND (cardinality(:states::smallint[]) = 0 OR state = ANY (:states::smallint[]))
+ORDER BY id DESC LIMIT :limit::bigint;
 
 -- name: outcomes_between
 -- Select the outcomes in an id range, ordered by id, with the result as an extra last column.
@@ -99,6 +130,31 @@ SELECT outcome.id, fence, state, shard, ended_us, key, expires_us, codec, coales
 FROM outcome JOIN shard ON shard.id = outcome.shard WHERE outcome.id = ANY (:ids::bigint[])
     AND outcome.id >= (SELECT min(id) FROM unnest(:ids::bigint[]) AS given (id))
     AND outcome.id <= (SELECT max(id) FROM unnest(:ids::bigint[]) AS given (id));
+
+-- name: tenant_live
+-- Count one tenant's live tasks by state.
+-- Parameters: tenant
+SELECT state, count(*) FROM live WHERE shard IN (SELECT id FROM shard WHERE tenant = :tenant::text) GROUP BY state;
+
+-- name: tenant_ended
+-- Count one tenant's outcomes by state.
+-- Parameters: tenant
+SELECT state, count(*) FROM outcome WHERE shard IN (SELECT id FROM shard WHERE tenant = :tenant::text) GROUP BY state;
+
+-- name: tenant_runs
+-- Count one tenant's unfinished runs by state.
+-- Parameters: tenant
+SELECT state, count(*) FROM run WHERE state < 6 AND tenant = :tenant::text GROUP BY state;
+
+-- name: tenant_bytes
+-- Select the size of the arguments and results of one tenant's tasks, in bytes.
+-- Parameters: tenant
+SELECT coalesce(sum(size::bigint + coalesce(octet_length(payload.data), 0)), 0)::bigint FROM (
+    SELECT id, shard, 0 AS size FROM live
+    UNION ALL
+    SELECT id, shard, coalesce(octet_length(result), 0) FROM outcome
+) AS task LEFT JOIN payload ON payload.id = task.id
+WHERE shard IN (SELECT id FROM shard WHERE tenant = :tenant::text);
 
 -- name: size
 -- Select the size of all tables and their indexes, in bytes.

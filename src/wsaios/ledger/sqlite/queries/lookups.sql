@@ -173,13 +173,14 @@ SELECT json_group_array(json_array(
 -- name: runs_before
 -- Select runs below an id that have one of the given states (empty means any), newest first.
 -- Returns: [run, …]
--- Parameters: before, states: [state, …], limit
+-- Parameters: before, states: [state, …], limit, tenant, workflow (empty means any)
 SELECT json_group_array(json_array(
     id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, json(failure),
     callback
 )) FROM (
     SELECT * FROM run
     WHERE id < :before AND going = 0 AND (:states = '[]' OR state IN (SELECT value FROM json_each(:states)))
+        AND (:tenant = '' OR tenant = :tenant) AND :workflow IN ('', name)
     ORDER BY id DESC LIMIT :limit
 );
 

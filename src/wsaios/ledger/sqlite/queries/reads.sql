@@ -44,6 +44,39 @@ SELECT json_group_array(json_array(id, shard, state, fence, key, due_us, expires
     SELECT * FROM live NOT INDEXED WHERE state = 2 AND id > :after ORDER BY id LIMIT :limit
 );
 
+-- name: scan_edge_up
+-- Select the id up to which neither task table has more than `rows` + 1 rows above the cursor; NULL if both end earlier.
+-- Parameters: cursor, rows
+SELECT min(id) FROM (
+    SELECT (SELECT id FROM live WHERE id > :cursor ORDER BY id LIMIT 1 OFFSET :rows) AS id
+    UNION ALL
+    SELECT (SELECT id FROM outcome WHERE id > :cursor ORDER BY id LIMIT 1 OFFSET :rows)
+);
+
+-- name: scan_edge_down
+-- Like scan_edge_up, for the rows below the cursor.
+-- Parameters: cursor, rows
+SELECT max(id) FROM (
+    SELECT (SELECT id FROM live WHERE id < :cursor ORDER BY id DESC LIMIT 1 OFFSET :rows) AS id
+    UNION ALL
+    SELECT (SELECT id FROM outcome WHERE id < :cursor ORDER BY id DESC LIMIT 1 OFFSET :rows)
+);
+
+-- name: scan_ids
+-- Select the ids of the matching tasks in an id range. An empty filter, or batch 0, matches any value.
+-- Returns: [id, …]
+-- Parameters: low, high, states: [state, …], tenant, handler, batch, newest_first, limit
+SELECT json_group_array(id) FROM (
+    SELECT task.id FROM (
+        SELECT id, shard, state FROM live NOT INDEXED WHERE id BETWEEN :low AND :high
+        UNION ALL
+        SELECT id, shard, state FROM outcome NOT INDEXED WHERE id BETWEEN :low AND :high
+    ) AS task CROSS JOIN shard ON shard.id = task.shard
+    WHERE (:states = '[]' OR task.state IN (SELECT value FROM json_each(:states)))
+        AND :tenant IN ('', shard.tenant) AND :handler IN ('', shard.handler) AND :batch IN (0, shard.batch)
+    ORDER BY iif(:newest_first, -task.id, task.id) LIMIT :limit
+);
+
 -- name: ahead
 -- Count the ready tasks of the given shards that sort before (key, id), up to a limit.
 -- Parameters: shards: [id, …], key, id, limit
@@ -65,12 +98,24 @@ SELECT json_group_array(json_array(
 )) FROM (SELECT * FROM batch INDEXED BY batch_by_key WHERE key IS NOT NULL AND key = :key AND state <> 2 ORDER BY id DESC LIMIT 1);
 
 -- name: batch_list
--- Select batches, newest first.
+-- Select the batches below an id, newest first. An empty filter matches any value.
 -- Returns: [batch, …]
--- Parameters: limit
+-- Parameters: before, tenant, handler, states: [state, …], limit
 SELECT json_group_array(json_array(
     id, state, handler, tenant, created_us, sealed_us, rows, json(iif(keep, 'true', 'false')), key, json(ranges), json(ended), json(meta)
-)) FROM (SELECT * FROM batch ORDER BY id DESC LIMIT :limit);
+)) FROM (
+    SELECT * FROM batch
+    WHERE id IN (
+        SELECT id FROM batch WHERE :tenant <> '' AND tenant = :tenant AND id < :before
+            AND :handler IN ('', handler) AND (:states = '[]' OR state IN (SELECT value FROM json_each(:states)))
+        ORDER BY id DESC LIMIT :limit
+    ) OR id IN (
+        SELECT id FROM batch WHERE :tenant = '' AND id < :before
+            AND :handler IN ('', handler) AND (:states = '[]' OR state IN (SELECT value FROM json_each(:states)))
+        ORDER BY id DESC LIMIT :limit
+    )
+    ORDER BY id DESC
+);
 
 -- name: outcomes_between
 -- Select the outcomes in an id range, ordered by id.
@@ -145,6 +190,43 @@ SELECT json_group_array(json_array(state, tasks)) FROM (
     UNION ALL
     SELECT state, tasks FROM others
 ) WHERE tasks > 0;
+
+-- name: tenant_live
+-- Count one tenant's live tasks by state. Its ready tasks are found by index, however many other tenants have.
+-- Returns: [[state, count], …]
+-- Parameters: tenant
+SELECT json_group_array(json_array(state, tasks)) FROM (
+    SELECT 2 AS state, count(*) AS tasks FROM live INDEXED BY live_ready
+    WHERE state = 2 AND shard IN (SELECT id FROM shard WHERE tenant = :tenant)
+    UNION ALL
+    SELECT state, count(*) FROM live INDEXED BY live_by_state
+    WHERE state <> 2 AND shard IN (SELECT id FROM shard WHERE tenant = :tenant) GROUP BY state
+) WHERE tasks > 0;
+
+-- name: tenant_ended
+-- Count one tenant's outcomes by state.
+-- Returns: [[state, count], …]
+-- Parameters: tenant
+SELECT json_group_array(json_array(state, tasks)) FROM (
+    SELECT state, count(*) AS tasks FROM outcome WHERE shard IN (SELECT id FROM shard WHERE tenant = :tenant) GROUP BY state
+);
+
+-- name: tenant_runs
+-- Count one tenant's unfinished runs by state.
+-- Returns: [[state, count], …]
+-- Parameters: tenant
+SELECT json_group_array(json_array(state, runs)) FROM (
+    SELECT state, count(*) AS runs FROM run WHERE state < 6 AND tenant = :tenant GROUP BY state
+);
+
+-- name: tenant_bytes
+-- Select the size of the arguments and results of one tenant's tasks, in bytes.
+-- Parameters: tenant
+SELECT coalesce(sum(size + coalesce((SELECT length(data) FROM payload WHERE payload.id = task.id), 0)), 0) FROM (
+    SELECT id, shard, 0 AS size FROM live
+    UNION ALL
+    SELECT id, shard, coalesce(length(result), 0) FROM outcome
+) AS task WHERE shard IN (SELECT id FROM shard WHERE tenant = :tenant);
 
 -- name: size
 -- Select the size of the database in bytes, without the write-ahead log.

@@ -9,6 +9,7 @@ import msgspec
 
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import encode
+from wsaios.kernel.task import DEFAULT_TENANT
 from wsaios.kernel.trigger import EmittedEvent, Occurrence
 from wsaios.ports.events import Emit, Token
 from wsaios.ports.ledger import Answer, IdempotencyOf, IdempotencyRow
@@ -108,7 +109,8 @@ class Events:
             pending.tokens.append(request.token)
         else:
             table = self._table
-            event = EmittedEvent(table.ids.one(table.now_us), request.name, request.data, table.now_us)
+            number = table.ids.one(table.now_us)
+            event = EmittedEvent(number, request.name, request.data, table.now_us, tenant=request.tenant)
             pending = PendingEvent(event, request)
             self._queue.append(pending)
             if request.client_token:
@@ -159,9 +161,9 @@ class Events:
             self._firing.fire(trigger, Occurrence(event.at_us, f"{trigger.spec.name}!{event.id}", event=details))
 
     def _matching(self, event: EmittedEvent) -> list[RegisteredTrigger]:
-        found = []
+        found, tenant = [], event.tenant or DEFAULT_TENANT
         for trigger in self._registry.on_event(event.name):
-            if trigger.status.since_us > event.at_us:
+            if trigger.status.since_us > event.at_us or (trigger.spec.owner or DEFAULT_TENANT) != tenant:
                 continue
             if self._registry.passes(
                 trigger, {"event": {"name": event.name, "id": encode(event.id, "event"), "data": event.data}}

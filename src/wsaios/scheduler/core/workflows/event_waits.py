@@ -146,7 +146,7 @@ class EventWaits:
         data = msgspec.json.decode(event.data)
         if not event.run:
             waiting = [ref for ref in self._by_event.get(event.event, ()) if self._in_time(ref, arrived_us)]
-            recipients = yield from self._recipients(waiting, data)
+            recipients = yield from self._recipients(waiting, data, event.tenant)
             self.deliver(recipients, event.data)
             self._acknowledge(event, len(recipients))
             return
@@ -174,7 +174,7 @@ class EventWaits:
     def _find_recipients(self, event: EmittedEvent, found: Callable[[list[StepRef]], None]) -> Search:
         waiting = self._by_event.get(event.name, {})
         refs = [ref for ref, since_us in waiting.items() if since_us <= event.at_us and self._in_time(ref, event.at_us)]
-        found((yield from self._recipients(refs, event.data)))
+        found((yield from self._recipients(refs, event.data, event.tenant)))
 
     def _for_all(self, search: Search, arrived_us: int) -> None:
         """Queue a search over all runs. Until it completes, waits that expire after `arrived_us` do not time out."""
@@ -193,8 +193,10 @@ class EventWaits:
             if live_run is not None:
                 self._deliver(live_run, ref[1], data)
 
-    def _recipients(self, refs: Sequence[StepRef], data: Any) -> Generator[Pause, Answer, list[StepRef]]:
-        """Return the steps that are still waiting and whose filters accept the event."""
+    def _recipients(self, refs: Sequence[StepRef], data: Any, tenant: str) -> Generator[Pause, Answer, list[StepRef]]:
+        """Return the steps of a tenant (empty: of any) that are still waiting and whose filters accept the event."""
+        if tenant:
+            refs = [ref for ref in refs if (each := self._waiting(ref)) is not None and each.run.tenant == tenant]
         recipients: list[StepRef] = []
         for first in range(0, len(refs), _CHUNK):
             recipients += yield from self._chosen(refs[first : first + _CHUNK], data, {})

@@ -1,0 +1,152 @@
+"""The ``[access]`` table: JWTs, the request limit and the tenants' quotas."""
+
+import re
+from typing import Annotated, Any, Final, Literal
+from urllib.parse import urlsplit
+
+import msgspec
+
+from wsaios.config.convert import check_table, convert, key_path
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.limit import EACH, MAX_AMOUNT, TASKS, Limit, Rate
+from wsaios.kernel.task import PRIORITY_MAX, PRIORITY_MIN, TENANT_NAME
+from wsaios.planning.limits import rate_of
+
+_Name = Annotated[str, msgspec.Meta(min_length=1)]
+_Count = Annotated[int, msgspec.Meta(ge=0)]
+_Amount = Annotated[float, msgspec.Meta(ge=1e-6, le=MAX_AMOUNT)]
+_ALGORITHMS: Final = (*(kind + bits for kind in ("HS", "RS", "PS", "ES") for bits in ("256", "384", "512")), "EdDSA")
+_VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
+
+
+class JwtConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """How JWTs are verified: with a secret for the HS algorithms, otherwise with the keys at `jwks_url`."""
+
+    algorithm: str
+    issuer: _Name
+    audience: _Name
+    secret_env: str | None = None
+    jwks_url: str | None = None
+    tenant_claim: _Name = "tenant"
+    role_claim: _Name = "role"
+
+
+class Quota(msgspec.Struct, frozen=True, kw_only=True):
+    """The quotas of one tenant. None means no bound.
+
+    Attributes:
+        waiting: Unfinished tasks that are not running.
+        running: Calls in progress.
+        cpu, memory_mb: The resources of these names that its running calls may hold together.
+        stored_bytes: The size of its tasks' arguments and results.
+        tokens, cost: What its model calls may use in each `period`, a calendar day or month in UTC.
+        max_priority: The highest priority that it may ask for.
+        request_limit: Replaces the general request limit for each of its credentials.
+    """
+
+    waiting: _Count | None = None
+    running: Annotated[int, msgspec.Meta(ge=0, le=1_000_000)] | None = None
+    cpu: _Amount | None = None
+    memory_mb: _Amount | None = None
+    stored_bytes: _Count | None = None
+    tokens: _Count | None = None
+    cost: Annotated[float, msgspec.Meta(ge=0)] | None = None
+    period: Literal["day", "month"] | None = None
+    max_priority: Annotated[int, msgspec.Meta(ge=PRIORITY_MIN, le=PRIORITY_MAX)] | None = None
+    request_limit: str | None = None
+
+
+class AccessConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """The settings of access control.
+
+    Attributes:
+        request_limit: The requests that one credential may make, such as ``100/s``.
+        redis_url_env: The environment variable with the URL of a Redis through which servers share that limit.
+        quotas: By tenant; ``*`` applies to each tenant that is not listed.
+    """
+
+    request_limit: str | None = None
+    redis_url_env: str | None = None
+    jwt: JwtConfig | None = None
+    quotas: dict[str, Quota] = {}
+
+    def limits(self) -> tuple[Limit, ...]:
+        """Return the scheduler's limits that enforce the quotas on running work."""
+        found = []
+        for tenant, quota in self.quotas.items():
+            given = {TASKS: quota.running, "cpu": quota.cpu, "memory_mb": quota.memory_mb}
+            running = {unit: float(most) for unit, most in given.items() if most is not None}
+            found.append(Limit(f"tenant:{tenant}", running))
+        return tuple(limit for limit in found if limit.bounds)
+
+
+def access_config(path: str, table: object) -> AccessConfig:
+    """Validate the ``[access]`` table.
+
+    Raises:
+        InvalidInput: its `field` is the path of the offending key, starting with `path`.
+    """
+    given: dict[str, Any] = dict(check_table(path, table))
+    if "jwt" in given:
+        given["jwt"] = _jwt(key_path(path, "jwt"), given["jwt"])
+    at = key_path(path, "quotas")
+    quotas = check_table(at, given.get("quotas", {}))
+    given["quotas"] = {tenant: _quota(key_path(at, tenant), tenant, each) for tenant, each in quotas.items()}
+    config = convert(path, given, AccessConfig)
+    _check_variable(key_path(path, "redis_url_env"), config.redis_url_env)
+    if config.request_limit is not None:
+        request_rate(key_path(path, "request_limit"), config.request_limit)
+    default = config.quotas.get(EACH, Quota())
+    inherited = {tenant: _over(quota, default) for tenant, quota in config.quotas.items()}
+    return msgspec.structs.replace(config, quotas=inherited)
+
+
+def request_rate(field: str, text: str) -> Rate:
+    """Parse a request limit, such as ``100/s`` or ``5000/10m``, or raise `InvalidInput`."""
+    rate = rate_of(field, text)
+    if rate.burst is not None or not all(each >= 1 and each.is_integer() for each in (rate.amount, rate.per_s)):
+        raise InvalidInput(field, f"must be whole requests in whole seconds, such as 100/s or 5000/10m, not {text!r}")
+    return rate
+
+
+def _over(quota: Quota, default: Quota) -> Quota:
+    own = {name: value for name, value in msgspec.structs.asdict(quota).items() if value is not None}
+    return msgspec.structs.replace(default, **own)
+
+
+def _quota(path: str, tenant: str, table: object) -> Quota:
+    if tenant != EACH and not re.fullmatch(TENANT_NAME, tenant):
+        raise InvalidInput(path, 'must be the name of a tenant, or "*" for each tenant')
+    quota = convert(path, table, Quota)
+    if quota.request_limit is not None:
+        request_rate(key_path(path, "request_limit"), quota.request_limit)
+    return quota
+
+
+def _jwt(path: str, table: object) -> JwtConfig:
+    config = convert(path, table, JwtConfig)
+    if config.algorithm not in _ALGORITHMS:
+        raise InvalidInput(key_path(path, "algorithm"), f"must be one of {', '.join(_ALGORITHMS)}")
+    needed, other = ("secret_env", "jwks_url") if config.algorithm.startswith("HS") else ("jwks_url", "secret_env")
+    if getattr(config, needed) is None or getattr(config, other) is not None:
+        raise InvalidInput(path, f"the algorithm {config.algorithm} needs {needed}, and no {other}")
+    _check_variable(key_path(path, "secret_env"), config.secret_env)
+    if config.jwks_url is not None and not _is_secure(config.jwks_url):
+        raise InvalidInput(key_path(path, "jwks_url"), "must be an https URL, or an http URL on this machine")
+    return config
+
+
+def _is_secure(url: str) -> bool:
+    try:
+        parts = urlsplit(url)
+    except ValueError:
+        return False
+    return bool(parts.hostname) and (
+        parts.scheme == "https" or (parts.scheme == "http" and parts.hostname in _LOOPBACK)
+    )
+
+
+def _check_variable(field: str, name: str | None) -> None:
+    if name is not None and not _VARIABLE.fullmatch(name):
+        raise InvalidInput(field, "must be the name of an environment variable, not its value")
