@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 import pytest
 
@@ -112,6 +112,17 @@ class PostgresServer:
             process.send_signal(signal.SIGQUIT)
             process.wait()
 
+    def use_tls(self, certificate: Path, key: Path) -> None:
+        """Restart it with TLS."""
+        for source, name in ((certificate, "server.crt"), (key, "server.key")):
+            copy = Path(shutil.copy(source, self._data / name))
+            copy.chmod(0o600)
+            os.chown(copy, self._data.stat().st_uid, -1)
+        with (self._data / "postgresql.conf").open("a") as settings:
+            settings.write("ssl = on\n")
+        self.stop()
+        self.start()
+
     def crash(self) -> None:
         """End it at once, as a fault of the machine would; what was committed is found again by `start`."""
         self.stop(signal.SIGQUIT)
@@ -178,6 +189,13 @@ def tied(how: str = "QUIT") -> list[str]:
     return [] if program is None else [program, "--pdeathsig", how]
 
 
+def lacking(message: str) -> NoReturn:
+    """Skip a test for want of a program, or fail it where CI=true says that nothing may be missing."""
+    if os.environ.get("CI") == "true":
+        pytest.fail(message)
+    pytest.skip(message)
+
+
 def free_port() -> int:
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port: int = probe.getsockname()[1]
@@ -191,9 +209,7 @@ def served(*, durable: bool) -> Iterator[PostgresServer]:
     Without PostgreSQL on the machine the test is skipped, and fails where CI=true says that nothing may be missing.
     """
     if programs() is None:
-        if os.environ.get("CI") == "true":
-            pytest.fail(MISSING)
-        pytest.skip(MISSING)
+        lacking(MISSING)
     folder = Path(tempfile.mkdtemp(prefix="wsaios-postgres-"))
     try:
         server = PostgresServer(folder, durable=durable)

@@ -84,6 +84,8 @@ def _check_processes(field: str, lane: LaneSpec) -> None:
     seconds(f"{field}.import_s", options.import_s, MIN_IMPORT_S, 3600.0)
     if options.folder is not None and not Path(str(options.folder)).is_absolute():
         raise InvalidInput(f"{field}.folder", f"must be an absolute path, not {options.folder!r:.80}")
+    if options.cpus and not hasattr(os, "sched_setaffinity"):
+        raise InvalidInput(f"{field}.cpus", "this system cannot bind a process to processors; remove the option")
     missing = set(options.cpus) - usable_cpus()
     if missing:
         usable = ", ".join(map(str, sorted(usable_cpus())))

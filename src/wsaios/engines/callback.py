@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
+from wsaios.engines.provider.retry_after import RETRY_AFTER_STATUSES
 from wsaios.kernel.errors import InvalidInput
 from wsaios.planning.callbacks import HOW_TO_SIGN
 
@@ -74,7 +75,7 @@ class Callback:
         the time since `ended_s`. Any other failure counts as an attempt.
         """
         # Imported on first use, because importing httpx takes 0.3 s.
-        from wsaios.engines.http import CallRefused, HttpAction, StatusFailed  # noqa: PLC0415  # see above
+        from wsaios.engines.http import CallRefused, HttpAction, HttpCallFailed, StatusFailed  # noqa: PLC0415
 
         if self._client is None:
             self._client = HttpAction()
@@ -88,9 +89,15 @@ class Callback:
             if error.status == _GONE:
                 raise GiveUp(str(error)) from error
             if error.retry_after_s is None or now_s > ended_s + MAX_POSTPONE_S:
+                if error.status in RETRY_AFTER_STATUSES:
+                    # With its status, the error would count as a provider's rate limit, which uses no attempt.
+                    raise HttpCallFailed(error.url, error.reason) from None
                 raise
             pause_s = max(PAUSE_S, (now_s - ended_s) * _PAUSE_FRACTION, error.retry_after_s)
             raise RetryAfter(pause_s, str(error)) from error
+        except HttpCallFailed as error:
+            # With its cause, the error would count as a provider's outage, which has another schedule.
+            raise error from None
         return {"status": status}
 
     async def close(self) -> None:

@@ -105,6 +105,10 @@ class RetryState:
         self._last_retry_s = time.monotonic()
         self._pause_s = min(self._pause_s * 1.5, _BACKOFF_S[1])
 
+    def expect_owner(self) -> None:
+        """Allow the full `retry_s`, because an owner is known to exist."""
+        self._owner_expected = True
+
     def reset(self) -> None:
         """Reset the state, because the request has made progress."""
         self._since, self._pause_s, self._reason, self._owner_expected = None, _BACKOFF_S[0], "", False

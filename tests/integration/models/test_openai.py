@@ -2,9 +2,6 @@
 
 import base64
 import json
-import shutil
-import ssl
-import subprocess
 import threading
 import traceback
 
@@ -12,6 +9,7 @@ import pytest
 
 from tests.acceptance.model_service import KEY, Reply, chat, delta, error, events, model_service
 from tests.integration.models.backend import ask, loaded, question, refusing_url
+from tests.servers.certificates import server_context
 from wsaios import ModelOutput
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.ports.model import UnusableAnswer
@@ -200,14 +198,7 @@ async def test_requests_use_the_proxy_unless_the_host_is_exempt(service, spare, 
 @pytest.fixture
 def tls(tmp_path):
     """A server context whose self-signed certificate is in cert.pem."""
-    command = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout key.pem -out cert.pem"
-    names = ["-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1"]
-    if (openssl := shutil.which("openssl")) is None:
-        pytest.skip("needs the openssl command")
-    subprocess.run([openssl, *command.split(), *names], cwd=tmp_path, check=True, capture_output=True)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(tmp_path / "cert.pem", tmp_path / "key.pem")
-    return context
+    return server_context(tmp_path)
 
 
 async def test_a_private_certificate_is_trusted_only_through_ssl_cert_file(tls, monkeypatch):

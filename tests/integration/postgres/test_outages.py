@@ -232,3 +232,44 @@ def test_nobody_waits_for_an_owner_whose_lease_ended_beside_a_server_that_was_th
         assert lease_ended(postgres, url)
         asked.clear()
         assert (second.open(1, "second").epoch, asked.count("lock_take")) == (2, 1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", [Fault(cut=True), Fault(black_hole=True)], ids=["refused", "silent"])
+async def test_a_client_does_not_replace_an_owner_that_is_only_cut_off(postgres, fault):
+    url, proxy, gate = postgres.fresh(), FaultProxy(lambda: postgres.port), Gate()
+    proxy.start()
+    owner = Scheduler(url.replace(f":{postgres.port}/", f":{proxy.port}/"), settings=Settings(lease_s=0.5))
+    owner.add_handler("gate", gate)
+    try:
+        async with owner, AsyncClient(url, retry_s=0.2) as client:
+            task = await owner.submit("gate", {"name": "once"}, delivery="at_most_once")
+            await gate.seen(1)
+            proxy.set(fault)
+            try:
+                with closing(PostgresLedger(url)) as ledger:
+                    await until(lambda: ledger.holder() is None)
+                for request in (client.cancel(task.id), client.emit("news")):
+                    with pytest.raises(LedgerOwned, match="cut off"):
+                        await request
+            finally:
+                proxy.heal()
+                proxy.cut()
+                gate.open()
+            await task.result(timeout_s=LIMIT_S)
+            assert gate.came == ["once"]
+    finally:
+        proxy.stop()
+
+
+@pytest.mark.slow
+def test_a_client_replaces_a_lapsed_owner_on_another_machine_only_after_one_more_lease(postgres, asked):
+    url = postgres.fresh()
+    with closing(PostgresLedger(url)) as first, closing(PostgresLedger(url, lease_s=2)) as client:
+        owning(first)
+        with psycopg.connect(postgres.url(), autocommit=True) as connection:
+            connection.execute(f"UPDATE {address_of(url).schema}.owner SET host = 'elsewhere'")
+        assert lease_ended(postgres, url)
+        asked.clear()
+        assert client.open_as_client(1, "client").epoch == 2
+        assert asked.count("lock_take") > 1

@@ -9,9 +9,10 @@ from standardwebhooks import Webhook
 
 from wsaios import Settings
 from wsaios.engines.callback import MAX_POSTPONE_S, Callback, keys_of, signed
-from wsaios.engines.http import StatusFailed
+from wsaios.engines.http import HttpCallFailed
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import RetryAfter
+from wsaios.engines.provider.classify import classify
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
 from wsaios.ports.engine import Attempt
@@ -71,10 +72,27 @@ async def test_a_receiver_that_is_busy_for_days_is_called_more_and_more_rarely()
             await callback(url, "{}", 1e9, context)
         pauses.append(put_off.value.seconds)
         passed_s += pauses[-1]
-    with pytest.raises(StatusFailed):
+    with pytest.raises(HttpCallFailed, match="status 429"):
         await callback(url, "{}", 1e9, context)
     await callback.close()
     server.close()
     assert pauses == sorted(pauses)
     assert pauses[0] >= 5
     assert len(pauses) < 120
+
+
+@pytest.mark.parametrize("status", [429, 503, 529, 401, None])
+async def test_a_failure_without_retry_after_follows_the_ordinary_schedule(status):
+    async def answer(reader, writer):
+        await reader.readuntil(b"{}")
+        if status:
+            writer.write(b"HTTP/1.1 %d No\r\nContent-Length: 10\r\n\r\nrate_limit" % status)
+        writer.close()
+
+    context = Context(Call(), [Attempt(1, 1, 1, 0, b"", "acme")], "call", lambda _: None, JsonWriter(100))
+    callback = Callback(keys_of(SECRET), allow_private=True)
+    async with await asyncio.start_server(answer, "127.0.0.1", 0) as server:
+        with pytest.raises(HttpCallFailed, match=f"status {status}" if status else "disconnected") as failed:
+            await callback(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}", "{}", 0, context)
+        await callback.close()
+    assert classify(failed.value) is None

@@ -124,7 +124,10 @@ class HttpAction:
         except (httpcore.TimeoutException, httpx.TimeoutException):
             raise CallTimedOut(shown(target), timeout_s) from None
         except (httpcore.NetworkError, httpcore.ProtocolError, httpx.HTTPError, httpx.InvalidURL) as error:
-            raise Unreachable(shown(target), str(error) or type(error).__name__) from error
+            reason = str(error) or type(error).__name__
+            if "CERTIFICATE_VERIFY_FAILED" in reason:
+                reason += "; to trust a private certificate authority, set SSL_CERT_FILE"
+            raise Unreachable(shown(target), reason) from error
 
     async def aclose(self) -> None:
         """Close all connections. Later calls open new ones."""
@@ -162,10 +165,18 @@ class HttpAction:
         # Keep two pools: a connection to a private address must not be reused by a call that does not allow one.
         if allow_private not in self._transports:
             if self._ssl_context is None:
-                self._ssl_context = httpx.create_ssl_context(trust_env=False)
+                self._ssl_context = _ssl_context()
             network = GuardedNetwork(self._resolve, self._network, allow_private=allow_private)
             self._transports[allow_private] = GuardedTransport(network, self._ssl_context)
         return self._transports[allow_private]
+
+
+def _ssl_context() -> ssl.SSLContext:
+    """Trust SSL_CERT_FILE or SSL_CERT_DIR if set, and otherwise certifi's certificates."""
+    try:
+        return httpx.create_ssl_context()
+    except OSError as error:
+        raise Unreachable("SSL_CERT_FILE", f"its certificates cannot be loaded: {error}") from None
 
 
 def _check(method: object, params: object, timeout_s: object, allow_private: object) -> None:

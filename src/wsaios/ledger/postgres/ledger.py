@@ -238,7 +238,8 @@ class PostgresLedger:
         """Connect, take the lock, migrate the schema, raise the epoch and load the recovery state."""
         session = await Session.open(self._address, self._sql, "owner")
         try:
-            await LockAcquirer(self.name, self._address.schema, session).enter(self._lock_wait_s, self.lease_s)
+            acquirer = LockAcquirer(self.name, self._address.schema, session)
+            await acquirer.enter(self._lock_wait_s, self.lease_s, client=holder.kind == "client")
             self._failpoint("open.locked")
             await upgrade(session, self.name, self._address.schema, self._failpoint)
             await reject_unfinished_copy(session, self.name)

@@ -6,6 +6,7 @@ has failed. Neither mechanism provides safety; that comes from the epoch that ev
 """
 
 import asyncio
+import socket
 import time
 from collections.abc import Collection
 from typing import Any, Final, NamedTuple
@@ -20,6 +21,7 @@ from wsaios.ledger.postgres.schema import tables_in
 _POLL_S: Final = 0.02
 _WRITING_S: Final = 0.2
 _GRACE_S: Final = 0.5
+_SILENT_ADVICE: Final = "it is hung or cut off from the database; try again later, or start a scheduler to replace it"
 
 
 class OwnerClaim(NamedTuple):
@@ -90,11 +92,12 @@ class LockAcquirer:
         self._schema = schema
         self._session = session
 
-    async def enter(self, wait_s: float, lease_s: float = LEASE_S) -> None:
+    async def enter(self, wait_s: float, lease_s: float = LEASE_S, *, client: bool = False) -> None:
         """Take the lock, waiting for a client's single commit or for a disconnected owner's lease to expire.
 
         Leases cannot be renewed while the server is down. After an outage, the previous owner therefore gets another
-        `lease_s` to reconnect.
+        `lease_s` to reconnect. A `client` runs no work, so it always allows that time, and never replaces an owner
+        that shows a sign of life.
 
         Raises:
             LedgerOwned: an owner holds the ledger, or a client holds it for longer than `wait_s`.
@@ -105,9 +108,12 @@ class LockAcquirer:
             locked = await self._session.value("lock_take", schema=self._schema)
             claim = await self.claim()
             waited_s = time.monotonic() - began
+            spares = client and claim is not None and claim.lapsed and claim.holder.kind == "owner"
+            if spares and claim is not None and _is_alive(claim.holder, connected=not locked, waited_s=waited_s):
+                raise LedgerOwned(self._ledger, claim.holder.described(), _SILENT_ADVICE)
             if locked and (claim is None or claim.free):
                 may_return = claim is not None and claim.lapsed and waited_s < lease_s
-                if not (may_return and await self._session.value("server_was_away", lease_us=int(lease_s * 1e6))):
+                if not may_return or not (spares or await self._server_was_away(lease_s)):
                     return
                 await self.leave()
             elif locked:
@@ -116,7 +122,7 @@ class LockAcquirer:
                 until_s = until_s or waited_s + _left_s(claim) + _GRACE_S
                 if claim is not None and waited_s > until_s:
                     raise LedgerOwned(self._ledger, claim.holder.described())
-            else:
+            elif not spares:
                 await self._handle_contention(claim, waited_s, wait_s)
             await asyncio.sleep(_POLL_S)
 
@@ -171,6 +177,9 @@ class LockAcquirer:
         elif (claim.holder.kind == "owner" and not claim.holder.gone()) or waited_s >= wait_s:
             raise LedgerOwned(self._ledger, claim.holder.described())
 
+    async def _server_was_away(self, lease_s: float) -> bool:
+        return bool(await self._session.value("server_was_away", lease_us=int(lease_s * 1e6)))
+
     async def _holder_pid(self) -> int | None:
         pid: int | None = await self._session.value("lock_holder")
         return pid
@@ -184,6 +193,12 @@ class LockAcquirer:
                 "end it with pg_terminate_backend, connect as that user, or GRANT pg_signal_backend to this one"
             )
             raise LedgerUnavailable(self._ledger, reason) from error
+
+
+def _is_alive(holder: Holder, *, connected: bool, waited_s: float) -> bool:
+    """Return whether an owner whose lease has expired still has its session, or its process on this host."""
+    # For a moment, the lock may be held by another process that is only checking it.
+    return (connected and waited_s > _GRACE_S) or (holder.host == socket.gethostname() and not holder.gone())
 
 
 def _left_s(claim: OwnerClaim | None) -> float:

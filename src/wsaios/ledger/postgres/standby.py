@@ -50,6 +50,10 @@ class PostgresWatch:
         """Run a named statement and return its rows."""
         return await self._connection.rows(name, **given)
 
+    async def facts(self) -> list[Any]:
+        """Return all facts as (component, key, JSON value)."""
+        return await self.rows("facts_all")
+
     async def close(self) -> None:
         """Close the connection."""
         await self._connection.close()

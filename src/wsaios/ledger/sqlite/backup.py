@@ -11,6 +11,7 @@ from typing import Final
 import apsw
 
 from wsaios.kernel.errors import InvalidInput, LedgerBroken
+from wsaios.ledger.disk import sync_data
 from wsaios.ledger.location import Location, files_of, resolve_path
 from wsaios.ledger.sqlite.connection import connect_reader, translated
 from wsaios.ledger.sqlite.schema import APPLICATION_ID, reject_unfinished_copy
@@ -142,13 +143,13 @@ def _copy(source: apsw.Connection, partial: Path, fd: int, advance: Advance) -> 
                     advance(size * (work.page_count - work.remaining), size * work.page_count)
                     if not steps % _SYNC_STEPS:
                         # Sync as we go, so that one large final sync does not delay the owner's commits.
-                        os.fdatasync(fd)
+                        sync_data(fd)
                     time.sleep(PAUSE_S)
                 advance(size * work.page_count, size * work.page_count)
     finally:
         made.close(force=True)
     try:
-        os.fsync(fd)
+        sync_data(fd)
     except OSError as error:
         raise InvalidInput("FILE", f"cannot write {partial}: {error.strerror}") from error
 

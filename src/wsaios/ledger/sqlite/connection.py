@@ -39,6 +39,8 @@ def connect(path: Path | None, synchronous: Synchronous = "FULL") -> apsw.Connec
     connection = apsw.Connection(":memory:") if path is None else _open(path)
     connection.set_busy_timeout(BUSY_MS)
     connection.pragma("synchronous", synchronous)
+    # On macOS a plain fsync leaves the data in the drive's cache. Other systems ignore this.
+    connection.pragma("fullfsync", value=True)
     connection.pragma("cache_size", -_CACHE_KIB)
     connection.pragma("temp_store", "MEMORY")
     connection.pragma("mmap_size", 0)

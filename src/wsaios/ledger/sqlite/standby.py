@@ -33,6 +33,10 @@ class SqliteWatch:
         """Run a named statement and return its rows."""
         return await asyncio.to_thread(self._read, name, given)
 
+    async def facts(self) -> list[Any]:
+        """Return all facts as (component, key, JSON value)."""
+        return await self.rows("facts_rows")
+
     async def close(self) -> None:
         """Do nothing."""
 

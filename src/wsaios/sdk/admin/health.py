@@ -1,6 +1,5 @@
 """Health checks of a ledger, its machine and the installed models. None of them takes ownership of the ledger."""
 
-import os
 import platform
 import shutil
 import tempfile
@@ -21,6 +20,7 @@ from wsaios.inference.verify import verify
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, MissingExtra, ModelUnavailable, WsaiosError
 from wsaios.kernel.version import __version__
 from wsaios.kernel.views import Overview, amount
+from wsaios.ledger.disk import sync_data
 from wsaios.ledger.location import locate
 from wsaios.ledger.ownership import Holder
 from wsaios.ledger.sqlite import SqliteLedger
@@ -224,7 +224,7 @@ def _fdatasync_ms(folder: Path, wrong: list[Problem]) -> float | None:
                 file.write(b"\0" * 4096)
                 file.flush()
                 began = time.perf_counter()
-                os.fdatasync(file.fileno())
+                sync_data(file.fileno())
                 times_ms.append((time.perf_counter() - began) * 1000)
     except OSError as error:
         reason = f"cannot write to {folder}: {error.strerror}"

@@ -40,7 +40,10 @@ class OwnerWatch(Protocol):
         """Show clients whether this standby will take over."""
 
     async def rows(self, name: str, **given: Any) -> list[Any]:
-        """Run ``facts_all``, ``facts_changed`` or ``facts_latest``."""
+        """Run ``facts_changed`` or ``facts_latest``."""
+
+    async def facts(self) -> list[Any]:
+        """Return all facts as (component, key, JSON value)."""
 
     async def close(self) -> None:
         """Close the connection."""
@@ -175,7 +178,7 @@ class Standby:
         else:
             changed = await self._ledger.rows("facts_changed", since_us=latest_us)
         if changed or self._latest_us is None:
-            facts = await self._ledger.rows("facts_all")
+            facts = await self._ledger.facts()
             self._ownership.follow(
                 [(component.decode(), key.decode(), msgspec.json.decode(text)) for component, key, text in facts],
                 {(component.decode(), key.decode()): at_us for component, key, at_us in changed},

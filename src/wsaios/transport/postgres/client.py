@@ -298,6 +298,8 @@ class PostgresClient:
                 wanted = already_applied(request, error) if retry.lost else None
                 if wanted is not None:
                     return cast("A", wanted)
+                if isinstance(error, LedgerOwned):
+                    retry.expect_owner()
                 await retry.backoff(error, again=request.may_resend())
                 request = request.resent()
 

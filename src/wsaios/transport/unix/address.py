@@ -3,6 +3,7 @@
 import os
 import socket
 import stat
+import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import suppress
@@ -12,8 +13,8 @@ from typing import Final
 
 from wsaios.kernel.errors import LedgerUnavailable
 
-# Source: unix(7). sun_path holds 108 bytes, including the terminating zero.
-MAX_PATH_BYTES: Final = 107
+# Source: unix(7). sun_path holds 108 bytes, including the terminating zero; on macOS and the BSDs, 104.
+MAX_PATH_BYTES: Final = 107 if sys.platform == "linux" else 103
 _PRIVATE: Final = 0o600
 
 

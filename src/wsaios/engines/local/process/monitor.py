@@ -86,6 +86,9 @@ class WorkerProcess:
         """Return whether the process has exited, without reaping it: its pid must stay reserved until its group is
         killed.
         """
+        if not hasattr(os, "waitid"):
+            # On macOS before Python 3.13, the only way to check also reaps the process.
+            return self.process.poll() is not None
         options = os.WEXITED | os.WNOHANG | os.WNOWAIT
         try:
             return os.waitid(os.P_PID, self.process.pid, options) is not None
@@ -96,7 +99,8 @@ class WorkerProcess:
     def reap(self) -> None:
         """Wait for the process to exit and collect its status."""
         try:
-            os.waitid(os.P_PID, self.process.pid, os.WEXITED | os.WNOWAIT)
+            if hasattr(os, "waitid"):
+                os.waitid(os.P_PID, self.process.pid, os.WEXITED | os.WNOWAIT)
         except ChildProcessError:
             self._reaped_elsewhere = True
         self.process.wait()

@@ -6,6 +6,7 @@ import math
 import os
 import subprocess
 import sys
+import tempfile
 import time
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -36,6 +37,7 @@ from wsaios.engines.local.process.wire import (
 from wsaios.kernel.task import LaneSpec
 
 _READ: Final = 1 << 18
+_EXIT_POLL_S: Final = 0.5
 _BOOT: Final = """
 import sys
 sys.path[:] = filter(None, sys.path)
@@ -111,7 +113,7 @@ class Worker:
                 theirs.append(reads if outward else writes)
                 mine.append(writes if outward else reads)
             mine.append(os.dup(theirs[1]))
-            theirs.append(os.memfd_create("wsaios-tail"))
+            theirs.append(_anonymous_file("wsaios-tail"))
             mine.append(os.dup(theirs[-1]))
             self.body = WorkerProcess(_started(spec, theirs, max_result_bytes, grace_s))
         except BaseException:
@@ -129,6 +131,8 @@ class Worker:
         self._pidfd = _pidfd(self.body.process.pid)
         if self._pidfd is not None:
             loop.add_reader(self._pidfd, self._died)
+        else:
+            loop.call_later(_EXIT_POLL_S, self._poll_exit)
         self.dead = False
 
     @property
@@ -258,6 +262,15 @@ class Worker:
             self.close()
         self._on_replies(self, answers)
 
+    def _poll_exit(self) -> None:
+        """Check periodically whether the process has exited, on a platform without pidfd."""
+        if self.dead:
+            return
+        if self.body.ended():
+            self._died()
+        else:
+            self._loop.call_later(_EXIT_POLL_S, self._poll_exit)
+
     def _died(self) -> None:
         """Handle the exit of the process, after reading its last replies.
 
@@ -321,6 +334,15 @@ class Worker:
             self._on_replies(self, ())
 
 
+def _anonymous_file(name: str) -> int:
+    """Return the descriptor of a new file that has no path, in memory if the platform allows."""
+    try:
+        return os.memfd_create(name)
+    except (AttributeError, OSError):
+        with tempfile.TemporaryFile(prefix=name) as file:
+            return os.dup(file.fileno())
+
+
 def _pidfd(pid: int) -> int | None:
     """Return a descriptor that becomes readable when the process exits, or None if the platform has no pidfd."""
     try:
@@ -351,7 +373,7 @@ def _started(spec: LaneSpec, theirs: list[int], max_result_bytes: int, grace_s: 
     homes = [(name, str(Path(sys.modules[name].__path__[0]).parent)) for name in ("msgspec", "wsaios")]
     config = json.dumps([msgspec.to_builtins(boot), homes, path, [str(each) for each in sys.argv]]).encode("ascii")
     # Pass it in a file: with a long `sys.argv` it would not fit into one argument.
-    with os.fdopen(os.memfd_create("wsaios-boot"), "wb") as file:
+    with os.fdopen(_anonymous_file("wsaios-boot"), "wb") as file:
         file.write(config)
         file.seek(0)
         # Use a separate process group, so that terminal signals reach only the scheduler and a worker can be killed

@@ -4,16 +4,17 @@ import re
 import shlex
 from hashlib import md5
 from typing import Final, Literal, NamedTuple
-from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlencode, urlsplit, urlunsplit
+from urllib.parse import SplitResult, quote, unquote, urlencode, urlsplit
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.ledger.postgres.driver.options import CONNECT_S, options_of
+from wsaios.ledger.postgres.driver.options import CONNECT_S, options_of, parse_query
 
 Channel = Literal["in", "out"]
 """A NOTIFY channel: "in" announces work and requests to the owner, "out" outcomes and responses to clients."""
 SCHEMES: Final = ("postgresql", "postgres")
 SCHEMA: Final = "wsaios"
 _NAME: Final = re.compile(r"[a-z_][a-z0-9_]{0,62}")
+_HOST_PORT: Final = re.compile(r"(.*?)(?::([0-9]*))?")
 _NOT_DUMPED: Final = ("schema", "password", "sslpassword")
 _FORM: Final = "use postgresql://user:password@host:5432/database, with ?schema=name for a schema other than wsaios"
 
@@ -48,17 +49,23 @@ def address_of(url: str) -> PostgresAddress:
     """
     try:
         parts = urlsplit(url)
-        hosts = ",".join(map(_host, parts.netloc.rpartition("@")[2].split(",")))
+        _hosts(parts)
     except ValueError:
         raise InvalidInput("ledger", f"the URL cannot be parsed; {_FORM}") from None
     if not is_postgres(url) or parts.fragment:
         raise InvalidInput("ledger", f"not a PostgreSQL URL; {_FORM}")
     if "@" in parts.path:
         raise InvalidInput("ledger", f"the URL cannot be parsed; write / in a password as %2F; {_FORM}")
-    requested = dict(parse_qsl(parts.query, keep_blank_values=True))
+    requested = parse_query(parts.query)
     schema = checked_schema(requested.pop("schema", SCHEMA))
     options = options_of(requested)
-    dsn = urlunsplit(parts._replace(scheme=parts.scheme.partition("+")[0], query=urlencode(options.passed)))
+    try:
+        parts = _overridden(parts, options.passed)
+        hosts = _hosts(parts)
+    except ValueError:
+        reason = "host and port in the URL's query must be valid, with one port or one for each host"
+        raise InvalidInput("ledger", reason) from None
+    dsn = f"{parts.scheme.partition('+')[0]}://{parts.netloc}{parts.path}{parts.query and '?'}{parts.query}"
     return PostgresAddress(_name(parts, hosts, schema), dsn, schema, options.connect_s)
 
 
@@ -88,11 +95,47 @@ def dump_command(url: str, file: str) -> str:
     parts = urlsplit(url)
     account, at, hosts = parts.netloc.rpartition("@")
     # pg_dump accepts all libpq options, but reads "+" literally, so spaces must be encoded as %20.
-    requested = [(key, value) for key, value in parse_qsl(parts.query) if key not in _NOT_DUMPED]
+    requested = [(key, value) for key, value in parse_query(parts.query).items() if value and key not in _NOT_DUMPED]
     query = urlencode(requested, quote_via=quote)
     where = f"{account.partition(':')[0]}{at}{hosts}{parts.path}{query and '?'}{query}"
     words = ["pg_dump", f"--schema={address.schema}", "--format=custom", f"--file={file}", f"postgresql://{where}"]
     return shlex.join(words)
+
+
+def _overridden(parts: SplitResult, options: dict[str, str]) -> SplitResult:
+    """Return the URL with `options` as its query. As in libpq, and unlike in the driver, they override the rest.
+
+    Raises:
+        ValueError: the number of ports does not match that of the hosts.
+    """
+    left = dict(options)
+    account, _, hosts = parts.netloc.rpartition("@")
+    user, _, password = account.replace("@", "%40").partition(":")
+    user, password = quote(left.pop("user", ""), safe="") or user, quote(left.pop("password", ""), safe="") or password
+    database = quote(left.pop("dbname", ""), safe="")
+    if left.get("host") or (hosts and left.get("port")):
+        given = [_HOST_PORT.fullmatch(each) for each in hosts.split(",")]
+        names, ports = [each[1] for each in given if each], [each[2] or "" for each in given if each]
+        if host := left.pop("host", ""):
+            names = [_quoted_host(each) for each in host.split(",")]
+        if port := left.pop("port", ""):
+            ports = port.split(",")
+        ports = ports * len(names) if len(ports) == 1 else ports
+        hosts = ",".join(f"{name}{port and ':'}{port}" for name, port in zip(names, ports, strict=True))
+    account = f"{user}{password and ':'}{password}"
+    netloc, path = f"{account}{account and '@'}{hosts}", f"/{database}" if database else parts.path
+    return parts._replace(netloc=netloc, path=path, query=urlencode(left))
+
+
+def _quoted_host(host: str) -> str:
+    """Return a socket folder, IPv6 address or host name as it is written before a URL's path."""
+    if host.startswith("/"):
+        return quote(host, safe="")
+    return f"[{host}]" if host.count(":") > 1 and not host.startswith("[") else quote(host, safe=":[]")
+
+
+def _hosts(parts: SplitResult) -> str:
+    return ",".join(map(_host, parts.netloc.rpartition("@")[2].split(",")))
 
 
 def _host(text: str) -> str:

@@ -1,5 +1,6 @@
 """Translate PostgreSQL and driver errors into ledger errors that name the cause and the remedy."""
 
+import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
@@ -66,9 +67,23 @@ _TRANSLATIONS: Final[tuple[Translation, ...]] = (
         LedgerUnavailable,
         "the connection to the server was lost; check that it is running",
     ),
+    (
+        ssl.SSLCertVerificationError,
+        LedgerUnavailable,
+        (
+            "the server's certificate cannot be verified, as sslmode=verify-… and channel_binding=require demand; give "
+            "the certificate of its authority with sslrootcert=FILE, and use the host name that it was issued for"
+        ),
+    ),
     (TimeoutError, LedgerUnavailable, "the server did not respond in time; check that it is running and reachable"),
     (OSError, LedgerUnavailable, "the server cannot be reached; check host and port, and that it is running"),
 )
+_BY_PHRASE: Final = {
+    "unsupported startup parameter": "the connection pooler rejects an option; remove options=… from the URL",
+    "rejected SSL upgrade": (
+        "the server has no TLS, which the URL demands; turn it on, or remove sslmode and channel_binding from the URL"
+    ),
+}
 # The SQLSTATE classes of transient errors: connection, transaction state, authorization, transaction conflict,
 # resources, locks, operator intervention and system errors. Any other error is caused by the statement or its data, and
 # would recur on a retry.
@@ -89,6 +104,9 @@ def translated(ledger: str) -> Iterator[None]:
 def to_ledger_error(ledger: str, error: BaseException) -> OperatorError:
     """Convert a driver error into a ledger error. It quotes the driver's message, which contains no password."""
     detail = str(error) or type(error).__name__
+    for phrase, reason in _BY_PHRASE.items():
+        if phrase in detail:
+            return LedgerUnavailable(ledger, f"{reason} ({detail})")
     for kind, wrap, reason in _TRANSLATIONS:
         if isinstance(error, kind):
             return wrap(ledger, f"{reason} ({detail})")

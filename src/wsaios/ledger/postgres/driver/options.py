@@ -3,9 +3,13 @@
 Left to itself, the driver treats an unknown option as a server setting, and ignores options that it cannot honour.
 """
 
+import os
 import re
+import ssl
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Final, NamedTuple
+from urllib.parse import unquote
 
 from wsaios.kernel.errors import InvalidInput
 
@@ -19,6 +23,7 @@ _PASSED: Final = (
 )
 _CHOICES: Final = {
     "sslmode": ("disable", "allow", "prefer", "require", "verify-ca", "verify-full"),
+    "channel_binding": ("disable", "prefer", "require"),
     "sslnegotiation": ("postgres", "direct"),
     "target_session_attrs": ("any", "read-write", "read-only", "primary", "standby", "prefer-standby"),
 }
@@ -27,12 +32,15 @@ _IGNORED: Final = (
     *("application_name", "fallback_application_name", "sslcompression", "tcp_user_timeout"),
     *("keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count"),
 )
+# Hosted providers add these to their URLs for other clients, such as Prisma and node-postgres. libpq has none of them.
+_FOREIGN: Final = frozenset(
+    {
+        *("pgbouncer", "supa", "workaround", "connection_limit", "pool_timeout", "uselibpqcompat"),
+        *("statement_cache_size", "prepared_statement_cache_size"),
+    }
+)
 # Options on which the driver's behaviour is fixed: the values that match it, and the explanation for any other value.
 _FIXED: Final = {
-    "channel_binding": (
-        ("disable", "prefer"),
-        "the driver has no channel binding; use sslmode=verify-full with sslrootcert to authenticate the server",
-    ),
     "client_encoding": (
         ("utf8", "utf-8", "unicode"),
         "the driver always sends text as UTF8; remove the option",
@@ -56,6 +64,21 @@ class DriverOptions(NamedTuple):
     connect_s: float
 
 
+def parse_query(query: str) -> dict[str, str]:
+    """Return the options in a URL's query as libpq reads them: ``+`` is no space, and the last value counts."""
+    found: dict[str, str] = {}
+    for key, _, text in (part.partition("=") for part in query.split("&") if part):
+        name, value = unquote(key), unquote(text)
+        if name == "options" and " " not in value:
+            # SQLAlchemy and urlencode write "-c name=value" this way.
+            value = unquote(text.replace("+", " "))
+        if name == "ssl" and value in {"true", *_CHOICES["sslmode"]}:
+            name, value = "sslmode", "require" if value == "true" else value
+        if name not in _FOREIGN:
+            found[name] = value
+    return found
+
+
 def options_of(requested: Mapping[str, str]) -> DriverOptions:
     """Validate a URL's query options and select those to pass to the driver.
 
@@ -76,7 +99,27 @@ def options_of(requested: Mapping[str, str]) -> DriverOptions:
                 raise InvalidInput("ledger", f"{key}={value:.40} in the URL is not supported: {reason}")
         elif key not in _IGNORED:
             raise _unknown(key, value)
+    _authenticate_server(passed)
     return DriverOptions(passed, connect_s)
+
+
+def _authenticate_server(passed: dict[str, str]) -> None:
+    """Replace ``channel_binding`` and ``sslrootcert=system``, which the driver lacks, with ``sslmode=verify-full``.
+
+    Channel binding guards against an impostor between client and server, and so does verifying the certificate.
+    """
+    binding, root = passed.pop("channel_binding", "") == "require", passed.get("sslrootcert")
+    if not binding and root != "system":
+        return
+    if passed.get("sslmode") == "disable":
+        option = "channel_binding=require" if binding else "sslrootcert=system"
+        raise InvalidInput("ledger", f"{option} in the URL needs TLS; remove it or sslmode=disable")
+    passed["sslmode"] = "verify-full"
+    own_root = os.environ.get("PGSSLROOTCERT") or Path(os.path.expanduser("~/.postgresql/root.crt")).is_file()  # noqa: PTH111  # never raises
+    if root == "system" or not (root or own_root):
+        import certifi  # noqa: PLC0415  # rarely needed
+
+        passed["sslrootcert"] = ssl.get_default_verify_paths().cafile or certifi.where()
 
 
 def _check(key: str, value: str) -> None:
@@ -85,9 +128,6 @@ def _check(key: str, value: str) -> None:
         raise InvalidInput("ledger", f"{key} in the URL must be one of {', '.join(allowed)}, not {value!r:.40}")
     if key == "port" and not _PORTS.fullmatch(value):
         raise InvalidInput("ledger", f"port in the URL must be a number, or one for each host, not {value!r:.40}")
-    if key == "sslrootcert" and value == "system":
-        reason = "the driver needs a file; give the system's CA bundle, such as /etc/ssl/certs/ca-certificates.crt"
-        raise InvalidInput("ledger", f"sslrootcert=system in the URL is not supported: {reason}")
 
 
 def _seconds(value: str) -> float:

@@ -6,10 +6,9 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from typing import Any, Final, Literal, NamedTuple
 
-import asyncpg
-
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.ledger.postgres.driver.address import PostgresAddress
+from wsaios.ledger.postgres.driver.connect import connect
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS
 from wsaios.ledger.postgres.driver.watchdog import Watchdog
 from wsaios.ledger.statements import statements
@@ -67,12 +66,14 @@ def _watchdog_sql() -> str:
 class Session:
     """One connection to a PostgreSQL ledger, monitored by a watchdog. The caller translates driver errors."""
 
-    def __init__(self, connection: Any, address: PostgresAddress, sql: Mapping[str, Statement], limit_s: float) -> None:
+    def __init__(
+        self, connection: Any, pid: int, address: PostgresAddress, sql: Mapping[str, Statement], limit_s: float
+    ) -> None:
         self._connection = connection
         self._sql = sql
-        self.watchdog = Watchdog(connection, address.dsn, _watchdog_sql(), limit_s)
+        self.watchdog = Watchdog(connection, pid, address.dsn, _watchdog_sql(), limit_s)
         self._watch = self.watchdog.watch
-        self.pid: int = connection.get_server_pid()
+        self.pid = pid
         self.ledger = address.name
 
     @classmethod
@@ -81,7 +82,7 @@ class Session:
 
         Raises:
             LedgerUnavailable: the database's encoding is not UTF8. Other encodings cannot store every string, and
-            SQL_ASCII does not validate what it stores.
+            SQL_ASCII does not validate what it stores. Or a pooler does not give the connection its own session.
         """
         settings = {
             "search_path": f'"{address.schema}"',
@@ -90,13 +91,8 @@ class Session:
             **{name: value for name, value in _OVERRIDES.items() if name not in address.dsn},
             **_SETTINGS[purpose],
         }
-        connection = await asyncpg.connect(
-            address.dsn,
-            timeout=address.connect_s,
-            server_settings=settings,
-            statement_cache_size=200,
-        )
-        session = cls(connection, address, sql, math.inf if purpose == "maintenance" else _RESPONSE_TIMEOUT_S)
+        connection, pid = await connect(address, settings)
+        session = cls(connection, pid, address, sql, math.inf if purpose == "maintenance" else _RESPONSE_TIMEOUT_S)
         # The server reports its encoding at startup, but a proxy in front of it may not pass that on.
         encoding = getattr(connection.get_settings(), "server_encoding", _ENCODING)
         if encoding != _ENCODING:

@@ -31,11 +31,12 @@ class Watchdog:
     only `limit_s` applies. Both timeouts restart whenever data is transferred.
     """
 
-    def __init__(self, connection: Any, dsn: str, probe_sql: str, limit_s: float) -> None:
+    def __init__(self, connection: Any, pid: int, dsn: str, probe_sql: str, limit_s: float) -> None:
         """Set up the watchdog.
 
         Args:
             connection: the driver connection to monitor.
+            pid: its server process.
             dsn: the connection string for the second connection.
             probe_sql: SQL that checks whether server process $1 is gone or has been idle for $2 seconds.
             limit_s: the overall response timeout.
@@ -44,7 +45,7 @@ class Watchdog:
         self._connection = connection
         self._dsn = dsn
         self._probe_sql = probe_sql
-        self._pid: int = connection.get_server_pid()
+        self._pid = pid
         self.unreachable_timeout_s: float | None = None
 
     async def watch(self, work: Awaitable[T]) -> T:

@@ -220,14 +220,19 @@ SELECT EXISTS (
 SELECT backend_start FROM pg_stat_activity WHERE pid = pg_backend_pid();
 
 -- name: backend_end
--- Terminate a server session that its client has abandoned.
+-- Terminate a server session that its client has abandoned, unless a pooler has given it to another kind of client.
 -- Parameters: pid, since
-SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid = :pid::integer AND backend_start = :since::timestamptz;
+SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+WHERE pid = :pid::integer AND backend_start = :since::timestamptz
+    AND pid <> pg_backend_pid() AND application_name ~ '^wsaios (intake|standby)';
 
 -- name: backend_lives
 -- Check whether a server session still exists.
 -- Parameters: pid, since
-SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = :pid::integer AND backend_start = :since::timestamptz);
+SELECT EXISTS (
+    SELECT FROM pg_stat_activity WHERE pid = :pid::integer AND backend_start = :since::timestamptz
+    AND pid <> pg_backend_pid() AND application_name ~ '^wsaios (intake|standby)'
+);
 
 -- name: notify
 -- Wake the listeners on a channel.

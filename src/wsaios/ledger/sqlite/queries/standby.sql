@@ -1,7 +1,7 @@
 -- What a standby reads to follow the owner's facts.
 
--- name: facts_all
--- Select all facts.
+-- name: facts_rows
+-- Select all facts, one a row.
 SELECT CAST(component AS BLOB), CAST(key AS BLOB), value FROM fact ORDER BY component, key;
 
 -- name: facts_changed

@@ -31,6 +31,35 @@ def test_options_of_the_connection_are_passed_on() -> None:
     assert dsn == "postgresql://me:secret@db/work?sslmode=require"
 
 
+@pytest.mark.parametrize(
+    "given, dsn",
+    [
+        ("me:a@db:1/work?dbname=other&user=you&password=b", "you:b@db:1/other"),
+        ("me@db:1/work?host=far", "me@far:1/work"),
+        ("me@a:1,b:2/work?port=3", "me@a:3,b:3/work"),
+        ("db/work?host=a,b&port=1,2", "a:1,b:2/work"),
+        ("[::1]:1/work?port=2", "[::1]:2/work"),
+        ("/work?host=::1", "[::1]/work"),
+        ("me@db/work?host=/cloudsql/p:r:i", "me@%2Fcloudsql%2Fp%3Ar%3Ai/work"),
+        ("/work?port=1", "/work?port=1"),
+        ("db?dbname=a%2Fb", "db/a%2Fb"),
+        ("me@db/work?password=a+b%20c", "me:a%2Bb%20c@db/work"),
+        ("me:a+b@c@db/work", "me:a+b%40c@db/work"),
+        ("db/work?sslpassword=a+b", "db/work?sslpassword=a%2Bb"),
+        ("db/work?options=-c+a%3Db", "db/work?options=-c+a%3Db"),
+        ("db/work?ssl=true", "db/work?sslmode=require"),
+        ("db/work?sslmode=require&supa=base-pooler.x&pgbouncer=true&connection_limit=1", "db/work?sslmode=require"),
+        ("db/work?sslmode=require&channel_binding=require&sslrootcert=a", "db/work?sslmode=verify-full&sslrootcert=a"),
+    ],
+)
+def test_the_query_is_read_as_in_libpq(given, dsn):
+    assert address_of(f"postgresql://{given}").dsn == f"postgresql://{dsn}"
+
+
+def test_the_name_shows_what_the_query_overrides():
+    assert address_of("postgresql://me@db/work?dbname=other&host=far&password=a").name == "postgresql://me@far/other"
+
+
 def test_options_of_libpq_that_matter_are_kept_and_those_without_meaning_left_out() -> None:
     address = address_of(
         "postgresql://me@db/work?sslmode=verify-full&sslrootcert=%2Fca.pem&connect_timeout=12&keepalives=1"
@@ -51,7 +80,8 @@ def test_options_of_libpq_that_matter_are_kept_and_those_without_meaning_left_ou
 @pytest.mark.parametrize(
     "option, reason",
     [
-        ("channel_binding=require", "channel_binding=require .* has no channel binding.*sslmode=verify-full"),
+        ("channel_binding=require&sslmode=disable", "channel_binding=require .* needs TLS"),
+        ("host=a,b,c&port=1,2", "one port or one for each host"),
         ("gssencmode=require", "gssencmode=require .* use sslmode"),
         ("client_encoding=LATIN1", "client_encoding=LATIN1 .* sends text as UTF8"),
         ("gssdelegation=1", "does not delegate credentials"),
@@ -60,7 +90,6 @@ def test_options_of_libpq_that_matter_are_kept_and_those_without_meaning_left_ou
         ("load_balance_hosts=random", "tried in order"),
         ("sslmode=required", "one of disable, .*, verify-full, not 'required'"),
         ("sslmode=", "one of disable"),
-        ("sslrootcert=system", "ca-certificates.crt"),
         ("target_session_attrs=writable", "one of any, read-write"),
         ("connect_timeout=0", "1 to 3600 whole seconds, not '0'"),
         ("connect_timeout=5s", "not '5s'"),
@@ -68,7 +97,6 @@ def test_options_of_libpq_that_matter_are_kept_and_those_without_meaning_left_ou
         ("port=x", "port in the URL must be a number"),
         ("require_auth=scram-sha-256", "the option require_auth, .* Supported options: application_name, .*, user;"),
         ("requirepeer=postgres", "the option requirepeer"),
-        ("pgbouncer=true", "the option pgbouncer"),
         ("statement_timeout=5000", "options=-c%20name%3Dvalue"),
     ],
 )

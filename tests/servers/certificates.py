@@ -1,0 +1,21 @@
+"""A self-signed certificate for servers on 127.0.0.1."""
+
+import shutil
+import ssl
+import subprocess
+from pathlib import Path
+
+from tests.servers.postgres import lacking
+
+
+def server_context(folder: Path) -> ssl.SSLContext:
+    """Write cert.pem and key.pem to the folder, and return a server's context that uses them."""
+    openssl = shutil.which("openssl") or lacking(
+        "no openssl command; on Debian or Ubuntu: sudo apt-get install openssl"
+    )
+    command = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout key.pem -out cert.pem"
+    names = ["-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1"]
+    subprocess.run([openssl, *command.split(), *names], cwd=folder, check=True, capture_output=True)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(folder / "cert.pem", folder / "key.pem")
+    return context
