@@ -9,10 +9,10 @@ import msgspec
 
 from wsaios.config.access import AccessConfig, access_config
 from wsaios.config.convert import check_table, convert, key_path
+from wsaios.config.documents import read_document
 from wsaios.config.models import ModelConfig, PoolConfig, Price, model_config
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.planning.calls import check_name
-from wsaios.planning.documents import read_document
 
 FILE_NAME: Final = "wsaios.toml"
 

@@ -1,12 +1,14 @@
 """Read the JSON Schema of a model's answers from a file."""
 
+import json
 from pathlib import Path
 from typing import Any
 
-import msgspec
-
+from wsaios.config.documents import read_document
+from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.planning.answer_schema import check_schema
+from wsaios.planning.json_errors import fault_of
 
 
 def read_schema(name: str, folder: Path) -> dict[str, Any]:
@@ -17,10 +19,13 @@ def read_schema(name: str, folder: Path) -> dict[str, Any]:
         MissingExtra: jsonschema-rs is not installed.
     """
     try:
-        return check_schema(name, msgspec.json.decode((folder / name).read_text(encoding="utf-8-sig")))
+        text = read_document(folder / name, name)
     except OSError as error:
         raise InputError(name, "", f"cannot be read: {error.strerror or error}") from None
+    if (fault := fault_of(text)) is not None:
+        line = "" if fault.position is None else f"line {len(text[: fault.position + 1].splitlines()) or 1}"
+        raise InputError(name, line, f"is not valid JSON: {fault.reason}")
+    try:
+        return check_schema(name, checked(json.loads(text), name))
     except InvalidInput as error:
         raise InputError(name, "", error.reason) from None
-    except (msgspec.MsgspecError, ValueError) as error:
-        raise InputError(name, "", f"is not valid JSON: {error}") from None

@@ -7,9 +7,8 @@ import msgspec
 from wsaios.kernel.policy import Mlfq, Ordering
 from wsaios.simulation.trace import Trace
 
-MAX_TURNS: Final = 700_000
+MAX_TURNS: Final = 100_000
 """The number of quanta up to which a trace is replayed with the defaults. Each costs one step of the core."""
-_SCALED_TURNS: Final = 200_000
 
 
 def with_longer_quanta(ordering: Ordering, trace: Trace) -> Ordering:
@@ -19,11 +18,11 @@ def with_longer_quanta(ordering: Ordering, trace: Trace) -> Ordering:
         return ordering
     turns = sum(job.service_us for job in trace.jobs) // policy.quantum_us(len(policy.quanta_ms))
     # Any policy takes a few steps for each request.
-    unavoidable = 2 * len(trace.jobs)
-    if turns <= max(MAX_TURNS, unavoidable):
+    most = max(MAX_TURNS, 2 * len(trace.jobs))
+    if turns <= most:
         return ordering
     factor = 10
-    while turns > factor * max(_SCALED_TURNS, unavoidable):
+    while turns > factor * most:
         factor *= 10
     boost_s = policy.boost_s * factor if policy.boost_s == Mlfq().boost_s else policy.boost_s
     return msgspec.structs.replace(ordering, policy=Mlfq(tuple(each * factor for each in policy.quanta_ms), boost_s))

@@ -3,6 +3,7 @@
 import pytest
 
 from wsaios.config.file import read_config
+from wsaios.config.schema_file import read_schema
 from wsaios.kernel.errors import InputError, InvalidDefinition
 from wsaios.sdk.workflows import read_plan
 
@@ -52,3 +53,18 @@ def test_an_extreme_configuration_is_refused(tmp_path, start, repeats, cause):
     (tmp_path / "wsaios.toml").write_bytes(b"a = " + start * repeats)
     with pytest.raises(InputError, match=cause):
         read_config(None, tmp_path)
+
+
+@pytest.mark.parametrize(
+    "text, cause",
+    [
+        ('{"type": "object",\n "required": ["a",]}', "line 2.*trailing comma"),
+        ('{"items":' * 300 + "{}" + "}" * 300, "nested more than 100 levels"),
+        ("[" * 100_000, "nested too deeply"),
+    ],
+    ids=["comma", "deep", "deeper"],
+)
+def test_a_schema_that_cannot_be_read_is_refused_with_the_cause(tmp_path, text, cause):
+    (tmp_path / "schema.json").write_text(text, encoding="utf-16")
+    with pytest.raises(InputError, match=cause):
+        read_schema("schema.json", tmp_path)

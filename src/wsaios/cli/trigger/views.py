@@ -53,6 +53,8 @@ def json_of(field: str, text: str) -> Any:
     """
     try:
         return msgspec.json.decode(text)
+    except RecursionError:
+        raise InvalidInput(field, "it is nested too deeply") from None
     except msgspec.DecodeError as error:
         raise InvalidInput(field, f"must be JSON: {error}") from None
 
@@ -136,6 +138,8 @@ def _pair(text: str, field: str = "--set", form: str = "OPTION=VALUE") -> tuple[
         raise InvalidInput(field, f"must be {form}, not {text!r:.80}")
     try:
         return option, msgspec.json.decode(value)
+    except RecursionError:
+        raise InvalidInput(field, "the value is nested too deeply") from None
     except msgspec.DecodeError:
         return option, value
 

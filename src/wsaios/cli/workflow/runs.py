@@ -203,6 +203,8 @@ def signal(
     with open_client(ledger, as_json=as_json) as client:
         try:
             value = json.loads(data)
+        except RecursionError:
+            raise InvalidInput("--data", "it is nested too deeply") from None
         except ValueError as error:
             raise InvalidInput("--data", f"this is not JSON: {error}") from error
         took = client.signal(event, value, run=run_id, step=step)
@@ -278,6 +280,8 @@ def _input(plan: "WorkflowPlan | None", text: str) -> tuple[str, Any]:
         return name, value
     try:
         return name, json.loads(value)
+    except RecursionError:
+        raise InvalidInput("--input", f"{name!r} is nested too deeply") from None
     except ValueError:
         return name, value
 

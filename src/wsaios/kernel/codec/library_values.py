@@ -5,12 +5,11 @@ None of these libraries is imported: a value or annotation can only come from on
 
 import json
 import sys
-from pathlib import PurePath
 from typing import Any, Final, get_args, get_origin
 
 import msgspec
 
-_SUBCLASSED: Final = ((str, str.__str__), (int, int.__int__), (float, float.__float__))
+_SUBCLASSED: Final[tuple[tuple[type, Any], ...]] = ((str, str.__str__), (int, int.__int__), (float, float.__float__))
 
 
 def to_builtin(value: Any) -> Any:
@@ -20,7 +19,7 @@ def to_builtin(value: Any) -> Any:
         TypeError: the value has no JSON form.
     """
     kind = type(value)
-    if isinstance(value, PurePath):
+    if _is_from(kind, "pathlib", "PurePath"):
         return str(value)
     if is_pydantic_model(kind):
         if hasattr(kind, "model_dump"):
@@ -32,7 +31,7 @@ def to_builtin(value: Any) -> Any:
         return _from_pandas(value)
     for base, exact in _SUBCLASSED:
         if isinstance(value, base) and kind is not base:
-            return exact(value)  # type: ignore[operator]
+            return exact(value)
     raise TypeError(f"{kind.__name__} has no JSON form")
 
 
@@ -65,7 +64,7 @@ def can_build(annotation: Any) -> bool:
 
 def scalar_type(kind: Any) -> type | None:
     """Return the JSON type of a path, a NumPy scalar or a pandas time; None for any other class."""
-    if isinstance(kind, type) and issubclass(kind, PurePath):
+    if _is_from(kind, "pathlib", "PurePath"):
         return str
     if _is_from(kind, "pandas", "Timestamp", "Timedelta") or _is_from(kind, "numpy", "datetime64", "str_"):
         return str

@@ -9,7 +9,7 @@ import msgspec
 from wsaios.kernel.errors import InputError, InvalidDefinition
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.flaw import Flaw
-from wsaios.planning.documents import encoding_fault, encoding_of
+from wsaios.planning.encodings import encoding_fault, encoding_of
 from wsaios.planning.workflow.callees import Find, check_callees
 from wsaios.planning.workflow.definition import Definition, canonical, version_of
 from wsaios.planning.workflow.finding import Finding, Findings, Path, TextSpan

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.config.documents import read_document
 from wsaios.config.schema_file import read_schema
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.usage import BILLION
@@ -117,10 +118,8 @@ def _template(options: PromptOptions, folder: Path) -> Template | None:
     if options.template is not None:
         raise InvalidInput("--prompt-file", "give either --prompt or --prompt-file")
     try:
-        text = (folder / options.file).read_text(encoding="utf-8-sig")
+        text = read_document(folder / options.file, options.file)
     except OSError as error:
         raise InputError(options.file, "", f"cannot be read: {error.strerror or error}") from None
-    except UnicodeDecodeError:
-        raise InputError(options.file, "", "is not valid UTF-8; save the file as UTF-8") from None
     # Editors end a file with a line break that is not meant as part of the prompt.
     return Template.parse(text.removesuffix("\n"), "--prompt-file")

@@ -1,40 +1,7 @@
-"""Read and decode the small text files that are parsed whole, such as definitions and configuration."""
+"""Find the Unicode encoding of a document, or say which other one it seems to have."""
 
 import codecs
 from contextlib import suppress
-from pathlib import Path
-
-from wsaios.kernel.errors import InputError
-
-
-def read_bounded(path: Path, source: str, max_bytes: int) -> bytes:
-    """Read a file without holding more than `max_bytes` of it. `source` names it in errors.
-
-    Raises:
-        InputError: the file is larger.
-        OSError: the file cannot be read.
-    """
-    with path.open("rb") as file:
-        data = bytearray()
-        while len(data) <= max_bytes and (chunk := file.read(1 << 20)):
-            data += chunk
-    if len(data) > max_bytes:
-        raise InputError(source, "", f"the file is larger than {max_bytes >> 20} MiB, which is the limit")
-    return bytes(data)
-
-
-def read_document(path: Path, source: str, max_bytes: int = 16 << 20) -> str:
-    """Read a file in UTF-8 or UTF-16, with its line endings as ``LF``.
-
-    Raises:
-        InputError: the file is too large or has another encoding.
-        OSError: the file cannot be read.
-    """
-    data = read_bounded(path, source, max_bytes)
-    try:
-        return data.decode(encoding_of(data)).replace("\r\n", "\n")
-    except UnicodeDecodeError as error:
-        raise InputError(source, "", encoding_fault(data, error)) from None
 
 
 def encoding_of(data: bytes) -> str:
