@@ -30,6 +30,7 @@ HEADLINE: Final = (
 """The measures shown in docs/explanation/performance.md."""
 _HOW: Final = {"as_completed": "as_completed", "wait": "batch.wait", "single": "{callers:,} callers"}
 _LOCAL_WAYS: Final = ("batched", "single", "direct")
+_RATE_LIMITS: Final = (("requests", "headers"), ("tokens", "headers"), ("tokens", "flags"), ("requests", "429s"))
 _CPU: Final = Figure("cpu_us", "CPU time per task, this process only", "µs", detail=True)
 _SUBMIT: Final = Figure("submit_per_s", "rows accepted", "/s", detail=True)
 _SUBMIT_LATENCY: Final = Figure("submit_p50_ms", "until submit returns, p50", "ms", FDATASYNC, detail=True)
@@ -57,6 +58,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += [_shards(n_shards, mixed=mixed, rounds=2_000 if quick else 50_000) for n_shards, mixed in shapes]
     measures += [_definitions(form, n // 100 if quick else n) for form, n in (("json", 100_000), ("yaml", 10_000))]
     measures.append(_local_model(quick=quick))
+    measures += [_rate_limit(*case, 2 if quick else 30) for case in _RATE_LIMITS]
     measures.append(_simulator(2_000 if quick else 1_000_000))
     return [*measures, _blocked(max(1_000, many // 10), 50 if quick else 300), _waiting(many)]
 
@@ -253,6 +255,14 @@ def _local_model(*, quick: bool) -> Measure:
     )
     rows, batches, singles = (4, 1, 1) if quick else (32, 2, 8)
     return Measure("local_model", "local_model", figures, {"rows": rows, "batches": batches, "singles": singles})
+
+
+def _rate_limit(tighter: str, source: str, seconds: int) -> Measure:
+    case = f"a limit on {tighter} per minute, known from {source}"
+    figures = (Figure("used", f"{case}: allowance used", "%"), Figure("refused", f"{case}: calls refused", "%"))
+    tpm = 1_200_000 if tighter == "tokens" else 2_400_000
+    size: dict[str, int | str] = {"rpm": 6_000, "tpm": tpm, "source": source, "seconds": seconds}
+    return Measure(f"rate_limit.{tighter}.{source}", "rate_limit", figures, size)
 
 
 def _simulator(n: int) -> Measure:
