@@ -49,6 +49,18 @@ async def test_arguments_rows_and_previous_results_arrive_as_annotated(scheduler
         assert await result(scheduler, "page", then=["next"]) == 9
 
 
+async def test_a_previous_result_is_one_model_even_if_its_field_has_the_name_of_the_parameter(scheduler):
+    @scheduler.handler("show")
+    def show(number: typed.Page):
+        return repr(number)
+
+    scheduler.add_handler("page", lambda: typed.Page(8))
+    scheduler.add_handler("named", lambda: {"number": typed.Page(9)})
+    async with scheduler:
+        assert await result(scheduler, "page", then=["show"]) == "Page(number=8)"
+        assert await result(scheduler, "named", then=["show"]) == "Page(number=9)"
+
+
 async def test_a_parameter_named_context_with_its_own_type_or_default_is_the_users(scheduler):
     @scheduler.handler("typed")
     def answer(call: Context, context: str = "none"):

@@ -79,7 +79,7 @@ def _from_previous_result(value: Any, handler: Handler) -> dict[str, Any]:
         row: dict[str, Any] = value
         return row
     fits = isinstance(value, dict) and value and value.keys() >= set(required)
-    if fits and (accepts is None or value.keys() <= accepts):
+    if fits and (accepts is None or value.keys() <= accepts) and not _is_one_model(value, handler):
         named: dict[str, Any] = value
         return named
     names = required or tuple(accepts or ())
@@ -91,6 +91,14 @@ def _from_previous_result(value: Any, handler: Handler) -> dict[str, Any]:
     takes = ", ".join(sorted(accepts or required)) or "keyword arguments"
     message = f"{handler.name} takes {takes}, but the previous handler returned {has}"
     raise GiveUp(message)
+
+
+def _is_one_model(value: dict[str, Any], handler: Handler) -> bool:
+    """Return whether ``{"label": "x"}`` is meant for ``label: Label`` as a whole, because only the whole fits."""
+    if handler.convert is None or (*value,) != handler.required or len(value) != 1:
+        return False
+    ((name, part),) = value.items()
+    return handler.convert({name: part})[name] is part and not isinstance(handler.convert({name: value})[name], dict)
 
 
 class Arguments:

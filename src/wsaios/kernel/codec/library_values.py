@@ -19,7 +19,7 @@ def to_builtin(value: Any) -> Any:
         TypeError: the value has no JSON form.
     """
     kind = type(value)
-    if _is_from(kind, "pathlib", "PurePath"):
+    if _is_path_or_url(kind):
         return str(value)
     if is_pydantic_model(kind):
         if hasattr(kind, "model_dump"):
@@ -63,8 +63,8 @@ def can_build(annotation: Any) -> bool:
 
 
 def scalar_type(kind: Any) -> type | None:
-    """Return the JSON type of a path, a NumPy scalar or a pandas time; None for any other class."""
-    if _is_from(kind, "pathlib", "PurePath"):
+    """Return the JSON type of a path, a URL, a NumPy scalar or a pandas time; None for any other class."""
+    if _is_path_or_url(kind):
         return str
     if _is_from(kind, "pandas", "Timestamp", "Timedelta") or _is_from(kind, "numpy", "datetime64", "str_"):
         return str
@@ -75,6 +75,10 @@ def scalar_type(kind: Any) -> type | None:
 def is_pydantic_model(kind: Any) -> bool:
     """Return whether `kind` is a model class of pydantic 1 or 2."""
     return _is_from(kind, "pydantic.main", "BaseModel") or _is_from(kind, "pydantic.v1.main", "BaseModel")
+
+
+def _is_path_or_url(kind: Any) -> bool:
+    return _is_from(kind, "pathlib", "PurePath") or _is_from(kind, "pydantic.networks", "AnyUrl")
 
 
 def _is_from(kind: Any, module: str, *names: str) -> bool:
@@ -113,7 +117,7 @@ def _from_pandas(value: Any) -> Any:
     if isinstance(value, pandas.DataFrame):
         named = value.reset_index() if any(value.index.names) else value
         return named.astype(object).where(named.notna(), None).to_dict("records")
-    if isinstance(value, pandas.Series | pandas.Index):
+    if isinstance(value, pandas.Series | pandas.Index | pandas.api.extensions.ExtensionArray):
         items = [None if missing else item for item, missing in zip(value.tolist(), value.isna(), strict=True)]
         labels = value.index.tolist() if isinstance(value, pandas.Series) else []
         is_labelled = labels and all(isinstance(each, str) for each in labels) and len(set(labels)) == len(labels)

@@ -1,7 +1,7 @@
 """Convert JSON values to the types that annotations name."""
 
 import dataclasses
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from types import NoneType, UnionType
@@ -30,19 +30,21 @@ def converter_of(annotation: Any) -> Convert | None:
     if can_build(kind):
         return partial(from_builtin, kind)
     nodes = _nodes(kind)
-    if nodes is None:
+    if nodes is None or get_origin(kind) is Iterable:
         return _by_parts(kind)
     if isinstance(nodes[0], info.AnyType | info.CustomType):
         return None
     # `Annotated` may hold msgspec's constraints.
     whole = annotation if get_origin(annotation) is Annotated and _nodes(annotation) else kind
-    return partial(msgspec.convert, type=whole, dec_hook=from_builtin, str_keys=True)
+    convert: Convert = partial(msgspec.convert, type=whole, dec_hook=from_builtin, str_keys=True)
+    # msgspec drops the keys that a TypedDict does not declare.
+    return (lambda value: {**value, **convert(value)}) if isinstance(nodes[0], info.TypedDictType) else convert
 
 
 def is_json_type(annotation: Any) -> bool:
     """Return whether decoded JSON already has the annotated type, if it fits at all."""
     for kind in members(annotation):
-        nodes = None if can_build(kind) else _nodes(kind)
+        nodes = None if can_build(kind) or get_origin(kind) is Iterable else _nodes(kind)
         if nodes is None or not all(map(_is_json_node, nodes)):
             return False
     return True
@@ -113,7 +115,7 @@ def _union(options: Sequence[Any]) -> Convert | None:
 def _by_parts(kind: Any) -> Convert | None:
     """Convert a list, dict or dataclass that holds a union which msgspec rejects, such as one of two models."""
     origin, arguments = get_origin(kind), get_args(kind)
-    if origin in {list, Sequence} and arguments and (item := converter_of(arguments[0])):
+    if origin in {list, Sequence, Iterable} and arguments and (item := converter_of(arguments[0])):
         return lambda value: [item(each) for each in msgspec.convert(value, list)]
     if origin in {dict, Mapping} and arguments and (entry := converter_of(arguments[-1])):
         return lambda value: {key: entry(each) for key, each in msgspec.convert(value, dict).items()}
