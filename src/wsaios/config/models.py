@@ -73,6 +73,7 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
         requests_per_minute, tokens_per_minute: Rate limits. Without them, those that the server announces apply.
         schema: The default JSON Schema of the answers, or the name of a file that holds it.
         schema_retries: How often to ask again for an answer that does not fit the schema.
+        cache, cache_ttl_s: Whether to answer identical requests from the ledger, and how long to keep an answer.
     """
 
     backend: str = OPENAI
@@ -98,6 +99,8 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     tokens_per_minute: Annotated[float, msgspec.Meta(ge=1, le=1e10)] | None = None
     schema: dict[str, Any] | _Name | None = None
     schema_retries: Annotated[int, msgspec.Meta(ge=0, le=10)] = 2
+    cache: bool = False
+    cache_ttl_s: Annotated[float, msgspec.Meta(gt=0, le=1e10)] = 30 * 86_400.0
 
 
 class PoolConfig(msgspec.Struct, frozen=True):

@@ -72,6 +72,9 @@ def run(
             "--schema", metavar="FILE", help="JSON Schema that each answer must fit. Results are parsed JSON."
         ),
     ] = None,
+    cache: Annotated[
+        bool, typer.Option("--cache", help="Answer identical requests from the ledger, also those of earlier batches.")
+    ] = False,
     config: ConfigOption = None,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Print the first prompts and estimate tokens and cost. Call nothing.")
@@ -219,6 +222,7 @@ def run(
         keep_columns=keep_columns,
         outage_timeout_s=outage_timeout_s,
         keep_going=keep_going,
+        cache=cache,
         budget=Budget(
             price=price, requests_per_minute=rpm, tokens_per_minute=tpm, max_cost=max_cost, max_tokens=max_tokens
         ),

@@ -190,6 +190,11 @@ class Context:
         return self._attempts[0].tenant
 
     @property
+    def tenants(self) -> list[str]:
+        """The tenants of all rows in this call, in order."""
+        return [attempt.tenant for attempt in self._attempts]
+
+    @property
     def traceparent(self) -> str | None:
         """The W3C trace context that the task was submitted with, or None."""
         return self._attempts[0].traceparent

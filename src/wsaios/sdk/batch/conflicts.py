@@ -12,9 +12,9 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState
 from wsaios.kernel.views import BatchView
 from wsaios.ledger.location import files_of
-from wsaios.sdk.batch.identity import changes
 from wsaios.sdk.batch.plan import BatchPlan
 from wsaios.sdk.batch.result_files import errors_beside
+from wsaios.sdk.models.identity import changes
 
 _SEALED: Final = "sealed"
 _META_LABELS: Final = (

@@ -27,7 +27,6 @@ from wsaios.planning.inputs.reader import CheckedInput, RowSelection, check, ent
 from wsaios.planning.limits import of_handler, rate_of
 from wsaios.planning.openai.batch_lines import ID_FIELD
 from wsaios.sdk.batch.budget import Budget
-from wsaios.sdk.batch.identity import fingerprint, model_identity, model_revision, source_revision
 from wsaios.sdk.batch.input_file import InputFile, OnBytes
 from wsaios.sdk.batch.openai_file import refuse_options, request_lines
 from wsaios.sdk.batch.output.kept_columns import KeptColumns
@@ -35,6 +34,7 @@ from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
 from wsaios.sdk.batch.result_files import Paths, RowId
 from wsaios.sdk.handler_import import import_function
 from wsaios.sdk.models.handler import ServedModel
+from wsaios.sdk.models.identity import fingerprint, model_identity, model_revision, source_revision
 from wsaios.sdk.models.registry import Models
 
 MAX_WAIT_S = 0.01
@@ -68,6 +68,7 @@ class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
     outage_timeout_s: float = 600.0
     keep_going: bool = False
     budget: Budget = Budget()
+    cache: bool = False
 
     @property
     def callee(self) -> str:
@@ -236,12 +237,15 @@ def _models(request: BatchRequest, folder: Path) -> Models:
     wanted = names or request.model is not None or request.config is not None
     models = Models(read_config(request.config, folder) if wanted else Config(folder), StderrLog())
     base_url = None if request.base_url is None else check_base_url("--base-url", request.base_url)
+    cache: dict[str, Any] = {"cache": True} if request.cache else {}
     for name in names:
-        models.find(name, base_url)
+        models.find(name, base_url, **cache)
     if request.model is not None:
         check_name("--model", request.callee)
         _limit(request, request.callee, models)  # rejects an invalid --running before the model gets it
-        models.find(request.model, base_url, request.running, **request.budget.model_settings())
+        models.find(request.model, base_url, request.running, **request.budget.model_settings(), **cache)
+    if request.cache and not models.served:
+        raise InvalidInput("--cache", "applies only to a model, and not to the built-in one")
     if base_url is not None and models.served.keys() <= models.config.models.keys():
         raise InvalidInput(
             "--base-url", "applies only to a model that is not declared or built in, such as openai:NAME"

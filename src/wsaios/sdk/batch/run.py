@@ -8,6 +8,8 @@ from typing import Final, Literal, Protocol
 
 from msgspec.structs import replace
 
+from wsaios.api.dispatcher import Dispatcher
+from wsaios.api.records import Records
 from wsaios.bootstrap.settings import GRACE_S, Settings
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import Interrupted, LedgerBroken, LedgerUnavailable, Unacknowledged
@@ -36,6 +38,7 @@ from wsaios.sdk.batch.provider_watch import ProviderWatch
 from wsaios.sdk.batch.result_files import result_files
 from wsaios.sdk.batch.summary import Stop, Summary, summary_of
 from wsaios.sdk.batch.usage_watch import UsageWatch
+from wsaios.sdk.models.cache import ANSWERS
 from wsaios.sdk.working_dir import lanes_from, ledger_from
 
 Phase = Literal["check", "accept", "run", "write"]
@@ -200,6 +203,7 @@ class BatchRun:
         await refuse_paused(wiring, self._url, self._plan, batch)
         for model in self._plan.models.served.values():
             model.limits.publish = wiring.register_handler
+        self._plan.models.answers = Records(Dispatcher(wiring.service).ask, ANSWERS)
         await self._plan.models.load()
         for note in await describe_limits(wiring, self._plan, batch):
             listener.note(note)

@@ -32,6 +32,7 @@ class Summary(msgspec.Struct, frozen=True):
         stopped: why the run stopped by itself, or None.
         usage: the tokens and cost of the batch, including its earlier runs; None if it has used none.
         truncated: the results that the token limit cut off.
+        cache_hits: the answers that came from the cache in this run; None if no model has a cache.
     """
 
     id: str | None
@@ -52,6 +53,7 @@ class Summary(msgspec.Struct, frozen=True):
     stopped: Stop | None = None
     usage: Usage | None = None
     truncated: int = 0
+    cache_hits: int | None = None
 
     @property
     def ended(self) -> int:
@@ -87,5 +89,6 @@ def summary_of(
         first_out=str(plan.paths.results if batch is None else batch.meta["out"]),
         errors=str(plan.paths.errors) if finished and done > succeeded else None,
         ledger=ledger,
+        cache_hits=plan.models.cache_hits,
         **counts,
     )

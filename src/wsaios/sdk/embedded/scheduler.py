@@ -10,6 +10,7 @@ from typing import Any, Final, TypeVar, cast
 import msgspec
 
 from wsaios.api.dispatcher import Dispatcher
+from wsaios.api.records import Records
 from wsaios.api.requests import A, Request, TimedWait, TriggerAct
 from wsaios.bootstrap.handlers import check_lane, check_preemptible, check_replaced, spec_of
 from wsaios.bootstrap.http_handler import HttpHandler
@@ -69,6 +70,7 @@ from wsaios.sdk.embedded.startup import Startup, restart_error
 from wsaios.sdk.embedded.triggers import TriggerDeclarations
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
+from wsaios.sdk.models.cache import ANSWERS
 from wsaios.sdk.models.registry import Models, declaration
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.triggers import Declarations, Triggers
@@ -154,6 +156,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         if self._wiring.callback_keys:
             self.add_handler(CALLBACK_HANDLER, self._callback, lane=CALLBACK_LANE, **CALLBACK_OPTIONS)
         self._models = Models(configured, self._wiring.log)
+        self._models.answers = Records(self._dispatcher.ask, ANSWERS)
         for name, model in configured.models.items():
             self._add_model(name, model)
         self._service.workflows.ready = self._ready
@@ -267,8 +270,9 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
     def add_model(self, name: str, backend: object = "openai", **options: Any) -> None:
         """Register a model as the handler ``model/NAME``. It is loaded for its first task, and unloaded by `stop`.
 
-        A task gives `prompt` or `messages`, and optionally `system` and `params`; its result is the answer's text. A
-        task of an embedding model gives `text`, and its result is the vector.
+        A task gives `prompt` or `messages`, and optionally `system`, `params` and `schema`; its result is the answer's
+        text, or with a schema its JSON. A task of an embedding model gives `text`, and its result is the vector. A task
+        that gives an OpenAI request as `url` and `body` gets the whole response.
 
         Args:
             name: also the default for `model`, the name that the server or the Hugging Face Hub knows it by.

@@ -19,6 +19,7 @@ from wsaios.kernel.errors import InvalidInput, MissingExtra, OperatorError
 from wsaios.planning.model_inputs import model_input
 from wsaios.planning.openai.requests import is_request, request_input
 from wsaios.ports.model import ModelInput, ModelOutput, UnusableAnswer
+from wsaios.sdk.models.cache import AnswerCache
 from wsaios.sdk.models.calls import Answer, Call
 from wsaios.sdk.models.meter import Meter
 from wsaios.sdk.models.rate_limits import RateLimits
@@ -40,6 +41,7 @@ class ServedModel:
         running: The default limit on concurrent calls.
         batch_size: The default number of rows per call.
         limits: Adds the requests and tokens per minute to the handler's spec.
+        cache: Answers identical requests; None if the model has no cache.
     """
 
     def __init__(
@@ -55,6 +57,7 @@ class ServedModel:
         # What one of several endpoints announces does not hold for the model as a whole.
         if isinstance(backend, OpenAiModel) and len(backend.endpoints) == 1:
             backend.on_allowance = self.limits.announce
+        self.cache: AnswerCache | None = None
         self._formats = ResponseFormats()
 
     @property
@@ -82,7 +85,9 @@ class ServedModel:
             return checked
         meter = Meter(len(rows), self.config.price)
         results: list[Any] = [*checked]
-        for given, output in zip(inputs, await self._answer(partial(self._call, meter), inputs), strict=True):
+        ask = partial(self._answer, partial(self._call, meter))
+        outputs = await (ask(inputs) if self.cache is None else self.cache.answer(ask, inputs, context.tenants))
+        for given, output in zip(inputs, outputs, strict=True):
             results[given.row] = meter.metered(given.row, output, _result(output))
         return results
 

@@ -5,11 +5,13 @@ import inspect
 import os
 from collections.abc import Collection, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
+from wsaios.api.records import Records
 from wsaios.config.file import Config
 from wsaios.config.models import LOCAL_FORM, OPENAI, TRANSFORMERS, ModelConfig, model_config
 from wsaios.config.schema_file import read_schema
@@ -26,7 +28,9 @@ from wsaios.kernel.errors import InvalidInput, UnknownModel
 from wsaios.ports.model import Model
 from wsaios.scheduler.runtime.log import Log
 from wsaios.sdk.handler_import import import_function
+from wsaios.sdk.models.cache import AnswerCache
 from wsaios.sdk.models.handler import Backend, ServedModel
+from wsaios.sdk.models.identity import cache_scope
 
 SHORT_FORM: Final = f"{OPENAI}:"
 BATCH_SIZE: Final = 32
@@ -86,14 +90,22 @@ class Models:
 
     Attributes:
         served: The models that have been added, by name.
+        answers: Where the models keep cached answers. The owner of the ledger sets it.
     """
 
     def __init__(self, config: Config, log: Log) -> None:
         self.config = config
         self.served: dict[str, ServedModel] = {}
+        self.answers: Records | None = None
         self._log = log
         self._budget = MemoryBudget(config.model_pool.memory_mib)
         self._preloading: dict[str, asyncio.Task[None]] = {}
+
+    @property
+    def cache_hits(self) -> int | None:
+        """The rows that the models' caches have answered; None if no model has one."""
+        hits = [model.cache.hits for model in self.served.values() if model.cache is not None]
+        return sum(hits) if hits else None
 
     def add(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
         """Add a model, without importing or loading anything. `source` replaces the class that `config` names."""
@@ -114,6 +126,8 @@ class Models:
             backend, create = self._of_class(name, config, source)
         pool = Pool(name, config, create, self._budget, self._log.warning)
         model = ServedModel(name, config, backend, pool, running, config.batch_size or rows)
+        if config.cache:
+            model.cache = AnswerCache(lambda: self.answers, partial(cache_scope, model), config.cache_ttl_s)
         self.served[name] = model
         return model
 

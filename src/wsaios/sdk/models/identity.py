@@ -1,4 +1,4 @@
-"""Fingerprints of what a batch's results depend on, apart from its input.
+"""Fingerprints of what a batch's results and cached answers depend on, apart from the input.
 
 A model's settings are part of the batch key. A handler's source and a server's address are not, so that a batch can
 resume after a bug fix or a move; they are stored as revisions, and compared when the batch is found again.
@@ -34,8 +34,8 @@ def model_identity(model: ServedModel) -> dict[str, Any]:
         "params": config.params,
         "options": config.options,
         "names": names,
+        "schema": config.schema,
     }
-    settings["schema"] = config.schema
     # Empty settings are left out, so that adding a new one does not change existing keys.
     return {"backend": config.backend, "api": backend.api} | {name: each for name, each in settings.items() if each}
 
@@ -47,6 +47,15 @@ def model_revision(model: ServedModel) -> str | None:
     if isinstance(model.backend, TransformersBackend):
         return f"version:{fingerprint(model.backend.version())}"
     return source_revision(model.config.backend, model.backend.source)
+
+
+def cache_scope(model: ServedModel) -> str:
+    """Return a fingerprint that only models with the same answers share."""
+    if isinstance(model.backend, OpenAiModel):
+        shares = [(each.base_url.rstrip("/"), each.model, each.weight) for each in model.backend.endpoints]
+        return fingerprint([model.backend.api, shares])
+    # Two instances of a class may differ in ways that only their names show.
+    return fingerprint([model.name, model_identity(model), model_revision(model)])
 
 
 def source_revision(name: str, function: object) -> str | None:
