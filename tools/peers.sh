@@ -1,12 +1,12 @@
 #!/bin/sh
-# Create the virtual environment of the benchmark peers from constraints/peers.txt, unless it is up to date.
-# Usage: tools/peers.sh PYTHON FOLDER
+# Create the virtual environment of the benchmark peers from a file of pins, unless it is up to date.
+# Usage: tools/peers.sh PYTHON FOLDER [PINS]
 set -eu
 python=$1
 folder=$2
 cd "$(dirname "$0")/.."
 here=$(pwd -P)
-pins=constraints/peers.txt
+pins=${3:-constraints/peers.txt}
 
 # An environment's scripts contain its absolute path, so recreate it if the checkout moved or the pins changed.
 [ "$(cat "$folder/.place" 2>/dev/null)" = "$here" ] && cmp -s "$pins" "$folder/.pins" && exit 0

@@ -4,8 +4,7 @@ This uses aiohttp because httpx's connection pool spends most of its time on boo
 """
 
 import os
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -28,6 +27,7 @@ _CONNECT_S: Final = 10.0
 _KEEP_ALIVE_S: Final = 4.0
 """Below the 5 s after which uvicorn and llama.cpp close an idle connection, so that no request races with that."""
 _MESSAGE_CHARS: Final = 1000
+_NOT_SUCCESSFUL: Final = 300
 _WRONG_URL: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
 _HEADERS: Final = {"content-type": "application/json", "user-agent": f"wsaios/{__version__}"}
 
@@ -54,61 +54,59 @@ class HttpClient:
 
     async def post(self, server: Server, path: str, body: Mapping[str, Any]) -> Any:
         """Send a request and return the decoded response."""
-        async with self._response(server, path, body) as response:
-            return _document(server, response, await response.read())
+        try:
+            async with await self._send(server, path, body) as response:
+                data = await response.read()
+        except (aiohttp.ClientError, TimeoutError) as error:
+            raise self._translated(server, error) from None
+        return _document(server, response, data)
 
     async def events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any, None]:
         """Send a request and yield each decoded server-sent event, then None if the stream is known to be complete."""
-        async with self._response(server, path, body) as response:
-            if response.content_type != "text/event-stream":
-                yield _document(server, response, await response.read())
-                yield None
-                return
-            async for data in _event_data(response.content):
-                yield None if data == b"[DONE]" else _document(server, response, data)
-                if data == b"[DONE]":
-                    return
-
-    @asynccontextmanager
-    async def _response(
-        self, server: Server, path: str, body: Mapping[str, Any]
-    ) -> AsyncIterator[aiohttp.ClientResponse]:
-        with self._translating(server):
-            async with self._session.post(
-                server.url(path),
-                data=msgspec.json.encode({"model": server.model, **body}),
-                headers=server.key.headers,
-                proxy=server.proxy,
-                ssl=server.tls or True,
-                allow_redirects=False,
-            ) as response:
-                if allowance := allowance_of(response.headers):
-                    self._on_allowance(allowance)
-                if response.status >= HTTPStatus.MULTIPLE_CHOICES:
-                    raise _api_error(server, response, await response.read())
-                yield response
-
-    @contextmanager
-    def _translating(self, server: Server) -> Iterator[None]:
-        """Replace aiohttp's errors, which refer to the request's headers and to the proxy's password."""
-        where = f"{server.label} through the proxy" if server.proxy else server.label
         try:
-            yield
-        except aiohttp.ConnectionTimeoutError:
-            raise ConnectTimeout(f"cannot connect to {where} within {_CONNECT_S:g} s") from None
-        except TimeoutError:
-            raise ResponseTimeout(f"{where} did not answer within {self._timeout_s:g} s") from None
-        except aiohttp.ClientHttpProxyError as error:
-            raise ConnectionFailed(f"cannot connect to {where}: the proxy answered {error.status}") from None
-        except aiohttp.ClientConnectorCertificateError as error:
-            hint = "to trust a private certificate authority, set SSL_CERT_FILE"
-            raise ConnectionFailed(f"cannot connect to {where}: {error.certificate_error}; {hint}") from None
-        except aiohttp.ClientConnectorError as error:
-            cause = error.os_error
-            reason = os.strerror(cause.errno) if isinstance(cause, ConnectionError) and cause.errno else cause
-            raise ConnectionFailed(f"cannot connect to {where}: {reason}") from None
-        except aiohttp.ClientError as error:
-            raise ConnectionDropped(f"the connection to {where} was dropped ({type(error).__name__})") from None
+            async with await self._send(server, path, body) as response:
+                if response.content_type != "text/event-stream" or response.status >= _NOT_SUCCESSFUL:
+                    yield _document(server, response, await response.read())
+                    yield None
+                    return
+                async for data in _event_data(response.content):
+                    yield None if data == b"[DONE]" else _document(server, response, data)
+                    if data == b"[DONE]":
+                        return
+        except (aiohttp.ClientError, TimeoutError) as error:
+            raise self._translated(server, error) from None
+
+    async def _send(self, server: Server, path: str, body: Mapping[str, Any]) -> aiohttp.ClientResponse:
+        response = await self._session.post(
+            server.url(path),
+            data=msgspec.json.encode({"model": server.model, **body}),
+            headers=server.key.headers,
+            proxy=server.proxy,
+            ssl=server.tls or True,
+            allow_redirects=False,
+        )
+        if allowance := allowance_of(response.headers):
+            self._on_allowance(allowance)
+        return response
+
+    def _translated(self, server: Server, error: Exception) -> Exception:
+        """Return a replacement for aiohttp's error, which refers to the request's headers and the proxy's password."""
+        where = f"{server.label} through the proxy" if server.proxy else server.label
+        reason: object
+        match error:
+            case aiohttp.ConnectionTimeoutError():
+                return ConnectTimeout(f"cannot connect to {where} within {_CONNECT_S:g} s")
+            case TimeoutError():
+                return ResponseTimeout(f"{where} did not answer within {self._timeout_s:g} s")
+            case aiohttp.ClientHttpProxyError():
+                reason = f"the proxy answered {error.status}"
+            case aiohttp.ClientConnectorCertificateError():
+                reason = f"{error.certificate_error}; to trust a private certificate authority, set SSL_CERT_FILE"
+            case aiohttp.ClientConnectorError(os_error=cause):
+                reason = os.strerror(cause.errno) if isinstance(cause, ConnectionError) and cause.errno else cause
+            case _:
+                return ConnectionDropped(f"the connection to {where} was dropped ({type(error).__name__})")
+        return ConnectionFailed(f"cannot connect to {where}: {reason}")
 
 
 async def _event_data(content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
@@ -126,6 +124,8 @@ async def _event_data(content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
 
 
 def _document(server: Server, response: aiohttp.ClientResponse, data: bytes) -> Any:
+    if response.status >= _NOT_SUCCESSFUL:
+        raise _api_error(server, response, data)
     document = _decode(data)
     if not isinstance(document, dict):
         start = server.key.redact_error(data.decode(errors="replace"))[:200]
@@ -147,7 +147,7 @@ def _api_error(server: Server, response: aiohttp.ClientResponse, data: bytes) ->
         message = f"{message} ({code})"
     if "location" in headers:
         message = f"it redirects to {headers['location'].partition('?')[0]}; correct the base URL"
-    status = response.status if response.status >= HTTPStatus.MULTIPLE_CHOICES else "with an error"
+    status = response.status if response.status >= _NOT_SUCCESSFUL else "with an error"
     text = f"{server.label} answered {status}: {message.strip()[:_MESSAGE_CHARS] or 'no message'}"
     if response.status in _WRONG_URL:
         text += "; check the model's name and the base URL, which usually ends in /v1"

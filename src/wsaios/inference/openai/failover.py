@@ -30,6 +30,8 @@ class Failover:
         If every endpoint fails, a temporary error is raised in preference to an account error, because the request can
         still succeed later. For the same reason, open circuits are tried if there is no temporary error to raise.
         """
+        if len(self._servers) == 1:
+            return await send(self._servers[0])
         available, unavailable = self._balancer.order()
         errors: list[Exception] = []
         for index in (*available, *unavailable):
@@ -42,7 +44,7 @@ class Failover:
                 if _is_request_error(error):
                     self._balancer.succeeded(index)
                     raise
-                if self._balancer.failed(index) and len(self._servers) > 1:
+                if self._balancer.failed(index):
                     self._warn("avoiding a model endpoint that keeps failing", reason=str(error))
                 if at_most_once and not _was_not_processed(error):
                     raise

@@ -1,0 +1,63 @@
+"""Measure one client that sends a CSV file of prompts to a chat endpoint, from its start to its exit."""
+
+import json
+import os
+import subprocess
+import sys
+import time
+from pathlib import Path
+from typing import Final
+
+from benchmarks.harness.chat_server import ANSWER, chat_server
+from benchmarks.harness.figures import Values
+from benchmarks.harness.machine import ROOT
+from benchmarks.harness.processes import Job
+
+_CURATOR: Final = ROOT / ".venv-curator"
+_ENVIRONMENT: Final = {
+    "OPENAI_API_KEY": "none",
+    "NO_PROXY": "127.0.0.1",
+    "no_proxy": "127.0.0.1",
+    # Curator and its libraries must contact nothing but the local server.
+    "TELEMETRY_ENABLED": "false",
+    "CURATOR_VIEWER": "0",
+    "LITELLM_LOCAL_MODEL_COST_MAP": "True",
+    "HF_HUB_OFFLINE": "1",
+    "CURATOR_DISABLE_RICH_DISPLAY": "1",
+}
+
+
+def measure(job: Job) -> Values:
+    """Send `n` rows through `client`, `running` at a time, to a server that takes `latency_ms`. Check the answers."""
+    folder, n = Path(job.folder), job.number("n")
+    with (folder / "reviews.csv").open("w", encoding="utf-8") as file:
+        file.write("id,review\n")
+        file.writelines(f"r{number},The tea in order {number} was great and arrived early\n" for number in range(n))
+    with chat_server(job.number("latency_ms")) as url, (folder / "output.txt").open("wb") as output:
+        command = _command(job, url)
+        environment = os.environ | _ENVIRONMENT | {"HOME": job.folder, "CURATOR_CACHE_DIR": job.folder}
+        begun = time.perf_counter()
+        process = subprocess.Popen(command, cwd=folder, env=environment, stdout=output, stderr=output)
+        _, status, usage = os.wait4(process.pid, 0)
+        process.returncode, wall_s = os.waitstatus_to_exitcode(status), time.perf_counter() - begun
+    if process.returncode:
+        raise AssertionError(f"exit status {process.returncode}: {(folder / 'output.txt').read_text()[-1000:]}")
+    with (folder / "answers.jsonl").open("rb") as file:
+        found = sum(json.loads(line)["result"] == ANSWER for line in file)
+    if found != n:
+        raise AssertionError(f"expected {n} answers, got {found}")
+    cpu_us = (usage.ru_utime + usage.ru_stime) * 1e6 / n
+    return {"per_s": [n / wall_s], "cpu_us": [cpu_us], "peak_mib": [usage.ru_maxrss / 1024]}
+
+
+def _command(job: Job, url: str) -> list[str]:
+    client, running = job.string("client"), job.string("running")
+    if client == "wsaios":
+        command = [sys.executable, "-m", "wsaios", "batch", "run", "reviews.csv", "--model", "gpt-4o-mini"]
+        command += ["--base-url", url, "--prompt", "Sentiment of: {review}", "--id", "id", "--out", "answers.jsonl"]
+        return [*command, "--running", running, "--ledger", job.ledger(), "--quiet"]
+    python = sys.executable
+    if client == "curator":
+        subprocess.run([ROOT / "tools" / "peers.sh", python, _CURATOR, "constraints/curator.txt"], check=True)
+        python = str(_CURATOR / "bin" / "python")
+    return [python, str(ROOT / "benchmarks" / "peers" / f"{client}_prompts.py"), url, running]

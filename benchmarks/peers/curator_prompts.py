@@ -1,0 +1,21 @@
+"""Prompts through Bespoke Curator, with its rate limits set too high to matter. Arguments: URL, concurrency."""
+
+import csv
+import json
+import sys
+from pathlib import Path
+
+from bespokelabs import curator
+
+if __name__ == "__main__":
+    with Path("reviews.csv").open(encoding="utf-8") as file:
+        prompts = [f"Sentiment of: {row['review']}" for row in csv.DictReader(file)]
+    settings = {
+        "base_url": sys.argv[1],
+        "max_concurrent_requests": int(sys.argv[2]),
+        "max_requests_per_minute": 10**8,
+        "max_tokens_per_minute": 10**12,
+    }
+    rows = curator.LLM(model_name="gpt-4o-mini", backend="openai", backend_params=settings)(prompts).dataset
+    lines = (f"{json.dumps({'result': row['response']})}\n" for row in rows)
+    Path("answers.jsonl").write_text("".join(lines), encoding="utf-8")

@@ -1,0 +1,34 @@
+"""The measures of a file of prompts that is sent to a chat endpoint."""
+
+from benchmarks.harness.figures import Baseline, Figure, Measure
+
+
+def prompt_measures(*, quick: bool) -> list[Measure]:
+    """List the measures. A smoke test leaves out Curator, whose environment takes minutes to install."""
+    n = 1_000 if quick else 50_000
+    few, many = (1_000, 2_000) if quick else (100_000, 1_000_000)
+    measures = [_rate("aiohttp", "bare aiohttp loop", n), _rate("wsaios", "wsaios batch run", n)]
+    measures += [] if quick else [_rate("curator", "Bespoke Curator", n)]
+    return [
+        *measures,
+        _memory("few", few, None),
+        _memory("many", many, Baseline(f"{few:,} rows", "prompt_memory.few", "peak_mib")),
+    ]
+
+
+def _rate(client: str, name: str, n: int) -> Measure:
+    baseline = None if client == "aiohttp" else Baseline("bare aiohttp loop", "prompts.aiohttp")
+    figures = (
+        Figure("per_s", f"{n:,} prompts, 200 ms latency, 500 at a time, with start-up: {name}", "/s", baseline),
+        Figure("cpu_us", "CPU time per row", "µs", detail=True),
+        Figure("peak_mib", "peak memory", "MiB", detail=True),
+    )
+    size: dict[str, int | str] = {"client": client, "n": n, "latency_ms": 200, "running": 500}
+    # Curator takes minutes, so it runs once.
+    return Measure(f"prompts.{client}", "prompts", figures, size, repeats_itself=client == "curator")
+
+
+def _memory(name: str, n: int, baseline: Baseline | None) -> Measure:
+    figures = (Figure("peak_mib", f"peak memory of wsaios batch run, {n:,} prompts", "MiB", baseline),)
+    size: dict[str, int | str] = {"client": "wsaios", "n": n, "latency_ms": 0, "running": 500}
+    return Measure(f"prompt_memory.{name}", "prompts", figures, size, repeats_itself=True)
