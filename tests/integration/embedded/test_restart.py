@@ -1,11 +1,15 @@
 """A stopped scheduler starts again, and an interactive interpreter replaces an earlier one."""
 
 import asyncio
+import signal
 import sys
+import threading
 
 import pytest
 
 from wsaios import AsyncClient, Scheduler, errors
+from wsaios.ledger.ownership import OwnerLock, current_holder
+from wsaios.ledger.sqlite import SqliteLedger
 
 LIMIT_S = 30
 
@@ -111,3 +115,51 @@ def test_an_interactive_interpreter_replaces_a_scheduler_whose_event_loop_has_en
     first = answering(ledger, 1)
     asyncio.run(first.start())
     assert asyncio.run(use()) == 2
+
+
+@pytest.mark.parametrize("same_object", [True, False])
+def test_a_start_that_its_event_loop_cancelled_leaves_the_ledger_free(tmp_path, monkeypatch, same_object):
+    def slow_open(self, *arguments):
+        opening.set()
+        loop_closed.wait(LIMIT_S)
+        return open_ledger(self, *arguments)
+
+    def noted_close(self):
+        close_ledger(self)
+        released.set()
+
+    async def give_up():
+        starting = asyncio.create_task(scheduler.start())
+        await asyncio.to_thread(opening.wait, LIMIT_S)
+        assert not starting.done()
+
+    async def use(scheduler):
+        async with asyncio.timeout(LIMIT_S), scheduler:
+            return await answer_of(scheduler)
+
+    opening, loop_closed, released = threading.Event(), threading.Event(), threading.Event()
+    open_ledger, close_ledger, ledger = SqliteLedger.open, SqliteLedger.close, str(tmp_path / "work.db")
+    monkeypatch.setattr(SqliteLedger, "open", slow_open)
+    monkeypatch.setattr(SqliteLedger, "close", noted_close)
+    scheduler = answering(ledger)
+    asyncio.run(give_up())
+    loop_closed.set()
+    assert same_object or released.wait(LIMIT_S)
+    assert asyncio.run(use(scheduler if same_object else answering(ledger))) == 1
+
+
+@pytest.mark.slow
+async def test_a_signal_does_not_wait_out_the_grace_period_for_a_blocked_start(tmp_path):
+    lock = OwnerLock("work.db", tmp_path / "work.db.lock")
+    lock.acquire(current_holder("client", "a long write", 0), 0)
+    scheduler = Scheduler(str(tmp_path / "work.db"), grace_s=3600)
+    running = asyncio.create_task(scheduler.run())
+    try:
+        while not scheduler.home.is_bound():  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        assert signal.getsignal(signal.SIGTERM) != signal.SIG_DFL
+        signal.raise_signal(signal.SIGTERM)
+        assert (await asyncio.wait((running,), timeout=LIMIT_S))[0]
+    finally:
+        lock.release()
+        await scheduler.stop()

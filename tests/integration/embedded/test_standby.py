@@ -1,12 +1,16 @@
 """Several schedulers on one SQLite file."""
 
 import asyncio
+import subprocess
+import sys
+from contextlib import closing
 
 import pytest
 
 from wsaios import Scheduler, Settings, errors
 from wsaios.api.requests import SubmitOne
 from wsaios.kernel.ids import encode
+from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.sdk.embedded.responder import SchedulerResponder
 
 LIMIT_S = 30
@@ -89,6 +93,15 @@ async def test_a_standby_follows_the_owners_state(ledger):
             assert second.state.get("before") == 1
             first.state.set("after", "é")
             await until(lambda: second.state.get("after") == "é")
+
+
+@pytest.mark.slow
+def test_the_error_of_another_process_names_the_option(ledger):
+    program = f"import asyncio, wsaios; asyncio.run(wsaios.Scheduler({ledger!r}).start())"
+    with closing(SqliteLedger(ledger)) as owner:
+        owner.open(1, "first")
+        done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    assert "Scheduler(..., standby=True)" in done.stderr.splitlines()[-1]
 
 
 async def test_false_refuses_an_owned_postgres_ledger(postgres):

@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from queue import SimpleQueue
 from typing import Any, TypeVar
 
@@ -20,11 +21,15 @@ class CallThread:
         self._name = name
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stopped = False
+        self._thread: threading.Thread | None = None
 
     def start(self) -> None:
-        """Start the thread. Call this on the event loop that will await the results."""
+        """Start the thread. Its calls run after those that were queued before an earlier `stop`."""
+        self.stop()
         self._loop, self._stopped = asyncio.get_running_loop(), False
-        threading.Thread(target=self._run, name=self._name, daemon=True).start()
+        self._jobs = SimpleQueue()
+        self._thread = threading.Thread(target=_run, args=(self._jobs, self._thread), name=self._name, daemon=True)
+        self._thread.start()
 
     def call(self, function: Callable[..., T], *arguments: object) -> "asyncio.Future[T]":
         """Queue a call and return a future for its result. Before `start` or after `stop` it fails with NotRunning."""
@@ -40,22 +45,19 @@ class CallThread:
         self._stopped = True
         self._jobs.put(None)
 
-    def _run(self) -> None:
-        while True:
-            job = self._jobs.get()
-            if job is None:
-                return
-            future, function, arguments = job
-            try:
-                value, error = function(*arguments), None
-            except BaseException as caught:  # noqa: BLE001  # passed to the caller through the future
-                value, error = None, caught
-            loop = self._loop
-            assert loop is not None
-            try:
-                loop.call_soon_threadsafe(_settle, future, value, error)
-            except RuntimeError:
-                return
+
+def _run(jobs: "SimpleQueue[Job | None]", previous: threading.Thread | None) -> None:
+    if previous is not None:
+        previous.join()
+    while (job := jobs.get()) is not None:
+        future, function, arguments = job
+        try:
+            value, error = function(*arguments), None
+        except BaseException as caught:  # noqa: BLE001  # passed to the caller through the future
+            value, error = None, caught
+        # If the event loop is closed, the remaining calls must still run: they may release the ledger.
+        with suppress(RuntimeError):
+            future.get_loop().call_soon_threadsafe(_settle, future, value, error)
 
 
 def _settle(future: asyncio.Future[Any], value: object, error: BaseException | None) -> None:

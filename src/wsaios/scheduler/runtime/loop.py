@@ -105,6 +105,11 @@ class Loop:
         self._thread.start()
         try:
             opening = await self._thread.call(self._ledger.open, self._clock.now_us(), who)
+        except asyncio.CancelledError:
+            # The thread goes on opening the ledger, which would then stay locked. Nobody waits for the close.
+            self._thread.call(self._ledger.close).cancel()
+            self._thread.stop()
+            raise
         except BaseException:
             self._thread.stop()
             raise

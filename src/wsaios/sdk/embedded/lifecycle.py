@@ -19,6 +19,8 @@ from wsaios.sdk.embedded.signals import Signals, end_by_sigterm
 from wsaios.sdk.embedded.standby import Standby
 from wsaios.sdk.embedded.startup import Startup
 
+_BLOCKED_START_S: Final = 2.0
+"""How long a signal waits for a start that has not acquired the ledger, and so has no tasks to finish."""
 _BLOCKS: Final[ContextVar[tuple[Signals, ...]]] = ContextVar("wsaios_blocks", default=())
 """The signal listeners of the ``async with`` blocks that enclose the current code, or that created its task."""
 STARTED: Final["WeakSet[LifecycleMixin]"] = WeakSet()
@@ -57,7 +59,7 @@ class LifecycleMixin(ABC):
         """Start the scheduler, serve until SIGTERM, SIGINT or `stop`, then stop it.
 
         A second SIGINT exits at once; no work is lost. If a start or a takeover is blocked, for example on a database
-        lock, shutdown waits for it at most `grace_s` plus one second.
+        lock, shutdown waits for it at most `grace_s` plus one second, and after a signal at most two seconds.
 
         Raises:
             Fenced, Exception: the scheduler had to stop by itself, for example because the ledger's lock file was
@@ -87,7 +89,7 @@ class LifecycleMixin(ABC):
             serving.cancel()
             stopping.cancel()
             try:
-                await self._shut_down()
+                await self._shut_down(signalled=signals.received)
             finally:
                 self._stopped_by_handler = False
                 signals.close()
@@ -149,11 +151,14 @@ class LifecycleMixin(ABC):
         if self._block_task is not None:
             self._block_task.cancel()
 
-    async def _shut_down(self) -> None:
+    async def _shut_down(self, *, signalled: bool = True) -> None:
         """Stop the scheduler. If a start or takeover is blocked, time out and let the stop finish in the background."""
         if self._startup.in_progress() or (self.standby is not None and self.standby.taking_over):
+            limit_s = self._wiring.settings.grace_s + 1
+            if signalled and not self._wiring.loop.running():
+                limit_s = min(limit_s, _BLOCKED_START_S)
             with suppress(TimeoutError):
-                await asyncio.wait_for(self.stop(), self._wiring.settings.grace_s + 1)
+                await asyncio.wait_for(self.stop(), limit_s)
         else:
             await self.stop()
 
@@ -161,7 +166,7 @@ class LifecycleMixin(ABC):
         # From here on, a SIGTERM must not interrupt the stop.
         signals, self._signals, self._block_task = self._signals, None, None
         try:
-            await self._shut_down()
+            await self._shut_down(signalled=signals is not None and signals.received)
             if signals is not None and signals.received:
                 others = [each for each in list(STARTED) if each.home.is_current()]
                 await asyncio.gather(*map(LifecycleMixin._shut_down, others), return_exceptions=True)
