@@ -4,10 +4,12 @@ import asyncio
 from datetime import timedelta
 
 import pytest
+from typer.testing import CliRunner
 
 from tests.acceptance.model_service import chat, error
 from wsaios import AsyncClient, Context, GiveUp, Scheduler, Usage, UsageRow
-from wsaios.kernel.errors import InvalidInput, TaskFailed
+from wsaios.cli.root import app
+from wsaios.kernel.errors import InvalidInput, TaskFailed, UnknownTask
 
 LEDGER = "sqlite:///work.db"
 PRICE = {"input": 1000, "output": 4000}
@@ -119,3 +121,17 @@ async def test_the_paid_call_of_a_cancelled_task_is_counted():
         await ended.wait()
     async with AsyncClient(LEDGER) as client:
         assert (await client.usage())[0].tokens == 5
+
+
+async def test_totals_outlive_pruned_tasks():
+    async with Scheduler(LEDGER) as scheduler:
+        scheduler.add_handler("paid", paid, backoff_initial_s=0.001)
+        status = await finished(scheduler, "paid")
+    pruned = await asyncio.to_thread(
+        CliRunner().invoke, app, ["ledger", "prune", "--older-than-days=0", "--ledger", LEDGER]
+    )
+    assert pruned.exit_code == 0, pruned.output
+    async with AsyncClient(LEDGER) as client:
+        with pytest.raises(UnknownTask):
+            await client.status(status.id)
+        assert await client.usage(by="model") == [UsageRow(2, 20, 10, 30, 0.5, model="paid")]

@@ -238,13 +238,13 @@ class BatchRun:
         done, since_s, stall_s, unavailable = -1, time.monotonic(), STALL_S, False
         provider = ProviderWatch(wiring, self._plan, listener.note)
         while not finished.done():
-            self._report_usage(usage)
             self._stopped = provider.check() or usage.check()
             if self._stopped is not None:
                 return
             try:
                 view = await wiring.service.inspector.batch(batch.id)
                 self._batch = replace(batch, ended={state: view.ended.get(state.word, 0) for state in ENDED})
+                self._report_usage(usage)
                 listener.advance(view.done, view.done - view.ended.get(State.SUCCEEDED.word, 0))
                 if view.done != done or provider.held:
                     done, since_s, stall_s = view.done, time.monotonic(), STALL_S
