@@ -1,7 +1,6 @@
-"""Byte-level input handling: byte order mark, lines, decoding and digest. Chunks may be split at any byte."""
+"""Byte-level input handling: byte order mark, lines and decoding. Chunks may be split at any byte."""
 
 import codecs
-import hashlib
 from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Final, NamedTuple
@@ -10,25 +9,6 @@ from wsaios.kernel.errors import InputError
 from wsaios.planning.inputs.rows import MAX_ROW_BYTES
 
 WIDE_BOMS: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)
-
-
-class ContentDigest:
-    """Iterates over the chunks of an input and computes the SHA-256 of the bytes that pass through."""
-
-    def __init__(self, chunks: Iterable[bytes]) -> None:
-        self._chunks = iter(chunks)
-        self._hash = hashlib.sha256()
-
-    def __iter__(self) -> Iterator[bytes]:
-        for chunk in self._chunks:
-            self._hash.update(chunk)
-            yield chunk
-
-    def whole(self) -> str:
-        """Consume any unread chunks and return the hex digest of the entire input."""
-        for _ in self:
-            pass
-        return self._hash.hexdigest()
 
 
 class LineBlock(NamedTuple):
@@ -111,5 +91,5 @@ def as_text(data: bytes, source: str, offset: int, line: int, *, complete: bool 
         return codecs.utf_8_decode(data, "strict", complete)[0]
     except UnicodeDecodeError as error:
         line += data.count(b"\n", 0, error.start)
-        reason = f"0x{data[error.start]:02x} is not valid UTF-8 ({error.reason}); save the file as UTF-8"
+        reason = f"0x{data[error.start]:02x} is not valid UTF-8 ({error.reason}); name the encoding with --encoding"
         raise InputError(source, f"byte {offset + error.start}, line {line}", reason) from error

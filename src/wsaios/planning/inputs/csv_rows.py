@@ -1,45 +1,79 @@
-"""Read CSV with a header row, using the standard library's reader in strict mode."""
+"""Read CSV with a header row, using the standard library's reader in strict mode, and text with one value a line."""
 
 import csv
-from collections import Counter
-from collections.abc import Iterable, Iterator
-from itertools import chain
+from collections.abc import Collection, Iterable, Iterator
+from itertools import chain, islice
+from typing import Any, Final
 
 from wsaios.kernel.errors import InputError
-from wsaios.kernel.views import amount
 from wsaios.planning.inputs.chunks import LineBlock, as_text, line_blocks
-from wsaios.planning.inputs.rows import MAX_ROW_BYTES, Row
+from wsaios.planning.inputs.csv_layout import CsvLayout, allow_long_fields
+from wsaios.planning.inputs.header import Header, Record
+from wsaios.planning.inputs.rows import MAX_ROW_BYTES, Findings, Row
+
+_PLAIN: Final = CsvLayout()
 
 
-def csv_rows(chunks: Iterable[bytes], source: str) -> Iterator[Row]:
-    """Yield one row per record, with the values as unmodified strings. Blank lines are skipped.
+def csv_rows(
+    chunks: Iterable[bytes],
+    source: str,
+    layout: CsvLayout = _PLAIN,
+    wanted: Collection[str] = (),
+    findings: Findings | None = None,
+) -> Iterator[Row]:
+    """Yield one row per record, with the values as unmodified strings. Blank lines and empty rows are skipped.
 
     Raises:
-        InputError: the header has empty or duplicate names, a row has the wrong number of fields, the quoting is
-            invalid, or the input contains NUL or invalid UTF-8.
+        InputError: the header has duplicate names, a row does not fit it, the quoting is invalid, or the input
+            contains NUL or invalid UTF-8.
     """
-    # The limit is process-wide. It is only ever increased, so readers in different threads do not interfere.
-    if csv.field_size_limit() < MAX_ROW_BYTES:
-        csv.field_size_limit(MAX_ROW_BYTES)
-    text = chain.from_iterable(_decoded(block, source) for block in line_blocks(chunks, source))
-    reader = csv.reader(text, strict=True)
-    line = 1
-    number = 0
-    columns: list[str] = []
-    width = -1
+    allow_long_fields()
+    line = first = layout.header_line
+    lines = islice(_lines(chunks, source), first - 1, None)
+    reader = csv.reader(lines, delimiter=layout.delimiter, skipinitialspace=layout.spaced, strict=True)
     try:
         for fields in reader:
-            if len(fields) == width:
+            if fields and (len(fields) > 1 or not fields[0].isspace()):
+                break
+            line = reader.line_num + first
+        else:
+            return
+        header = Header(Record(line, fields), source, wanted, findings or Findings())
+        line = reader.line_num + first
+        names, number = header.names, 0
+        width = header.width if header.width == len(names) else -1
+        last: dict[str, Any] = {}
+        for fields in reader:
+            # Most rows need no closer look. In a single column, "" is how a writer marks an empty value.
+            if len(fields) == width and (fields[0].strip() or width == 1):
                 number += 1
-                yield Row(number, line, dict(zip(columns, fields, strict=True)))
-            elif not _is_blank(fields):
-                if columns:
-                    raise _wrong_width(source, f"row {number + 1}, line {line}", width, fields)
-                columns = _header(fields, source, line)
-                width = len(columns)
-            line = reader.line_num + 1
+                last = dict(zip(names, fields))  # noqa: B905 - the lengths are equal, and strict= is slower
+                yield Row(number, line, last)
+            elif (values := header.values(fields, number + 1, line)) is not None:
+                number += 1
+                last = values
+                yield Row(number, line, last)
+            line = reader.line_num + first
+        header.note_total(last, number)
     except csv.Error as error:
-        raise InputError(source, f"line {line}", _reason(error, line, reader.line_num)) from error
+        raise InputError(source, f"line {line}", _reason(error, line, reader.line_num + first - 1)) from error
+
+
+def text_rows(chunks: Iterable[bytes], source: str, column: str) -> Iterator[Row]:
+    """Yield one row per line that is not blank, with the line as `column`.
+
+    Raises:
+        InputError: the input contains NUL or invalid UTF-8.
+    """
+    number = 0
+    for line, text in enumerate(_lines(chunks, source), 1):
+        if not text.isspace():
+            number += 1
+            yield Row(number, line, {column: text.rstrip("\r\n")})
+
+
+def _lines(chunks: Iterable[bytes], source: str) -> Iterator[str]:
+    return chain.from_iterable(_decoded(block, source) for block in line_blocks(chunks, source))
 
 
 def _decoded(block: LineBlock, source: str) -> Iterable[str]:
@@ -57,31 +91,8 @@ def _up_to_fault(block: LineBlock, source: str) -> Iterator[str]:
         line = block.line + index
         text = as_text(data, source, block.offset_of(index), line)
         if "\0" in text:
-            raise InputError(source, f"line {line}", "contains a NUL byte; check that this is a CSV file in UTF-8")
+            raise InputError(source, f"line {line}", "contains a NUL byte; check that this is a text file, or set --encoding")
         yield text
-
-
-def _is_blank(fields: list[str]) -> bool:
-    return not fields or (len(fields) == 1 and fields[0].isspace())
-
-
-def _header(fields: list[str], source: str, line: int) -> list[str]:
-    for number, field in enumerate(fields, 1):
-        if not field.strip():
-            raise InputError(source, f"line {line}", f"column {number} of the header has no name")
-    name, times = Counter(fields).most_common(1)[0]
-    if times > 1:
-        raise InputError(
-            source, f"line {line}", f"the header has {times} columns named {name!r}; give each its own name"
-        )
-    return fields
-
-
-def _wrong_width(source: str, location: str, width: int, fields: list[str]) -> InputError:
-    reason = f"{amount(len(fields), 'field')}, but the header has {width}"
-    if len(fields) > width:
-        reason += "; put quotes around values that contain a comma"
-    return InputError(source, location, reason)
 
 
 def _reason(error: csv.Error, line: int, last_line: int) -> str:

@@ -4,12 +4,11 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Any, Final, NoReturn
 
-import msgspec
-
 from wsaios.kernel.errors import InputError
 from wsaios.planning.inputs.chunks import as_text, skip_bom
+from wsaios.planning.inputs.json_values import decode_row, without_nan
 from wsaios.planning.inputs.repeated_keys import KEY_ENDS, repeated_key
-from wsaios.planning.inputs.rows import MAX_ROW_BYTES, Row
+from wsaios.planning.inputs.rows import MAX_ROW_BYTES, ROW_TOO_LONG, Row
 from wsaios.planning.json_errors import DECODE_ERRORS, fault_of
 
 _NON_SPACE: Final = re.compile(rb"[^ \t\r\n]")
@@ -18,6 +17,7 @@ _BETWEEN: Final = re.compile(rb"[ \t\r\n]*+,[ \t\r\n]*+(?=\{)")
 # truncated string fails without backtracking.
 _TO_BRACKET: Final = re.compile(rb'(?s:[^"{}\[\]]++|"(?:[^"\\]++|\\.)*+")*+[{}\[\]]')
 _OPENING: Final = b"{["
+_LONGEST_TOKEN: Final = 32
 _NAMES: Final = {b"[": "an array", b'"': "a string", b"t": "true", b"f": "false", b"n": "null"} | {
     b"%c" % digit: "a number" for digit in b"-0123456789"
 }
@@ -52,7 +52,6 @@ class _Array:
         self._offset, self._chunks = skip_bom(chunks, source)
         self._data = b""
         self._at = 0
-        self._decode = msgspec.json.Decoder().decode
 
     def to_first(self) -> bool:
         """Move to the first object. Return False if the array is empty."""
@@ -97,7 +96,7 @@ class _Array:
         end = data.find(b"}", start) + 1
         if end and data.find(b"{", start + 1, end) < 0:
             try:
-                values: dict[str, Any] = self._decode(data[start:end])
+                values: dict[str, Any] = decode_row(data[start:end])
             except DECODE_ERRORS:
                 pass
             else:
@@ -109,8 +108,10 @@ class _Array:
     def _take_scanned(self, number: int) -> dict[str, Any]:
         end = self._object_end(number)
         data = self._data[self._at : end]
+        if len(data) > MAX_ROW_BYTES:
+            raise InputError(self._source, f"row {number}, line {self.line}", ROW_TOO_LONG)
         try:
-            values: dict[str, Any] = self._decode(data)
+            values: dict[str, Any] = decode_row(data)
         except DECODE_ERRORS as decode_error:
             text = as_text(data, self._source, self._offset + self._at, self.line)
             raise self._broken(text, number, decode_error) from decode_error
@@ -196,21 +197,24 @@ class _Array:
         if found in _NAMES:
             reason = f"this is {_NAMES[found]}; each element of the array must be an object"
             raise InputError(self._source, f"row {number}, line {self.line}", reason)
-        self._refuse(found, f"where row {number} should begin", "each element of the array must be an object")
+        rule = "remove the comma before it" if found == b"]" else "each element of the array must be an object"
+        self._refuse(found, f"where row {number} should begin", rule)
 
     def _refuse_unclosed(self, number: int) -> NoReturn:
         data = self._data[self._at :]
         offset = self._offset + self._at
         at_end = len(data) <= MAX_ROW_BYTES
         text = as_text(data, self._source, offset, self.line, complete=at_end).rstrip()
-        fault = fault_of(text)
-        if fault and fault.position is not None and fault.position < len(text):
+        fault = fault_of(without_nan(text))
+        # The buffer of an oversized row ends anywhere, so a string or token that it cuts off is no fault of the file.
+        is_cut = not at_end and fault is not None and fault.reason.startswith("unterminated")
+        if fault and not is_cut and (fault.position or 0) < len(text) - (0 if at_end else _LONGEST_TOKEN):
             raise self._broken(text, number, None)
-        reason = "the file ends inside this row" if at_end else f"the row is longer than {MAX_ROW_BYTES >> 20} MiB"
+        reason = "the file ends inside this row" if at_end else ROW_TOO_LONG
         raise InputError(self._source, f"row {number}, line {self.line}", f"{reason}; is a }} or a quote missing?")
 
     def _broken(self, text: str, number: int, decode_error: Exception | None) -> InputError:
-        fault = fault_of(text, decode_error)
+        fault = fault_of(without_nan(text), decode_error)
         line = self.line
         if fault is None or fault.position is None:
             reason = f"invalid JSON: {fault.reason if fault else decode_error}"

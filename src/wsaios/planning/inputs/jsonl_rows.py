@@ -2,10 +2,9 @@
 
 from collections.abc import Iterable, Iterator
 
-import msgspec
-
 from wsaios.kernel.errors import InputError
 from wsaios.planning.inputs.chunks import as_text, line_blocks
+from wsaios.planning.inputs.json_values import decode_row, without_nan
 from wsaios.planning.inputs.repeated_keys import KEY_ENDS, repeated_key
 from wsaios.planning.inputs.rows import Row
 from wsaios.planning.json_errors import DECODE_ERRORS, fault_of, json_type_name
@@ -17,12 +16,11 @@ def jsonl_rows(chunks: Iterable[bytes], source: str) -> Iterator[Row]:
     Raises:
         InputError: a line is not a valid JSON object in UTF-8, or has a duplicate key.
     """
-    decode = msgspec.json.Decoder().decode
     number = 0
     for block in line_blocks(chunks, source):
         for line, data in enumerate(block.lines, block.line):
             try:
-                values = decode(data)
+                values = decode_row(data)
             except DECODE_ERRORS as decode_error:
                 if not data.strip():
                     continue
@@ -38,7 +36,7 @@ def jsonl_rows(chunks: Iterable[bytes], source: str) -> Iterator[Row]:
 
 
 def _broken(text: str, source: str, line: int, decode_error: Exception) -> InputError:
-    fault = fault_of(text.rstrip("\r\n"), decode_error)
+    fault = fault_of(without_nan(text.rstrip("\r\n")), decode_error)
     if fault is None or fault.position is None:
         return InputError(source, f"line {line}", f"invalid JSON: {fault.reason if fault else decode_error}")
     return InputError(source, f"line {line}, column {fault.position + 1}", f"invalid JSON: {fault.reason}")

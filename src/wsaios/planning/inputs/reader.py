@@ -1,7 +1,6 @@
-"""Read a batch's input row by row in constant memory, and validate all of it before anything runs."""
+"""Turn the rows of a batch's input into arguments in constant memory, and validate all before anything runs."""
 
-from collections.abc import Callable, Iterable, Iterator
-from collections.abc import Set as AbstractSet
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final
 
@@ -9,22 +8,13 @@ import msgspec
 
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES
-from wsaios.planning.inputs.chunks import ContentDigest
-from wsaios.planning.inputs.csv_rows import csv_rows
-from wsaios.planning.inputs.json_rows import json_rows
-from wsaios.planning.inputs.jsonl_rows import jsonl_rows
 from wsaios.planning.inputs.mapping import ColumnMapping, listed, missing_column, row_id
 from wsaios.planning.inputs.prompts import Prompts
 from wsaios.planning.inputs.repeated_ids import IdHashes, repeat_among
-from wsaios.planning.inputs.rows import Kind, Row
+from wsaios.planning.inputs.rows import Findings, Kind, Row
 
-_READERS: Final[dict[Kind, Callable[[Iterable[bytes], str], Iterator[Row]]]] = {
-    "csv": csv_rows,
-    "json": json_rows,
-    "jsonl": jsonl_rows,
-}
-_KINDS: Final[dict[str, Kind]] = {"csv": "csv", "json": "json", "jsonl": "jsonl", "ndjson": "jsonl"}
 MAX_ROWS: Final = 1_000_000_000
+_MAX_NOTED: Final = 100
 
 
 class RowSelection(msgspec.Struct, frozen=True):
@@ -39,6 +29,7 @@ class RowSelection(msgspec.Struct, frozen=True):
         required: the arguments that the handler requires.
         accepted: the arguments that the handler accepts, or None if it accepts any.
         prompts: builds a model's arguments from the mapped columns; None to pass the columns themselves.
+        decimal_comma: whether text such as ``1,300`` has a decimal comma; see `plain_number`.
     """
 
     source: str
@@ -49,6 +40,7 @@ class RowSelection(msgspec.Struct, frozen=True):
     required: frozenset[str] = frozenset()
     accepted: frozenset[str] | None = None
     prompts: Prompts | None = None
+    decimal_comma: bool = False
 
     def __post_init__(self) -> None:
         if self.limit is not None and not 1 <= self.limit <= MAX_ROWS:
@@ -71,62 +63,57 @@ class CheckedInput(msgspec.Struct, frozen=True):
     digest: str
 
 
-def kind_of(filename: str) -> Kind:
-    """Return the input format that the file extension indicates.
-
-    Raises:
-        InputError: the extension is not supported.
-    """
-    suffix = filename.rpartition(".")[2].lower() if "." in filename else ""
-    kind = _KINDS.get(suffix)
-    if kind is None:
-        raise InputError(filename, "", "unknown file format; the name must end in .csv, .json, .jsonl or .ndjson")
-    return kind
-
-
-def read_rows(chunks: Iterable[bytes], *, source: str, kind: Kind) -> Iterator[Row]:
-    """Yield all data rows in order, holding one row and about two chunks in memory.
-
-    Raises:
-        InputError: a malformed row is reached, or the input has no data rows.
-    """
-    rows = _READERS[kind](chunks, source)
-    first = next(rows, None)
-    if first is None:
-        raise InputError(source, "", "the file has no data rows")
-    yield first
-    yield from rows
+def wanted_columns(
+    mapping: ColumnMapping, id_column: str | None, arguments: Iterable[str], prompts: Prompts | None
+) -> tuple[str, ...]:
+    """Return the columns that a batch looks for, the main one first. `arguments` are those that its handler takes."""
+    if mapping.pairs:
+        names = [column for _, column in mapping.pairs]
+    elif prompts is None:
+        names = list(arguments)
+    elif prompts.template is not None:
+        names = list(prompts.template.columns)
+    else:
+        names = ["text" if prompts.embeds else "prompt"]
+    return tuple(dict.fromkeys(names if id_column is None else [*names, id_column]))
 
 
-def entries(chunks: Iterable[bytes], selection: RowSelection) -> Iterator[InputEntry]:
+def text_column(wanted: Sequence[str], id_column: str | None) -> str:
+    """Return the column that holds the lines of a text file: the main one of `wanted_columns`."""
+    names = [name for name in wanted if name != id_column] or wanted
+    return names[0] if names else "prompt"
+
+
+def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | None = None) -> Iterator[InputEntry]:
     """Yield an entry for each row up to the limit. Ids are not checked for duplicates.
 
-    Without a mapping, the id column is passed as an argument only if the handler accepts one of that name.
+    Without a mapping, columns that the handler does not take are left out and noted in `findings`.
 
     Raises:
-        InputError: `read_rows` fails, a column or id is missing, the arguments do not match the handler, or they
-            exceed 1 MiB of JSON.
+        InputError: a column or id is missing, the arguments do not match the handler, or they exceed 1 MiB of JSON.
     """
     source, id_column, mapping = selection.source, selection.id_column, selection.mapping
     required, accepted = selection.required, selection.accepted
     if mapping.pairs:
         _check_arguments(mapping, selection)
-    drops_id = id_column is not None and not mapping.pairs and accepted is not None and id_column not in accepted
     encode = msgspec.json.Encoder().encode_into
     payload = bytearray()
-    for row in islice(read_rows(chunks, source=source, kind=selection.kind), selection.limit):
+    left_out = {id_column}
+    for row in islice(rows, selection.limit):
         identity = row.number if id_column is None else row_id(row, id_column, source=source)
         if selection.prompts is not None:
-            mapped = Row(row.number, row.line, mapping.apply(row, source=source))
-            arguments = selection.prompts.arguments(mapped, source)
+            arguments = selection.prompts.arguments(_prompt_row(row, selection), source)
         elif mapping.pairs:
             arguments = mapping.apply(row, source=source)
         else:
             arguments = row.values
-            if drops_id:
-                arguments = {name: value for name, value in arguments.items() if name != id_column}
-            if not (arguments.keys() >= required and (accepted is None or arguments.keys() <= accepted)):
-                raise _wrong_columns(row, arguments.keys(), selection)
+            if accepted is not None and not arguments.keys() <= accepted:
+                arguments = {name: value for name, value in arguments.items() if name in accepted}
+                if len(row.values) - len(arguments) > (id_column is not None and id_column not in accepted):
+                    _leave_out(row, selection, left_out, findings)
+            if not arguments.keys() >= required:
+                lacking = min(required - arguments.keys())
+                raise missing_column(row, lacking, source, f"; use --map {lacking}=COLUMN to choose one")
         encode(arguments, payload)
         if len(payload) > MAX_PAYLOAD_BYTES:
             reason = f"the arguments are {len(payload):,} bytes as JSON; the limit is {MAX_PAYLOAD_BYTES:,}"
@@ -134,33 +121,41 @@ def entries(chunks: Iterable[bytes], selection: RowSelection) -> Iterator[InputE
         yield InputEntry(row.number, row.line, identity, arguments)
 
 
-def check(open_chunks: Callable[[], Iterable[bytes]], selection: RowSelection) -> CheckedInput:
-    """Check in one pass that every row up to the limit can become a task.
+def check(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, findings: Findings | None = None) -> int:
+    """Check in one pass that every row up to the limit can become a task, and return their number.
 
-    Each call of `open_chunks` must start at the beginning of the input. A second pass is made only to identify a
-    duplicate id. The digest covers the entire file, including rows beyond the limit.
+    Each call of `open_rows` must start at the first row. A second pass is made only to identify a duplicate id.
 
     Raises:
-        InputError: for the first invalid row, or for an id that appears in two rows.
+        InputError: for the first invalid row, for an id that appears in two rows, or if there are no rows.
     """
-    content = ContentDigest(open_chunks())
     count = 0
     if selection.id_column is None:
-        for _ in entries(content, selection):
+        for _ in entries(open_rows(), selection, findings):
             count += 1
     else:
         hashes = IdHashes()
-        for entry in entries(content, selection):
+        for entry in entries(open_rows(), selection, findings):
             hashes.add(entry.id)
             count += 1
         suspects = hashes.suspects()
         if suspects:
-            _refuse_repeat(open_chunks(), selection, suspects)
-    return CheckedInput(count, content.whole())
+            _refuse_repeat(open_rows(), selection, suspects)
+    if not count:
+        raise InputError(selection.source, "", "the file has no data rows")
+    return count
 
 
-def _refuse_repeat(chunks: Iterable[bytes], selection: RowSelection, suspects: set[int]) -> None:
-    repeat = repeat_among(((entry.number, entry.id) for entry in entries(chunks, selection)), suspects)
+def _prompt_row(row: Row, selection: RowSelection) -> Row:
+    values = selection.mapping.apply(row, source=selection.source)
+    if selection.kind == "xlsx":
+        # A spreadsheet stores a prompt such as 2024 as a number.
+        values = {name: value if type(value) is bool else str(value) for name, value in values.items()}
+    return Row(row.number, row.line, values)
+
+
+def _refuse_repeat(rows: Iterable[Row], selection: RowSelection, suspects: set[int]) -> None:
+    repeat = repeat_among(((entry.number, entry.id) for entry in entries(rows, selection)), suspects)
     if repeat is not None:
         reason = f"id {repeat.id!r} in column {selection.id_column!r} already appears in row {repeat.first}"
         raise InputError(selection.source, f"row {repeat.second}", reason)
@@ -179,10 +174,16 @@ def _check_arguments(mapping: ColumnMapping, selection: RowSelection) -> None:
         )
 
 
-def _wrong_columns(row: Row, columns: AbstractSet[str], selection: RowSelection) -> InputError:
-    lacking = sorted(selection.required - columns)
-    if lacking:
-        return missing_column(row, lacking[0], selection.source, f"; use --map {lacking[0]}=COLUMN to choose one")
-    unknown = sorted(columns - (selection.accepted or frozenset()))
-    reason = f"the handler has no argument {listed(unknown)}; choose what to pass with --map argument=column"
-    return InputError(selection.source, row.place, reason)
+def _leave_out(row: Row, selection: RowSelection, left_out: set[str | None], findings: Findings | None) -> None:
+    """Note the columns that the handler does not take, and add them to `left_out`."""
+    accepted = selection.accepted or frozenset()
+    unknown = row.values.keys() - accepted
+    if accepted and len(unknown) == len(row.values) and not selection.required:
+        # Every argument would have its default, which is hardly what the file is for.
+        names = listed(sorted(unknown - {selection.id_column}))
+        reason = f"the handler has no argument {names}; choose what to pass with --map argument=column"
+        raise InputError(selection.source, row.place, reason)
+    if findings is not None and not unknown <= left_out and len(left_out) < _MAX_NOTED:
+        left_out |= unknown
+        names = listed(sorted(map(str, left_out - {selection.id_column})))
+        findings.add("unused", f"left out the columns that the handler does not take: {names}")

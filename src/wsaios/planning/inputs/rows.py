@@ -1,17 +1,19 @@
-"""The row type that every input reader yields."""
+"""The row type that every input reader yields, and what a reader reports about its input."""
 
 from typing import Any, Final, Literal
 
 import msgspec
 
-Kind = Literal["csv", "json", "jsonl"]
+Kind = Literal["csv", "text", "json", "jsonl", "xlsx", "parquet"]
 
 MAX_ROW_BYTES: Final = 16 << 20
 """The maximum size of a line, CSV field or JSON row. It bounds what a reader holds in memory at once."""
 
+ROW_TOO_LONG: Final = f"the row is longer than {MAX_ROW_BYTES >> 20} MiB"
+
 
 class Row(msgspec.Struct, frozen=True, gc=False):
-    """One data row. `number` counts data rows from 1, and `line` is the 1-based line on which the row starts."""
+    """One data row. `number` counts data rows from 1. `line` is the 1-based line on which it starts, or 0 if none."""
 
     number: int
     line: int
@@ -20,4 +22,24 @@ class Row(msgspec.Struct, frozen=True, gc=False):
     @property
     def place(self) -> str:
         """The row's location, for error messages."""
-        return f"row {self.number}, line {self.line}"
+        return f"row {self.number}, line {self.line}" if self.line else f"row {self.number}"
+
+
+class Findings:
+    """Collects what was detected or skipped in one input.
+
+    Attributes:
+        notes: a sentence for the user, by topic.
+        adjusted: the topics that make the rows differ from a literal reading. They are part of a batch's key, so that
+            results are never matched with other rows than their own. Do not rename them.
+    """
+
+    def __init__(self) -> None:
+        self.notes: dict[str, str] = {}
+        self.adjusted: set[str] = set()
+
+    def add(self, topic: str, note: str, *, adjusts: bool = False) -> None:
+        """Record a note, replacing an earlier one on the same topic."""
+        self.notes[topic] = note
+        if adjusts:
+            self.adjusted.add(topic)

@@ -1,20 +1,25 @@
-"""The input file of a batch, which is read in chunks and more than once."""
+"""The input file of a batch, which is read more than once."""
 
 import stat
-from collections.abc import Callable, Iterator
+import sys
+from collections.abc import Iterator, Sequence
+from itertools import islice
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
+
+import msgspec
 
 from wsaios.kernel.errors import InputError
-from wsaios.planning.inputs.chunks import ContentDigest
+from wsaios.planning.inputs.rows import Row
+from wsaios.tables.content import Content
+from wsaios.tables.options import TableOptions
+from wsaios.tables.table import Table
 
-CHUNK_BYTES: Final = 1 << 18
-OnBytes = Callable[[int], None]
-"""A progress callback that receives the number of bytes read so far."""
+STANDARD_INPUT: Final = "-"
 
 
 class InputFile:
-    """A regular input file. `source` is its name as the caller gave it, which error messages use."""
+    """A regular file, or a temporary copy of standard input. `source` is its name in error messages."""
 
     def __init__(self, source: str) -> None:
         """Check the file without reading it.
@@ -22,46 +27,67 @@ class InputFile:
         Raises:
             InputError: the file is missing, empty or not a regular file.
         """
-        self.source = source
-        self.path = Path(source).absolute()
+        self.source, self.path = source, Path(source)
+        if source == STANDARD_INPUT:
+            self.source = "standard input"
+            if sys.stdin.isatty():
+                raise InputError(self.source, "", "this is a terminal; pipe the rows in, or name a file")
+            self.content = Content(sys.stdin.buffer, self.source)
+        else:
+            self.path = self.path.absolute()
+            self._check_path()
+            self.content = Content(self.path, source)
+        self.size_bytes = self.content.size_bytes
+        if not self.size_bytes:
+            raise InputError(self.source, "", "the file is empty")
+
+    def _check_path(self) -> None:
+        source = self.source
         if not is_text(str(self.path)):
             raise InputError(ascii(source), "", "the name of the file or of its folder is not UTF-8; rename it")
         try:
-            found = self.path.stat()
+            mode = self.path.stat().st_mode
         except FileNotFoundError as error:
             raise InputError(source, "", "no such file") from error
         except (OSError, ValueError) as error:
-            raise self._unreadable(error) from error
-        if not stat.S_ISREG(found.st_mode):
-            what = "a folder" if stat.S_ISDIR(found.st_mode) else "not a regular file"
-            raise InputError(source, "", f"this is {what}; the input must be a file, because it is read more than once")
-        self.size_bytes = found.st_size
-        if not self.size_bytes:
-            raise InputError(source, "", "the file is empty")
+            raise InputError(source, "", f"it cannot be read: {getattr(error, 'strerror', None) or error}") from error
+        if not stat.S_ISREG(mode):
+            what = "a folder" if stat.S_ISDIR(mode) else "not a regular file"
+            raise InputError(source, "", f"this is {what}; name a file, or - for standard input")
 
-    def chunks(self, on_bytes: OnBytes | None = None) -> Iterator[bytes]:
-        """Yield the file's bytes in chunks, from the start.
+
+class InputTable(Table):
+    """The table in a batch's input file. `digest` is the SHA-256 of the file when the batch was planned."""
+
+    def __init__(self, file: InputFile, options: TableOptions, wanted: Sequence[str], text_column: str) -> None:
+        self.digest = file.content.digest()
+        self._file = file
+        super().__init__(file.content, file.source, options, wanted, text_column)
+
+    def verified_rows(self, count: int) -> Iterator[Row]:
+        """Yield the first `count` rows.
 
         Raises:
-            InputError: the file cannot be read.
+            InputError: after the last row, if the file has changed.
         """
-        done = 0
-        try:
-            with self.path.open("rb", buffering=0) as file:
-                while chunk := file.read(CHUNK_BYTES):
-                    done += len(chunk)
-                    if on_bytes is not None:
-                        on_bytes(done)
-                    yield chunk
-        except OSError as error:
-            raise self._unreadable(error) from error
+        yield from islice(self.rows(), count)
+        self.verify(self.digest)
 
-    def unchanged(self, digest: str) -> "Unchanged":
-        """Return the file's chunks in a form that can be verified against `digest` afterwards."""
-        return Unchanged(self, digest)
+    def verify(self, digest: str) -> None:
+        """Check that the file has this digest.
 
-    def _unreadable(self, error: Exception) -> InputError:
-        return InputError(self.source, "", f"it cannot be read: {getattr(error, 'strerror', None) or error}")
+        Raises:
+            InputError: the file has changed.
+        """
+        if self._file.content.digest() != digest:
+            raise InputError(self.name, "", "the file was changed while the batch ran; restore it and run again")
+
+    def reading(self) -> dict[str, Any] | None:
+        """Return what decides the rows apart from the content, once they have been read; None for a literal reading."""
+        given: dict[str, Any] = msgspec.to_builtins(self.options)
+        if self.findings.adjusted:
+            given["adjusted"] = sorted(self.findings.adjusted)
+        return given or None
 
 
 def is_text(name: str) -> bool:
@@ -71,26 +97,3 @@ def is_text(name: str) -> bool:
     except UnicodeEncodeError:
         return False
     return True
-
-
-class Unchanged:
-    """Iterates over a file's chunks, and verifies that the content has not changed since it was validated."""
-
-    def __init__(self, file: InputFile, digest: str) -> None:
-        self._file = file
-        self._digest = digest
-        self._content = ContentDigest(file.chunks())
-
-    def __iter__(self) -> Iterator[bytes]:
-        return iter(self._content)
-
-    def verify(self) -> None:
-        """Read the rest of the file and compare its digest.
-
-        Raises:
-            InputError: the file has changed.
-        """
-        if self._content.whole() != self._digest:
-            raise InputError(
-                self._file.source, "", "the file was changed while the batch ran; restore it and run again"
-            )

@@ -3,10 +3,14 @@
 from collections.abc import Collection, Mapping
 from typing import Any
 
+import msgspec
+
+from wsaios.kernel.errors import InputError
 from wsaios.planning.inputs.mapping import row_id
-from wsaios.planning.inputs.reader import kind_of, read_rows
-from wsaios.sdk.batch.input_file import InputFile
+from wsaios.planning.inputs.reader import text_column
+from wsaios.sdk.batch.input_file import STANDARD_INPUT, InputFile, InputTable
 from wsaios.sdk.batch.result_files import RowId
+from wsaios.tables.options import TableOptions
 
 
 def ids_of(meta: Mapping[str, Any], rows: Collection[int]) -> dict[int, RowId]:
@@ -18,13 +22,11 @@ def ids_of(meta: Mapping[str, Any], rows: Collection[int]) -> dict[int, RowId]:
     column, source = meta.get("id"), meta.get("input")
     if not isinstance(column, str) or not isinstance(source, str) or not rows:
         return {number: number for number in rows}
-    last = max(rows)
-    found: dict[int, RowId] = {}
-    chunks = InputFile(source).unchanged(str(meta.get("digest")))
-    for row in read_rows(chunks, source=source, kind=kind_of(source)):
-        if row.number in rows:
-            found[row.number] = row_id(row, column, source=source)
-        if row.number >= last:
-            break
-    chunks.verify()
-    return found
+    if source == STANDARD_INPUT:
+        raise InputError("standard input", "", "it was not kept; the ids are in the errors file")
+    options = msgspec.convert(meta.get("reading") or {}, TableOptions)
+    wanted = meta.get("wanted", [column])
+    table = InputTable(InputFile(source), options, wanted, text_column(wanted, column))
+    table.verify(str(meta.get("digest")))
+    found = (row for row in table.verified_rows(max(rows)) if row.number in rows)
+    return {row.number: row_id(row, column, source=source) for row in found}

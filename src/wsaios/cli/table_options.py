@@ -1,0 +1,40 @@
+"""The options of the commands that read a table."""
+
+from typing import Annotated
+
+import typer
+
+_PANEL = "Input file (detected if omitted)"
+
+FormatOption = Annotated[
+    str | None,
+    typer.Option(
+        "--format",
+        metavar="FORMAT",
+        help="Input format: csv, tsv, text (one value a line), json, jsonl, xlsx or parquet.",
+        rich_help_panel=_PANEL,
+    ),
+]
+EncodingOption = Annotated[
+    str | None,
+    typer.Option(
+        "--encoding", metavar="NAME", help="Input encoding, such as utf-8, gb18030 or cp1252.", rich_help_panel=_PANEL
+    ),
+]
+DelimiterOption = Annotated[
+    str | None,
+    typer.Option(
+        "--delimiter", metavar="CHARACTER", help="Field separator, such as ';' or tab.", rich_help_panel=_PANEL
+    ),
+]
+DecimalOption = Annotated[
+    str | None,
+    typer.Option("--decimal", metavar="MARK", help="Decimal mark of numbers: '.' or ','.", rich_help_panel=_PANEL),
+]
+HeaderLineOption = Annotated[
+    int | None,
+    typer.Option("--header-line", metavar="NUMBER", help="Line that holds the column names.", rich_help_panel=_PANEL),
+]
+SheetOption = Annotated[
+    str | None, typer.Option("--sheet", metavar="NAME", help="Sheet of an .xlsx file.", rich_help_panel=_PANEL)
+]

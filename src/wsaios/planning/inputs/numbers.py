@@ -1,0 +1,51 @@
+"""Numbers as spreadsheets write them, with decimal commas and thousands separators."""
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+from wsaios.planning.inputs.rows import Findings
+
+_SPACES: Final = " \u00a0\u202f'’"
+_WITH_POINT: Final = re.compile(rf"[-+]?(?:[1-9]\d{{0,2}}(?:[,{_SPACES}]\d{{3}})+|\d+)(?:\.\d+)?(?:[eE][-+]?\d+)?")
+_WITH_COMMA: Final = re.compile(rf"[-+]?(?:[1-9]\d{{0,2}}(?:[.{_SPACES}]\d{{3}})+|\d+)(?:,\d+)?(?:[eE][-+]?\d+)?")
+_FROM_POINT: Final = str.maketrans("", "", f",{_SPACES}")
+_FROM_COMMA: Final = str.maketrans(",", ".", f".{_SPACES}")
+
+
+def plain_number(text: str, *, decimal_comma: bool) -> str:
+    """Return a number as `float` reads it: without thousands separators and with a decimal point.
+
+    `decimal_comma` decides only where both readings are valid, as in ``1,300``. Other text is returned unchanged.
+    """
+    number = text.strip()
+    point, comma = _WITH_POINT.fullmatch(number), _WITH_COMMA.fullmatch(number)
+    if comma and (decimal_comma or not point):
+        return number.translate(_FROM_COMMA)
+    return number.translate(_FROM_POINT) if point else text
+
+
+def is_number(text: str) -> bool:
+    """Return whether the text is a number in either notation."""
+    return bool(_WITH_POINT.fullmatch(text.strip()) or _WITH_COMMA.fullmatch(text.strip()))
+
+
+def uses_decimal_comma(cells: Iterable[str], delimiter: str, findings: Findings) -> bool:
+    """Decide from a sample of cells whether the comma is the decimal mark, and note a decision that may be wrong."""
+    commas, points, unclear = [], [], []
+    for cell in filter(is_number, map(str.strip, cells)):
+        if not _WITH_POINT.fullmatch(cell):
+            commas.append(cell)
+        elif not _WITH_COMMA.fullmatch(cell):
+            points.append(cell)
+        elif "," in cell or "." in cell:
+            unclear.append(cell)
+    # Spreadsheets separate fields with semicolons where the comma is the decimal mark.
+    found = not points and (bool(commas) or (delimiter == ";" and any("," in cell for cell in unclear)))
+    doubtful = [cell for cell in unclear if found or "," in cell or (delimiter == ";" and not points)]
+    if doubtful:
+        value, other = plain_number(doubtful[0], decimal_comma=found), "." if found else ","
+        findings.add("decimal", f"as a number, {doubtful[0]} is read as {value}; if not, add --decimal '{other}'")
+    elif found:
+        findings.add("decimal", f"numbers have decimal commas, as in {commas[0]}")
+    return found

@@ -1,0 +1,51 @@
+"""The options that override what the table reader detects."""
+
+import codecs
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.errors import InvalidInput
+
+FORMATS: Final = ("csv", "tsv", "text", "json", "jsonl", "xlsx", "parquet")
+_FORMAT_ALIASES: Final = {"txt": "text", "ndjson": "jsonl"}
+_DELIMITER_NAMES: Final = {"tab": "\t", "\\t": "\t", "comma": ",", "semicolon": ";"}
+
+
+class TableOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The values of ``--format``, ``--encoding`` and the like. None means to detect it."""
+
+    format: str | None = None
+    encoding: str | None = None
+    delimiter: str | None = None
+    decimal: str | None = None
+    header_line: int | None = None
+    sheet: str | None = None
+
+    def checked(self) -> "TableOptions":
+        """Return the options with each value in its standard spelling.
+
+        Raises:
+            InvalidInput: names the option that is invalid.
+        """
+        kind = self.format and _FORMAT_ALIASES.get(self.format.lower(), self.format.lower())
+        if kind is not None and kind not in FORMATS:
+            raise InvalidInput("--format", f"must be one of {', '.join(FORMATS)}, not {self.format!r:.80}")
+        delimiter = self.delimiter and _DELIMITER_NAMES.get(self.delimiter.lower(), self.delimiter)
+        if delimiter is not None and (len(delimiter) != 1 or delimiter in '"\r\n' or "\ud800" <= delimiter <= "\udfff"):
+            raise InvalidInput("--delimiter", f"must be one character, such as ';', or tab, not {delimiter!r:.80}")
+        if self.decimal not in {None, ".", ","}:
+            raise InvalidInput("--decimal", f"must be '.' or ',', not {self.decimal!r:.80}")
+        if self.header_line is not None and not 1 <= self.header_line <= 1_000_000:  # noqa: PLR2004 - in the message
+            raise InvalidInput("--header-line", f"must be from 1 to 1,000,000, not {self.header_line}")
+        encoding = None if self.encoding is None else _codec(self.encoding)
+        return msgspec.structs.replace(self, format=kind, delimiter=delimiter, encoding=encoding)
+
+
+def _codec(name: str) -> str:
+    try:
+        "a".encode(name)  # also refuses codecs that are no text encodings, such as zip
+    except (LookupError, ValueError):
+        reason = f"unknown encoding {name!r:.80}; examples are utf-8, utf-16, gb18030 and cp1252"
+        raise InvalidInput("--encoding", reason) from None
+    return codecs.lookup(name).name

@@ -1,0 +1,63 @@
+"""Read a Parquet file in batches of rows."""
+
+from collections import Counter
+from collections.abc import Iterator
+from datetime import datetime
+from typing import IO, Any, Final
+
+import msgspec
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from wsaios.kernel.errors import InputError
+from wsaios.planning.inputs.json_values import decode_row
+from wsaios.planning.inputs.rows import MAX_ROW_BYTES, ROW_TOO_LONG, Findings, Row
+
+_BATCH_ROWS: Final = 1024
+_BUFFER_BYTES: Final = 1 << 20
+_PANDAS_INDEX: Final = "__index_level_"
+
+
+def parquet_rows(stream: IO[bytes], source: str, findings: Findings) -> Iterator[Row]:
+    """Yield the rows with JSON values: times as ISO 8601, decimals as text, bytes as base64 and NaN as None.
+
+    Raises:
+        InputError: the file is damaged, two columns have one name, or a row is too large or nested too deeply.
+    """
+    encode = msgspec.json.Encoder(enc_hook=_encodable).encode
+    number = 0
+    try:
+        # Without threads and read-ahead, no other thread is left holding the stream when the reader stops early.
+        file = pq.ParquetFile(stream, buffer_size=_BUFFER_BYTES, pre_buffer=False)
+        names = [name for name in file.schema_arrow.names if not name.startswith(_PANDAS_INDEX)]
+        if len(names) < len(file.schema_arrow.names):
+            findings.add("index", "left out the index that pandas stored")
+        for name, times in Counter(names).items():
+            if times > 1:
+                raise InputError(source, "", f"there are {times} columns named {name!r}; give each its own name")
+        for batch in file.iter_batches(_BATCH_ROWS, use_threads=False):
+            for cells in zip(*(_values(batch.column(name)) for name in names), strict=True):
+                number += 1
+                data = encode(dict(zip(names, cells, strict=True)))
+                if len(data) > MAX_ROW_BYTES:
+                    raise InputError(source, f"row {number}", ROW_TOO_LONG)
+                yield Row(number, 0, decode_row(data))
+    except InputError:
+        raise
+    except RecursionError as error:
+        raise InputError(source, f"row {number}", "the row is nested too deeply") from error
+    except (pa.ArrowException, OSError, ValueError, TypeError, OverflowError) as error:
+        raise InputError(source, "", f"this is not a readable Parquet file: {error}") from error
+
+
+def _values(column: Any) -> list[Any]:
+    if pa.types.is_timestamp(column.type) and column.type.unit == "ns":
+        column = column.cast(pa.timestamp("us", column.type.tz), safe=False)  # Python has no nanoseconds
+    if pa.types.is_float32(column.type):
+        # The shortest text of a 32-bit 0.7 is 0.7, while its exact value is 0.699999988079071.
+        return [None if text is None else float(text) for text in column.cast(pa.string()).to_pylist()]
+    return list(column.to_pylist())
+
+
+def _encodable(value: object) -> str:
+    return value.isoformat() if isinstance(value, datetime) else str(value)

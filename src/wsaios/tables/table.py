@@ -1,0 +1,232 @@
+"""One reader for tables: it detects the format, encoding and layout of a file or stream, and yields its rows."""
+
+import codecs
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path, PurePath
+from typing import IO, Final
+
+from wsaios.kernel.errors import InputError, InvalidInput, MissingExtra
+from wsaios.planning.inputs.csv_layout import CsvLayout, detect_layout
+from wsaios.planning.inputs.csv_rows import csv_rows, text_rows
+from wsaios.planning.inputs.header import with_wanted_keys
+from wsaios.planning.inputs.json_document import document_rows
+from wsaios.planning.inputs.json_rows import json_rows
+from wsaios.planning.inputs.json_values import decode_row
+from wsaios.planning.inputs.jsonl_rows import jsonl_rows
+from wsaios.planning.inputs.rows import MAX_ROW_BYTES, Findings, Kind, Row
+from wsaios.planning.json_errors import DECODE_ERRORS
+from wsaios.tables.content import Content, OnBytes
+from wsaios.tables.encoding import as_utf8, detect_encoding
+from wsaios.tables.options import FORMATS, TableOptions
+
+MAX_DOCUMENT_BYTES: Final = 256 << 20
+_SUFFIXES: Final = {f".{name}": name for name in FORMATS} | {
+    ".txt": "txt",
+    ".tab": "tsv",
+    ".ndjson": "jsonl",
+    ".xlsm": "xlsx",
+    ".pq": "parquet",
+}
+_UNSUPPORTED: Final = {
+    b"\xd0\xcf\x11\xe0": "this is an .xls or password-protected workbook; save it as .xlsx without a password, or as CSV",
+    b"%PDF-": "this is a PDF document; save the table as CSV or .xlsx",
+    b"\xfd7zXZ": "this is compressed with xz; decompress it, or use gzip",
+    b"\x28\xb5\x2f\xfd": "this is compressed with zstd; decompress it, or use gzip",
+}
+_JSON_START: Final = re.compile(rb'\s*(?:\{\s*(?:["}]|$)|\[\s*[\[{\]])')
+_SAMPLE_BYTES: Final = 1 << 16
+_DETECT: Final = TableOptions()
+
+
+class Table:
+    """A table in a file or a binary stream. Its rows can be read any number of times, also side by side.
+
+    Attributes:
+        name: the name in errors. Its extension suggests the format.
+        kind: the format.
+        is_document: whether the content is one JSON object, which is read as a whole.
+        decimal_comma: whether text such as ``1,300`` has a decimal comma.
+        findings: what was detected or skipped. It is complete once all rows have been read.
+    """
+
+    def __init__(
+        self,
+        origin: Content | Path | IO[bytes],
+        name: str,
+        options: TableOptions = _DETECT,
+        wanted: Sequence[str] = (),
+        text_column: str = "prompt",
+    ) -> None:
+        """Detect how the table is written.
+
+        Args:
+            origin: the bytes, possibly compressed with gzip. A stream must stay open while the table is in use.
+            name: the file's name.
+            options: what not to detect.
+            wanted: the columns that the caller looks for. They identify the header, and columns that differ from them
+                only in letter case or spaces get these names.
+            text_column: the column that holds the lines of a text file.
+
+        Raises:
+            InvalidInput: an option is invalid.
+            InputError: the content is unreadable, or its format or encoding is not supported.
+        """
+        self.name = name
+        self.options = options.checked()
+        self.findings = Findings()
+        self.is_document = False
+        self._content = origin if isinstance(origin, Content) else Content(origin, name)
+        self._wanted = wanted
+        self._text_column = text_column
+        self._encoding = "utf-8"
+        self._layout = CsvLayout()
+        self._sheet: list[Row] | None = None
+        self.kind: Kind = self._detect()
+        if self.options.sheet is not None and self.kind != "xlsx":
+            raise InvalidInput("--sheet", f"applies only to .xlsx files, and {name} is read as {self.kind}")
+        decimal = self.options.decimal
+        self.decimal_comma = self._layout.decimal_comma if decimal is None else decimal == ","
+        if decimal is not None:
+            self.findings.notes.pop("decimal", None)
+
+    @property
+    def notes(self) -> list[str]:
+        """What was detected or skipped so far, as lines for the user."""
+        return [f"{self.name}: {note}" for note in self.findings.notes.values()]
+
+    def rows(self, on_bytes: OnBytes | None = None) -> Iterator[Row]:
+        """Yield all data rows in order. `on_bytes` gets the progress through a text file.
+
+        Raises:
+            InputError: a malformed row is reached.
+            MissingExtra: the library for the format is not installed.
+        """
+        if self.kind == "csv":
+            return csv_rows(self._chunks(on_bytes), self.name, self._layout, self._wanted, self.findings)
+        if self.kind == "text":
+            return text_rows(self._chunks(on_bytes), self.name, self._text_column)
+        if self.kind == "xlsx":
+            return iter(self._sheet_rows())
+        if self.kind == "parquet":
+            rows = self._parquet_rows()
+        elif self.is_document:
+            rows = document_rows(self.document(), self.name, self._wanted, self.findings)
+        else:
+            rows = (json_rows if self.kind == "json" else jsonl_rows)(self._chunks(on_bytes), self.name)
+        return with_wanted_keys(rows, self._wanted, self.findings) if self._wanted else rows
+
+    def document(self) -> bytes:
+        """Return the whole content in UTF-8.
+
+        Raises:
+            InputError: it is longer than `MAX_DOCUMENT_BYTES`.
+        """
+        data = self._head(MAX_DOCUMENT_BYTES)
+        if len(data) > MAX_DOCUMENT_BYTES:
+            reason = f"the JSON object is longer than {MAX_DOCUMENT_BYTES >> 20} MiB; write a table as one row a line"
+            raise InputError(self.name, "", f'{reason}, in pandas with orient="records", lines=True')
+        return data
+
+    def _detect(self) -> Kind:
+        given = self.options.format
+        named = given or _SUFFIXES.get(PurePath(self.name.lower().removesuffix(".gz")).suffix)
+        with self._content.open() as stream:
+            start = stream.read(8)
+        if given == "xlsx" or (given is None and start.startswith(b"PK\x03\x04")):
+            return "xlsx"
+        if given == "parquet" or (given is None and (named == "parquet" or start.startswith(b"PAR1\x15"))):
+            return "parquet"
+        for magic, reason in _UNSUPPORTED.items():
+            if start.startswith(magic):
+                raise InputError(self.name, "", reason)
+        self._encoding = self.options.encoding or detect_encoding(self._content.chunks(), self.name, self.findings)
+        head = self._head(_SAMPLE_BYTES)
+        if named in {"json", "jsonl"} or (named in {None, "txt"} and _JSON_START.match(head)):
+            return self._json_kind(head, named)
+        if named == "text":
+            return self._as_text()
+        if named == "xlsx":
+            self.findings.add("format", "this is text, not a workbook, and is read as CSV")
+        return self._delimited_kind(head, named)
+
+    def _json_kind(self, head: bytes, named: str | None) -> Kind:
+        first = head.lstrip()[:1]
+        if first != b"{":
+            return "json" if first == b"[" or named == "json" else "jsonl"
+        if named == "jsonl":
+            return "jsonl"
+        line, _, rest = head.lstrip().partition(b"\n")
+        if not rest.strip():
+            line, _, rest = self._head(MAX_ROW_BYTES + _SAMPLE_BYTES).lstrip().partition(b"\n")
+        if rest.strip() and _is_json(line):
+            if named == "json":
+                self.findings.add("format", "read as JSON Lines, one object a line")
+            return "jsonl"
+        self.is_document = True
+        return "json"
+
+    def _delimited_kind(self, head: bytes, named: str | None) -> Kind:
+        options, findings = self.options, Findings()
+        lines = head.splitlines(keepends=True)
+        if len(head) > _SAMPLE_BYTES and len(lines) > 1:
+            lines.pop()  # it may be incomplete
+        layout = detect_layout(
+            [line.decode(errors="replace") for line in lines],
+            self._wanted,
+            findings,
+            usual="\t" if named in {"tsv", "txt"} else ",",
+            delimiter=options.delimiter,
+            header_line=options.header_line,
+        )
+        if named == "txt" and options.delimiter is None and options.header_line is None:
+            has_tabs = layout.delimiter == "\t" and layout.width > 1 and layout.is_regular
+            if not (has_tabs or (layout.has_wanted and (layout.width > 1 or layout.header_line == 1))):
+                return self._as_text()
+            findings.add("format", f"read as a table with a header in line {layout.header_line}; if not, add --format text")
+        self._layout = layout
+        self.findings.notes |= findings.notes
+        self.findings.adjusted |= findings.adjusted
+        return "csv"
+
+    def _as_text(self) -> Kind:
+        self.findings.add("text", f"each line is a row, with the column {self._text_column!r}", adjusts=True)
+        return "text"
+
+    def _chunks(self, on_bytes: OnBytes | None = None) -> Iterator[bytes]:
+        return as_utf8(self._content.chunks(on_bytes), self._encoding, self.name)
+
+    def _head(self, size_bytes: int) -> bytes:
+        """Return the start of the text in UTF-8: more than `size_bytes`, or else all of it."""
+        pieces, size = [], 0
+        for chunk in self._chunks():
+            pieces.append(chunk)
+            size += len(chunk)
+            if size > size_bytes + len(codecs.BOM_UTF8):
+                break
+        return b"".join(pieces).removeprefix(codecs.BOM_UTF8)
+
+    def _sheet_rows(self) -> list[Row]:
+        try:
+            from wsaios.tables.excel import sheet_rows  # noqa: PLC0415 - an extra
+        except ModuleNotFoundError as error:
+            raise MissingExtra("openpyxl, which reads .xlsx files,", "excel") from error
+        if self._sheet is None:
+            with self._content.open() as stream:
+                self._sheet = sheet_rows(stream, self.name, self.options, self._wanted, self.findings)
+        return self._sheet
+
+    def _parquet_rows(self) -> Iterator[Row]:
+        try:
+            from wsaios.tables.parquet import parquet_rows  # noqa: PLC0415 - an extra
+        except ModuleNotFoundError as error:
+            raise MissingExtra("pyarrow, which reads .parquet files,", "parquet") from error
+        with self._content.open() as stream:
+            yield from parquet_rows(stream, self.name, self.findings)
+
+
+def _is_json(line: bytes) -> bool:
+    try:
+        return type(decode_row(line)) is dict
+    except DECODE_ERRORS:
+        return False
