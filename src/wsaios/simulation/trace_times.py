@@ -1,0 +1,124 @@
+"""Parse the times of a trace: seconds, dates in the common spellings, and Excel's day numbers."""
+
+import re
+from collections.abc import Callable, Iterable
+from datetime import UTC, datetime, timedelta
+from functools import cached_property
+from typing import Final
+
+from wsaios.planning.inputs.rows import Findings
+from wsaios.simulation.clock import START_US
+
+DATE_STYLES: Final = ("day-first", "month-first", "excel", "seconds")
+_LATEST_S: Final = 1e10
+_DAY_S: Final = 86_400
+_EXCEL_EPOCH_DAYS: Final = 25_569
+_EXCEL_DAYS: Final = (36_526, 55_153)  # the years 2000 to 2050
+_EXCEL_DIGITS: Final = 6
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
+_DATES: Final = tuple(
+    re.compile(rf"(?:(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? )?{date}(?:(?:,? +|t)(?P<time>.+))?", re.IGNORECASE)
+    for date in (
+        r"(?P<year>\d{4})[-/.年](?P<month>\d\d?)[-/.月](?P<day>\d\d?)日?",
+        r"(?P<day>\d\d?)\.(?P<month>\d\d?)\.(?P<year>\d{4}|\d\d)",
+        r"(?P<first>\d\d?)[-/](?P<second>\d\d?)[-/](?P<year>\d{4}|\d\d)",
+        r"(?P<day>\d\d?)[- ](?P<month>[a-z]{3,9})\.?[- ](?P<year>\d{4}|\d\d)",
+        r"(?P<month>[a-z]{3,9})\.? (?P<day>\d\d?),? (?P<year>\d{4})",
+    )
+)
+_TIME: Final = re.compile(
+    r"(\d\d?)(:\d\d(?::\d\d(?:[.,]\d+)?)?)\s*([ap]m)?\s*(?:z|utc|gmt)?([-+]\d\d(?::?\d\d)?)?", re.IGNORECASE
+)
+
+
+class TraceTimes:
+    """Converts the times of one trace to microseconds since the epoch.
+
+    `style` is one of `DATE_STYLES`, or None to decide from `cells`, which returns all times and is called only if needed.
+    """
+
+    def __init__(self, cells: Callable[[], Iterable[str]], style: str | None, findings: Findings) -> None:
+        self._cells, self._style, self._findings = cells, style, findings
+
+    def moment_us(self, text: str, unit_s: float = 1.0) -> int:
+        """Parse a date and time, or a number of `unit_s` from `START_US`.
+
+        A time without a zone is UTC, and digits beyond microseconds are truncated.
+
+        Raises:
+            ValueError: the message says what the text must be.
+        """
+        if is_dated(text):
+            found = self._datetime(text)
+            return ((found if found.tzinfo else found.replace(tzinfo=UTC)) - _EPOCH) // timedelta(microseconds=1)
+        number = float(text)
+        if not abs(number * unit_s) <= _LATEST_S:
+            raise ValueError(f"must be seconds from -{_LATEST_S:g} to {_LATEST_S:g}, not {text!r:.80}")
+        if self._style == "excel" or (self._style != "seconds" and _in_excel_range(number) and self._are_excel_days):
+            return round((number - _EXCEL_EPOCH_DAYS) * _DAY_S * 1000) * 1000
+        return START_US + round(number * unit_s * 1_000_000)
+
+    def _datetime(self, text: str) -> datetime:
+        try:
+            return datetime.fromisoformat(text)
+        except ValueError:
+            found = _match(text)
+        wrong = ValueError(f"must be seconds or a date and time such as 2026-03-02 09:00:00, not {text!r:.80}")
+        clock = found and _TIME.fullmatch(found["time"] or "0:00")
+        if not found or not clock:
+            raise wrong
+        if "first" in found:
+            order = ("day", "month") if self._is_day_first else ("month", "day")
+            found |= dict(zip(order, (found["first"], found["second"]), strict=True))
+        hour = int(clock[1]) if clock[3] is None else int(clock[1]) % 12 + 12 * (clock[3].lower() == "pm")
+        try:
+            month = int(found["month"]) if found["month"].isdigit() else _MONTHS.index(found["month"][:3].lower()) + 1
+            day = f"{found['year']:0>4}-{month:02}-{int(found['day']):02}"
+            return datetime.fromisoformat(f"{re.sub('^00', '20', day)}T{hour:02}{clock[2]}{clock[4] or ''}")
+        except ValueError:
+            raise wrong from None
+
+    @cached_property
+    def _is_day_first(self) -> bool:
+        if self._style in {"day-first", "month-first"}:
+            return self._style == "day-first"
+        dates = (_match(text) for text in self._cells())
+        days = {(int(each["first"]), int(each["second"]), each["year"]) for each in dates if "first" in each}
+        day_first, month_first = (any(day[index] > len(_MONTHS) for day in days) for index in (0, 1))
+        # Within a single day, both readings give the same intervals.
+        if day_first == month_first and len(days) > 1:
+            raise ValueError("the day or the month may come first; add --dates day-first or --dates month-first")
+        if day_first != month_first:
+            self._findings.add("dates", f"dates have the {'day' if day_first else 'month'} first")
+        return day_first
+
+    @cached_property
+    def _are_excel_days(self) -> bool:
+        texts = [text for text in self._cells() if not is_dated(text)]
+        if not all(_in_excel_range(float(text)) for text in texts):
+            return False
+        # Whole seconds give day numbers with many digits, which a time in seconds matches only by chance.
+        has_digits = any(len(text.partition(".")[2]) > _EXCEL_DIGITS for text in texts)
+        if has_digits and all(abs(float(text) * _DAY_S - round(float(text) * _DAY_S)) < 1e-4 for text in texts):  # noqa: PLR2004 - ten decimals
+            self._findings.add("dates", f"times such as {texts[0]} are read as Excel dates; if not, add --dates seconds")
+            return True
+        self._findings.add("dates", f"{texts[0]} is read as seconds; if it is an Excel date, add --dates excel")
+        return False
+
+
+def is_dated(text: str) -> bool:
+    """Return whether a time is something other than a number."""
+    try:
+        float(text)
+    except ValueError:
+        return True
+    return False
+
+
+def _in_excel_range(number: float) -> bool:
+    return _EXCEL_DAYS[0] <= number < _EXCEL_DAYS[1]
+
+
+def _match(text: str) -> dict[str, str]:
+    return next((found.groupdict("") for date in _DATES if (found := date.fullmatch(text))), {})
