@@ -195,7 +195,7 @@ def test_a_name_that_is_not_text_is_refused(folder: Folder, options: tuple[str, 
 
 
 def test_what_nobody_expected_shows_its_traceback_and_leaves_with_70(folder: Folder) -> None:
-    folder.write("sitecustomize.py", "import wsaios.sdk.batch.plan as plan\nplan.kind_of = None\n")
+    folder.write("sitecustomize.py", "import wsaios.sdk.batch.plan as plan\nplan.wanted_columns = None\n")
     folder.write("in.csv", GOOD)
     path = ":".join([".", folder.environment().get("PYTHONPATH", "")])
     done = folder.run(*batch_arguments("in.csv", "work:shout"), PYTHONPATH=path)

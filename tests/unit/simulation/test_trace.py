@@ -80,9 +80,8 @@ def test_classes_get_priorities_and_deadlines_and_more_speed_brings_arrivals_tog
 @pytest.mark.parametrize(
     "text, where, what",
     [
-        ("arrival,size\n", "line 1", "no column service"),
-        ("arrival,service,sise\n", "line 1", "'sise' is not one of"),
-        ("arrival,service\n1,2\n1\n", "line 3", "has 1 fields, but the header has 2"),
+        ("arrival,size\n1,2\n", "", "no column service among 'arrival', 'size'"),
+        ("arrival,service\n1,2\n1\n", "row 2, line 3", "1 field, but the header has 2"),
         ("arrival,service\nsoon,2\n", "line 2, field arrival", "not 'soon'"),
         ("arrival,service\n1e15,2\n", "line 2, field arrival", "must be seconds from"),
         ("arrival,service,deadline\n2026-06-01,2,60\n", "line 2, field deadline", "both in seconds or both as dates"),
@@ -91,7 +90,7 @@ def test_classes_get_priorities_and_deadlines_and_more_speed_brings_arrivals_tog
         (TABLE + "1,2,,700,,,\n", "line 2, field priority", "from -100 to 100, not '700'"),
         (TABLE + "1,2,,--5,,,\n", "line 2, field priority", "from -100 to 100, not '--5'"),
         (TABLE + "1,2,,,,later,\n", "line 2, field deadline", "not 'later'"),
-        ('arrival,service\n1,"2\n', "line 2", "invalid CSV"),
+        ('arrival,service\n1,"2\n', "line 2", "is not closed"),
         (REQUESTS + "yesterday,1,2", "line 2, field TIMESTAMP", "not 'yesterday'"),
         (REQUESTS + "2023-11-16 18:17:03,1,-2", "line 2, field GeneratedTokens", "not '-2'"),
         ("{", "", "WfFormat 1.5"),
@@ -115,7 +114,7 @@ def test_what_cannot_be_read_or_holds_nothing_is_told(file: Path) -> None:
     with pytest.raises(InputError, match="cannot be read: No such file"):
         read_trace(str(file), TraceOptions())
     file.write_bytes(b"\xff\xfe\xff")
-    with pytest.raises(InputError, match="not valid UTF-8"):
+    with pytest.raises(InputError, match="not valid utf-16"):
         read_trace(str(file), TraceOptions())
     file.write_text("arrival,service\n", encoding="utf-8")
     with pytest.raises(InputError, match="no requests"):

@@ -1,6 +1,6 @@
 """Inputs cut into chunks at any place, and what reading them gives."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Any
 
@@ -8,7 +8,9 @@ import pytest
 from hypothesis import strategies as st
 
 from wsaios.kernel.errors import InputError
-from wsaios.planning.inputs.reader import read_rows
+from wsaios.planning.inputs.csv_rows import csv_rows
+from wsaios.planning.inputs.json_rows import json_rows
+from wsaios.planning.inputs.jsonl_rows import jsonl_rows
 from wsaios.planning.inputs.rows import Kind, Row
 
 SOURCE = "input"
@@ -28,6 +30,10 @@ def cut(data: bytes, places: Sequence[float]) -> list[bytes]:
         return [data[start : start + size] for start in range(0, len(data), size)]
     bounds = [0, *sorted(int(place * len(data)) for place in places), len(data)]
     return [data[start:end] for start, end in pairwise(bounds)]
+
+
+def read_rows(chunks: Iterable[bytes], *, source: str, kind: Kind) -> Iterator[Row]:
+    return {"csv": csv_rows, "json": json_rows, "jsonl": jsonl_rows}[kind](chunks, source)
 
 
 def rows_of(data: bytes, kind: Kind, places: Sequence[float] = ()) -> list[Row]:

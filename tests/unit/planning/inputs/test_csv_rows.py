@@ -7,15 +7,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.unit.planning.inputs.chunking import MARK, cut, cuts, refusal, rows_of, values_of
-from wsaios.planning.inputs.reader import read_rows
+from tests.unit.planning.inputs.chunking import MARK, cut, cuts, read_rows, refusal, rows_of, values_of
 from wsaios.planning.inputs.rows import MAX_ROW_BYTES
 
 Quoting = Literal[0, 1]  # csv.QUOTE_MINIMAL and csv.QUOTE_ALL
 
 text = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0"))
 tricky = st.text(st.sampled_from('",\n\r\t ;\x0b\x0c\x1c\x85\u2028aé中😀'))
-names = st.lists(st.one_of(text, tricky).filter(str.strip), min_size=1, max_size=5, unique=True)
+names = st.lists(st.one_of(text, tricky).map(str.strip).filter(bool), min_size=1, max_size=5, unique=True)
 
 
 @st.composite
@@ -25,6 +24,8 @@ def tables(draw: st.DrawFn) -> tuple[list[str], list[list[str]]]:
     if len(header) == 1:
         cell = cell.filter(lambda value: not value.isspace())
     body = st.lists(cell, min_size=len(header), max_size=len(header))
+    if len(header) > 1:
+        body = body.filter(lambda cells: any(map(str.strip, cells)))
     return header, draw(st.lists(body, min_size=1, max_size=6))
 
 
@@ -76,7 +77,7 @@ def test_a_row_with_other_fields_than_the_header_is_named_by_its_line(
 ) -> None:
     broken = data.draw(st.integers(0, count - 1))
     lines = [f"{number},text" for number in range(count)]
-    lines[broken] = data.draw(st.sampled_from(["1", "1,2,3", '"1"', ",,"]))
+    lines[broken] = data.draw(st.sampled_from(["1", "1,2,3", '"1"', ",,3"]))
 
     error = refusal("\n".join(["id,text", *lines]).encode(), "csv", places)
 
@@ -145,7 +146,7 @@ def test_an_empty_value_in_a_single_column_is_a_row() -> None:
     "header, reason",
     [
         (b"id,,text", "column 2 of the header has no name"),
-        (b"id, \t", "column 2 of the header has no name"),
+        (b"id, \t,", "column 2 of the header has no name"),
         (b'""', "column 1 of the header has no name"),
         (b"id,text,id", "the header has 2 columns named 'id'"),
     ],
@@ -169,8 +170,8 @@ def test_a_nul_byte_is_named_by_its_line(line: int, places: Sequence[float]) -> 
 
 
 @pytest.mark.parametrize("data", [b"", MARK, b"\n \n", b"id,text", b"id,text\r\n\r\n", MARK + b"id,text\n"])
-def test_a_file_without_data_rows_is_refused(data: bytes) -> None:
-    assert str(refusal(data, "csv")) == "input: the file has no data rows"
+def test_a_file_may_have_no_rows(data: bytes) -> None:
+    assert rows_of(data, "csv") == []
 
 
 @given(cuts)

@@ -6,10 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.unit.planning.inputs.chunking import MARK, cuts, refusal, rows_of, values_of
+from tests.unit.planning.inputs.chunking import MARK, cuts, read_rows, refusal, rows_of, values_of
 from tests.unit.planning.inputs.test_jsonl_rows import objects
 from wsaios.kernel.errors import InputError
-from wsaios.planning.inputs.reader import read_rows
 from wsaios.planning.inputs.rows import MAX_ROW_BYTES
 
 brackets = st.dictionaries(st.text('{}[]",\\:é'), st.text('{}[]",\\:é\n'), max_size=4)
@@ -50,7 +49,7 @@ def test_broken_json_is_named_by_its_row_and_line(count: int, data: st.DataObjec
     lines = [json.dumps({"id": number, "text": "é中}"}, ensure_ascii=False) for number in range(count)]
     lines[broken] = data.draw(
         st.sampled_from(
-            ['{"id" 1}', '{"id": "}', '{"id": tru}', "{]", '{"a": [1}', '{"a": {1}}', '{"a": NaN}', '{"a": "\n"}']
+            ['{"id" 1}', '{"id": "}', '{"id": tru}', "{]", '{"a": [1}', '{"a": {1}}', '{"a": NaNa}', '{"a": "\n"}']
         )
     )
 
@@ -136,9 +135,9 @@ def test_json_that_python_would_take_but_nobody_can_use_is_refused(element: str,
     assert reason in error.reason
 
 
-@pytest.mark.parametrize("data", [b"", MARK, b"\n \t", b"[]", MARK + b" [ \n ] "])
-def test_a_file_without_data_rows_is_refused(data: bytes) -> None:
-    assert str(refusal(data, "json")) in {"input: the file is empty", "input: the file has no data rows"}
+def test_a_file_may_have_no_rows() -> None:
+    assert rows_of(MARK + b" [ \n ] ", "json") == []
+    assert str(refusal(b"\n \t", "json")) == "input: the file is empty"
 
 
 @pytest.mark.parametrize("row", ['{"a": 1, "a": 2}', '{"b": {}, "c": {"a": 1, "a": 2}}', '{"a" : 1, "a" : 2}'])

@@ -51,7 +51,7 @@ def test_broken_json_is_named_by_its_line(count: int, data: st.DataObject, place
         ('{"a": 1 "b": 2}', 9, "expecting ',' delimiter"),
         ('{"a": "b}', 7, "unterminated string"),
         ('{"a": "b\tc"}', 9, "invalid control character"),
-        ('{"é": NaN}', 7, "NaN is not a JSON number"),
+        ('{"é": NaN, 1}', 12, "expecting property name"),
         ('{"a": [1, -Infinity]}', 12, "-Infinity is not a JSON number"),
         ('{"a": 1} {"a": 2}', 10, "extra data"),
         ("nul", 1, "expecting value"),
@@ -110,5 +110,5 @@ def test_a_key_that_stands_twice_is_refused() -> None:
 
 
 @pytest.mark.parametrize("data", [b"", MARK, b"\n \r\n"])
-def test_a_file_without_data_rows_is_refused(data: bytes) -> None:
-    assert str(refusal(data, "jsonl")) == "input: the file has no data rows"
+def test_a_file_may_have_no_rows(data: bytes) -> None:
+    assert rows_of(data, "jsonl") == []

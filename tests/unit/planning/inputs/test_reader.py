@@ -1,60 +1,45 @@
-import hashlib
 import json
 import pickle
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.unit.planning.inputs.chunking import cut, cuts
+from tests.unit.planning.inputs.chunking import cut, cuts, read_rows
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES
 from wsaios.planning.inputs.mapping import ColumnMapping
-from wsaios.planning.inputs.reader import CheckedInput, RowSelection, check, entries, kind_of
-from wsaios.planning.inputs.rows import Kind
+from wsaios.planning.inputs.reader import RowSelection, check, entries
+from wsaios.planning.inputs.rows import Findings, Row
 
 
-def opened(data: bytes, places: Sequence[float] = ()) -> Callable[[], list[bytes]]:
-    return lambda: cut(data, places)
+def opened(data: bytes, places: Sequence[float] = ()) -> Callable[[], Iterator[Row]]:
+    return lambda: read_rows(cut(data, places), source="f", kind="jsonl" if data.startswith(b"{") else "csv")
 
 
 def lines(*items: dict[str, Any]) -> bytes:
     return b"".join(json.dumps(item).encode() + b"\n" for item in items)
 
 
-@pytest.mark.parametrize(
-    "name, kind",
-    [("a.csv", "csv"), ("A.CSV", "csv"), ("/x.y/a.json", "json"), ("a.b.jsonl", "jsonl"), ("a.ndjson", "jsonl")],
-)
-def test_the_suffix_tells_the_kind(name: str, kind: Kind) -> None:
-    assert kind_of(name) == kind
-
-
-@pytest.mark.parametrize("name", ["a.txt", "csv", "a.csv.gz", "a.xlsx", "a.", "a.csv/b"])
-def test_another_suffix_is_refused(name: str) -> None:
-    with pytest.raises(InputError, match=r"must end in \.csv, \.json, \.jsonl or \.ndjson"):
-        kind_of(name)
-
-
 @given(st.integers(1, 20), st.one_of(st.none(), st.integers(1, 25)), cuts)
-def test_checking_counts_the_rows_up_to_the_limit_and_digests_the_whole_file(
+def test_checking_counts_the_rows_up_to_the_limit(
     count: int, limit: int | None, places: Sequence[float]
 ) -> None:
     data = b"text\n" + b"a\n" * count
 
     checked = check(opened(data, places), RowSelection("f.csv", "csv", limit=limit))
 
-    assert checked == CheckedInput(min(count, limit or count), hashlib.sha256(data).hexdigest())
+    assert checked == min(count, limit or count)
 
 
 def test_a_limit_reads_the_first_rows_and_leaves_the_rest_alone() -> None:
     intake = RowSelection("f.jsonl", "jsonl", limit=2)
     data = lines({"a": 1}, {"a": 2}) + b"broken\n"
 
-    assert [entry.arguments for entry in entries([data], intake)] == [{"a": 1}, {"a": 2}]
-    assert check(opened(data), intake).rows == 2
+    assert [entry.arguments for entry in entries(opened(data)(), intake)] == [{"a": 1}, {"a": 2}]
+    assert check(opened(data), intake) == 2
 
 
 @pytest.mark.parametrize("limit", [0, -1])
@@ -64,7 +49,7 @@ def test_a_limit_below_one_is_refused(limit: int) -> None:
 
 
 def test_without_an_id_column_the_row_number_is_the_id() -> None:
-    found = list(entries([b"text\n\na\nb\n"], RowSelection("f", "csv")))
+    found = list(entries(opened(b"text\n\na\nb\n")(), RowSelection("f", "csv")))
 
     assert [(entry.id, entry.number, entry.line, entry.arguments) for entry in found] == [
         (1, 1, 3, {"text": "a"}),
@@ -73,7 +58,7 @@ def test_without_an_id_column_the_row_number_is_the_id() -> None:
 
 
 def test_ids_of_json_stay_text_or_number() -> None:
-    found = entries([lines({"k": 1}, {"k": "1"}, {"k": -1}, {"k": -2})], RowSelection("f", "jsonl", id_column="k"))
+    found = entries(opened(lines({"k": 1}, {"k": "1"}, {"k": -1}, {"k": -2}))(), RowSelection("f", "jsonl", id_column="k"))
 
     assert [entry.id for entry in found] == [1, "1", -1, -2]
 
@@ -81,7 +66,7 @@ def test_ids_of_json_stay_text_or_number() -> None:
 def test_ids_that_only_look_or_hash_alike_are_different() -> None:
     data = lines({"k": 1}, {"k": "1"}, {"k": -1}, {"k": -2}, {"k": 2**61 - 1}, {"k": 0})
 
-    assert check(opened(data), RowSelection("f", "jsonl", id_column="k")).rows == 6
+    assert check(opened(data), RowSelection("f", "jsonl", id_column="k")) == 6
 
 
 @given(st.integers(2, 200), st.data(), st.booleans())
@@ -104,7 +89,7 @@ def test_the_first_of_many_repeated_ids_is_named() -> None:
 
 
 def test_a_repeated_id_behind_the_limit_does_not_matter() -> None:
-    assert check(opened(b"k\na\nb\na\n"), RowSelection("f", "csv", id_column="k", limit=2)).rows == 2
+    assert check(opened(b"k\na\nb\na\n"), RowSelection("f", "csv", id_column="k", limit=2)) == 2
 
 
 def test_an_empty_id_is_named_by_its_row() -> None:
@@ -125,10 +110,13 @@ def test_a_column_that_the_handler_needs_is_named() -> None:
 
 
 def test_a_column_that_the_handler_does_not_take_is_named() -> None:
-    intake = RowSelection("f", "csv", required=frozenset({"text"}), accepted=frozenset({"text"}))
+    intake = RowSelection("f", "csv", accepted=frozenset({"text"}))
+    findings = Findings()
 
+    assert [each.arguments for each in entries(opened(b"text,lang\na,b\n")(), intake, findings)] == [{"text": "a"}]
+    assert list(findings.notes.values()) == ["left out the columns that the handler does not take: 'lang'"]
     with pytest.raises(InputError, match="the handler has no argument 'lang'; choose what to pass with --map"):
-        check(opened(b"text,lang\na,b\n"), intake)
+        check(opened(b"lang\nb\n"), intake)
 
 
 @pytest.mark.parametrize(
@@ -136,7 +124,7 @@ def test_a_column_that_the_handler_does_not_take_is_named() -> None:
 )
 def test_the_id_column_is_an_argument_only_if_the_handler_takes_it(accepted: set[str] | None, passed: set[str]) -> None:
     accepts = None if accepted is None else frozenset(accepted)
-    (entry,) = entries([b"id,text\n7,a\n"], RowSelection("f", "csv", id_column="id", accepted=accepts))
+    (entry,) = entries(opened(b"id,text\n7,a\n")(), RowSelection("f", "csv", id_column="id", accepted=accepts))
 
     assert entry.id == "7"
     assert set(entry.arguments) == passed

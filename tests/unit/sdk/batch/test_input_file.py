@@ -7,15 +7,17 @@ from pathlib import Path
 import pytest
 
 from wsaios.kernel.errors import InputError
-from wsaios.sdk.batch.input_file import CHUNK_BYTES, InputFile
+from wsaios.sdk.batch.input_file import InputFile, InputTable
+from wsaios.tables.content import CHUNK_BYTES
+from wsaios.tables.options import DETECT
 
 
 def test_chunks_are_the_bytes_and_say_how_far_they_are(tmp_path: Path) -> None:
     data = os.urandom(CHUNK_BYTES * 2 + 5)
     (tmp_path / "in.csv").write_bytes(data)
     file, seen = InputFile(str(tmp_path / "in.csv")), list[int]()
-    assert b"".join(file.chunks(seen.append)) == data
-    assert b"".join(file.chunks()) == data
+    assert b"".join(file.content.chunks(seen.append)) == data
+    assert b"".join(file.content.chunks()) == data
     assert (file.size_bytes, seen) == (len(data), [CHUNK_BYTES, CHUNK_BYTES * 2, len(data)])
 
 
@@ -42,19 +44,15 @@ def test_a_file_that_goes_away_is_told(tmp_path: Path) -> None:
     file = InputFile(str(path))
     path.unlink()
     with pytest.raises(InputError, match="cannot be read: No such file"):
-        list(file.chunks())
+        list(file.content.chunks())
 
 
 def test_a_file_is_proven_to_be_what_it_was_also_behind_what_was_read(tmp_path: Path) -> None:
     path = tmp_path / "in.csv"
-    path.write_bytes(b"x" * (CHUNK_BYTES + 1))
-    digest = hashlib.sha256(path.read_bytes()).hexdigest()
-    file = InputFile(str(path))
-    first = file.unchanged(digest)
-    assert next(iter(first)) == b"x" * CHUNK_BYTES
-    first.verify()
-    path.write_bytes(b"x" * CHUNK_BYTES + b"y")
-    second = file.unchanged(digest)
-    assert next(iter(second)) == b"x" * CHUNK_BYTES
+    path.write_bytes(b"text\n" + b"x\n" * CHUNK_BYTES)
+    table = InputTable(InputFile(str(path)), DETECT, (), "text")
+    assert table.digest == hashlib.sha256(path.read_bytes()).hexdigest()
+    assert len(list(table.verified_rows(1))) == 1
+    path.write_bytes(path.read_bytes() + b"y")
     with pytest.raises(InputError, match="changed while the batch ran"):
-        second.verify()
+        list(table.verified_rows(1))
