@@ -55,7 +55,8 @@ class TraceTimes:
         number = float(text)
         if not abs(number * unit_s) <= _LATEST_S:
             raise ValueError(f"must be seconds from -{_LATEST_S:g} to {_LATEST_S:g}, not {text!r:.80}")
-        if self._style == "excel" or (self._style != "seconds" and _in_excel_range(number) and self._are_excel_days):
+        may_be_days = unit_s == 1 and self._style != "seconds" and _in_excel_range(number)
+        if self._style == "excel" or (may_be_days and self._are_excel_days):
             return round((number - _EXCEL_EPOCH_DAYS) * _DAY_S * 1000) * 1000
         return START_US + round(number * unit_s * 1_000_000)
 

@@ -100,6 +100,6 @@ def _reason(error: csv.Error, line: int, last_line: int) -> str:
     if "end of data" in message:
         return "a quote that opens in this row is not closed before the file ends"
     if "field larger" in message:
-        return f"a field is longer than {MAX_ROW_BYTES >> 20} Mi characters; is a closing quote missing?"
+        return f"a field is longer than {MAX_ROW_BYTES >> 20} MiB; is a closing quote missing?"
     found = f", found on line {last_line}" if last_line > line else ""
     return f"invalid quoting{found}: {message}"

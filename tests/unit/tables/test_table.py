@@ -1,0 +1,247 @@
+"""A table gives the same rows however it was saved, and what cannot be read is refused with its cause."""
+
+import gzip
+import io
+import json
+import os
+from datetime import datetime
+from decimal import Decimal
+
+import pytest
+
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.planning.inputs.numbers import plain_number
+from wsaios.planning.inputs.rows import MAX_ROW_BYTES
+from wsaios.tables.content import CHUNK_BYTES
+from wsaios.tables.options import TableOptions
+from wsaios.tables.table import Table
+
+ROWS = [{"id": "a", "prompt": "Tea; or coffee"}, {"id": "b", "prompt": "Hello, you"}]
+CSV = 'id,prompt\na,Tea; or coffee\nb,"Hello, you"\n'
+TSV = "id\tprompt\na\tTea; or coffee\nb\tHello, you\n"
+JSONL = "".join(json.dumps(row) + "\n" for row in ROWS)
+COLUMNS = {name: [row[name] for row in ROWS] for name in ROWS[0]}
+WANTED = ("prompt", "id")
+
+
+def opened(data, name="in.csv", wanted=WANTED, **options):
+    return Table(io.BytesIO(data.encode() if isinstance(data, str) else data), name, TableOptions(**options), wanted)
+
+
+def values(table):
+    return [row.values for row in table.rows()]
+
+
+@pytest.mark.parametrize("wanted", [WANTED, ()])
+@pytest.mark.parametrize(
+    "name, data, note",
+    [
+        ("in.csv", CSV, ""),
+        ("in.csv", 'id;prompt\r\na;"Tea; or coffee"\r\nb;Hello, you\r\n', "semicolons"),
+        ("in.csv", TSV, "tabs"),
+        ("in.TSV", TSV, ""),
+        ("in.txt", TSV.encode("utf-16"), "UTF-16"),
+        ("in.csv", CSV.encode("utf-16-be"), "UTF-16-BE"),
+        ("in.csv", "sep=|\n" + TSV.replace("\t", "|"), "declares the separator"),
+        ("in.csv", '"My" list\n' + CSV, "line 2 is the header"),
+        ("in.csv", "My list,\n,\n" + CSV, "line 3 is the header"),
+        ("in.csv", "# made today\n# by me\n" + TSV, "line 3 is the header"),
+        ("in.csv", f"```csv\n{CSV}```\n", "line 2 is the header"),
+        ("in.csv", CSV + ",\n , \n", "2 empty rows"),
+        ("in.csv", ',id,prompt\n0,a,Tea; or coffee\n1,b,"Hello, you"\n2,,\n', "index"),
+        ("in.csv", CSV.replace("\n", ",\n"), ""),
+        ("in.csv", 'id, prompt\na, Tea; or coffee\nb, "Hello, you"\n', "spaces"),
+        ("in.csv", CSV.replace("id,prompt", "id ,prompt "), "'id ', 'prompt ' as 'id', 'prompt'"),
+        ("in.csv.gz", gzip.compress(CSV.encode()), ""),
+        ("in.jsonl.gz", gzip.compress(JSONL.encode("utf-16")), "UTF-16"),
+        ("in.json", JSONL, "JSON Lines"),
+        ("in.jsonl", json.dumps(ROWS, indent=1), ""),
+        ("in.json", json.dumps(COLUMNS, indent=1), "columns"),
+        ("in.json", json.dumps({name: dict(enumerate(cells)) for name, cells in COLUMNS.items()}), "columns"),
+        ("in.json", json.dumps(dict(enumerate(ROWS))), "one row per key"),
+        ("in.json", json.dumps({"columns": list(COLUMNS), "data": [list(row.values()) for row in ROWS]}), "'data'"),
+        ("in.json", json.dumps({"schema": {}, "data": ROWS}), "'data'"),
+        ("standard input", JSONL, ""),
+        ("standard input", CSV, ""),
+    ],
+    ids=lambda each: each if isinstance(each, str) and len(each) < 30 else "",
+)
+def test_the_rows_are_the_same_however_the_file_was_saved(name, data, note, wanted):
+    table = opened(data, name, wanted)
+    assert values(table) == ROWS
+    assert note in " ".join(table.notes) if note else not table.notes
+
+
+@pytest.mark.parametrize("name, data", [("in.csv", CSV), ("in.jsonl", JSONL)])
+def test_letter_case_changes_only_towards_a_wanted_name(name, data):
+    data = data.replace("id", "ID").replace("prompt", "Prompt")
+    assert values(opened(data, name)) == ROWS
+    assert list(values(opened(data, name, ()))[0]) == ["ID", "Prompt"]
+
+
+@pytest.mark.parametrize(
+    "data, wanted, first",
+    [
+        ("text\na;b\nc;d\n", (), {"text": "a;b"}),
+        ("a,b;c\n1,2;3\n", (), {"a": "1", "b;c": "2;3"}),
+        ("id;prompt\n1;x\n", ("id;prompt",), {"id;prompt": "1;x"}),
+        ("id, prompt\n1, x\n", (" prompt",), {"id": "1", " prompt": " x"}),
+        ("Prompt,prompt\n a ,NaN\n", ("prompt",), {"Prompt": " a ", "prompt": "NaN"}),
+        ('x,y\n"0,5",id\nid,prompt\n', (), {"x": "0,5", "y": "id"}),
+    ],
+)
+def test_a_file_that_is_right_as_written_is_not_adjusted(data, wanted, first):
+    table = opened(data, wanted=wanted)
+    assert values(table)[0] == first
+    assert not table.findings.adjusted
+
+
+def test_a_single_column_may_have_commas_without_quotes():
+    assert values(opened("prompt\nHello, you\nYes, no\n")) == [{"prompt": "Hello, you"}, {"prompt": "Yes, no"}]
+
+
+def test_text_has_one_row_a_line_and_a_csv_without_a_header_is_noted():
+    text = 'Tea, or coffee?\n\n"Hello", you\n'
+    expected = [{"prompt": "Tea, or coffee?"}, {"prompt": '"Hello", you'}]
+    assert values(opened(text, "in.txt")) == values(opened(text, format="text")) == expected
+    assert "line 1 was taken as the header: 'Why?'; if it is data, add --format text" in opened("Why?\nHow?\n").notes[0]
+
+
+@pytest.mark.parametrize(
+    "text, encoding",
+    [("今天天气怎么样？", "gb18030"), ("你好", "gb18030"), ("It’s 5 €", "cp1252"), ("Größe, informação", "cp1252")],
+)
+def test_an_encoding_is_detected_even_if_its_first_sign_comes_late(text, encoding):
+    table = opened(("a" * 99 + "\n").encode() * (CHUNK_BYTES // 90) + text.encode(encoding), "in.txt")
+    assert values(table)[-1] == {"prompt": text}
+    assert f"read as {encoding}" in table.notes[0]
+
+
+@pytest.mark.parametrize(
+    "text, encoding", [("Какая сегодня погода?", "cp1251"), ("今日の天気はどうですか", "cp932"), ("오늘 날씨 어때요", "cp949")]
+)
+def test_another_encoding_needs_the_option(text, encoding):
+    with pytest.raises(InputError, match=r"not UTF-8.*--encoding"):
+        opened(text.encode(encoding), "in.txt")
+    assert values(opened(text.encode(encoding), "in.txt", encoding=encoding)) == [{"prompt": text}]
+
+
+def test_utf8_with_a_damaged_line_is_not_taken_for_another_encoding():
+    with pytest.raises(InputError, match="line 3: 0xe9 is not valid UTF-8"):
+        values(opened("prompt\ncafé\n".encode() + b"caf\xe9\n"))
+
+
+@pytest.mark.parametrize("name, data", [("in.jsonl", "%s"), ("in.json", "[%s]"), ("in.json", "%s")])
+def test_nan_is_missing_but_not_inside_text(name, data):
+    assert values(opened(data % r'{"prompt": "a \" NaN", "id": NaN}', name)) == [{"prompt": 'a " NaN', "id": None}]
+
+
+@pytest.mark.parametrize(
+    "data, decimal_comma", [("a;b\n1;0,5\n", True), ("a;b\n1;1,250\n", True), ("a;b\n1;0.5\n", False), ('a\n"1,250"\n', False)]
+)
+def test_the_decimal_mark_is_detected_and_can_be_given(data, decimal_comma):
+    assert opened(data).decimal_comma is decimal_comma
+    assert opened(data, decimal="." if decimal_comma else ",").decimal_comma is not decimal_comma
+
+
+@pytest.mark.parametrize(
+    "text, with_point, with_comma",
+    [("1,250", "1250", "1.250"), ("4,5", "4.5", "4.5"), ("1.250,5", "1250.5", "1250.5"), ("1,2,3", "1,2,3", "1,2,3")],
+)
+def test_the_decimal_mark_decides_only_what_is_ambiguous(text, with_point, with_comma):
+    assert [plain_number(text, decimal_comma=each) for each in (False, True)] == [with_point, with_comma]
+
+
+def test_options_override_the_separator_and_the_header():
+    table = opened("x,y\n1,2\nid:prompt\na:b,c\n", wanted=(), delimiter=":", header_line=3)
+    assert [(row.line, row.values) for row in table.rows()] == [(4, {"id": "a", "prompt": "b,c"})]
+
+
+@pytest.mark.parametrize(
+    "option, value",
+    [("format", "xml"), ("encoding", "zip"), ("delimiter", ""), ("decimal", ";"), ("header_line", 0), ("sheet", "a")],
+)
+def test_an_invalid_option_is_named(option, value):
+    with pytest.raises(InvalidInput, match=f"^--{option.replace('_', '-')}: "):
+        opened(CSV, **{option: value})
+
+
+@pytest.mark.parametrize(
+    "name, data, reason",
+    [
+        ("in.csv", "id,prompt,\na,Hello, you\n", "column 3 of the header has no name, but line 2 has a value"),
+        ("in.csv", "id,prompt\na,Hello, you\nb,Yes, no\n", "3 fields, but the header has 2"),
+        ("in.csv.gz", gzip.compress(CSV.encode())[:-9], "gzip data is damaged"),
+        ("in.xls", b"\xd0\xcf\x11\xe0\xa1\xb1", "save it as .xlsx"),
+        ("in.json", '{"id": [1], "prompt": []}', "differ in length"),
+        ("in.json", '{"id": {"0": 1, "0": 2}}', "duplicate key"),
+    ],
+)
+def test_what_cannot_be_read_is_refused_with_its_cause(name, data, reason):
+    with pytest.raises(InputError, match=reason):
+        values(opened(data, name))
+
+
+@pytest.mark.parametrize("depth", [300, 100_000])
+@pytest.mark.parametrize("name, form", [("in.jsonl", '{"a": %s}'), ("in.json", '[{"a": %s}]'), ("in.json", '{"a": %s}')])
+def test_deep_nesting_is_refused(name, form, depth):
+    with pytest.raises(InputError, match="nested too deeply"):
+        values(opened(form % ("[" * depth + "]" * depth), name))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("times", [1.1, 3])
+@pytest.mark.parametrize(
+    "name, form", [("in.csv", "a\n%s\n"), ("in.txt", "%s"), ("in.jsonl", '{"a": "%s"}'), ("in.json", '[{"a": "%s"}]')]
+)
+def test_an_oversized_row_is_refused(name, form, times):
+    with pytest.raises(InputError, match="longer than 16 MiB"):
+        values(opened(form % ("x" * int(times * MAX_ROW_BYTES)), name))
+
+
+def test_a_pipe_can_be_read_side_by_side():
+    reading, writing = os.pipe()
+    os.write(writing, CSV.encode())
+    os.close(writing)
+    with os.fdopen(reading, "rb") as stream:
+        table = Table(stream, "standard input")
+    assert [(a.values, b.values) for a, b in zip(table.rows(), table.rows(), strict=True)] == [(each, each) for each in ROWS]
+
+
+def test_a_workbook_is_read_from_the_sheet_that_has_the_columns():
+    book = pytest.importorskip("xlsxwriter").Workbook(stream := io.BytesIO(), {"default_date_format": "yyyy-mm-dd"})
+    book.add_worksheet("Notes").write_column(0, 0, ["note", "for me"])
+    sheet = book.add_worksheet("Data")
+    sheet.write(0, 0, "My list")
+    sheet.write_row(2, 1, ["ID", "Prompt", "due"])
+    sheet.write_row(3, 1, [1.0, "a\r\nb", datetime.fromisoformat("2026-03-02T09:30")])
+    sheet.write_row(5, 1, [2.5, "c"])
+    book.close()
+    table = opened(stream.getvalue(), "in.xlsx")
+    assert [(row.line, row.values) for row in table.rows()] == [
+        (4, {"id": 1, "prompt": "a\r\nb", "due": "2026-03-02T09:30:00"}),
+        (6, {"id": 2.5, "prompt": "c", "due": ""}),
+    ]
+    assert "read the sheet 'Data', not 'Notes'" in table.notes[0]
+    assert values(opened(stream.getvalue(), "upload", sheet="Notes")) == [{"note": "for me"}]
+    with pytest.raises(InputError, match="give --sheet one of 'Notes', 'Data'"):
+        values(opened(stream.getvalue(), sheet="Other"))
+    with pytest.raises(InputError, match=r"not a readable \.xlsx workbook"):
+        values(opened(stream.getvalue()[:-50], "in.xlsx"))
+
+
+def test_parquet_values_become_json_values():
+    pa, pq = pytest.importorskip("pyarrow"), pytest.importorskip("pyarrow.parquet")
+    columns = {
+        "Prompt": ["a"],
+        "score": [[float("nan")]],
+        "weight": pa.array([0.7], pa.float32()),
+        "price": [Decimal("1.50")],
+        "due": pa.array([1_000_000_001], pa.timestamp("ns")),
+        "__index_level_0__": [7],
+    }
+    pq.write_table(pa.table(columns), stream := io.BytesIO())
+    expected = {"prompt": "a", "score": [None], "weight": 0.7, "price": "1.50", "due": "1970-01-01T00:00:01"}
+    assert values(opened(stream.getvalue(), "upload")) == [expected]
+    with pytest.raises(InputError, match="not a readable Parquet file"):
+        values(opened(stream.getvalue()[:-50], "in.parquet"))
