@@ -26,8 +26,8 @@ _MISSING: Final = frozenset({"", "nan", "nat", "null", "n/a", "#n/a", "na"})
 _MAX_TOKENS: Final = 1_000_000_000
 
 
-def table_trace(table: Table, reading: TraceOptions) -> Trace:
-    """Read the trace in a table that was opened with `COLUMNS`.
+def table_trace(table: Table, reading: TraceOptions, dates: str | None) -> Trace:
+    """Read the trace in a table that was opened with `COLUMNS`. `dates` is a style of `TraceTimes`.
 
     Raises:
         InputError: the table is not a valid trace. The error names the line and the field.
@@ -40,7 +40,7 @@ def table_trace(table: Table, reading: TraceOptions) -> Trace:
     time = next((name for name in ("TIMESTAMP", "timestamp") if name in columns), None)
     for (_, *tokens), unit_s in ((_AZURE, 1.0), (_MOONCAKE, 0.001)):
         if time is not None and columns >= set(tokens):
-            return _requests(rows, _Cells(table, (time,), reading), (time, *tokens), unit_s, reading)
+            return _requests(rows, _Cells(table, (time,), dates), (time, *tokens), unit_s, reading)
     if missing := [name for name in _NEEDED if name not in columns]:
         raise InputError(
             table.name,
@@ -50,17 +50,17 @@ def table_trace(table: Table, reading: TraceOptions) -> Trace:
         )
     if unknown := [name for name in columns if name not in _KNOWN]:
         table.findings.add("unused", f"left out {listed(unknown)}; a trace has the columns {', '.join(_KNOWN)}")
-    cells = _Cells(table, ("arrival", "deadline"), reading)
+    cells = _Cells(table, ("arrival", "deadline"), dates)
     return Trace(table.name, "table", [_job(row, cells) for row in rows])
 
 
 class _Cells:
     """Converts the cells of a trace, whichever format they come from. Errors name the line and the field."""
 
-    def __init__(self, table: Table, time_columns: tuple[str, ...], reading: TraceOptions) -> None:
+    def __init__(self, table: Table, time_columns: tuple[str, ...], dates: str | None) -> None:
         self.source = table.name
         self._table, self._time_columns = table, time_columns
-        self._times = TraceTimes(self._all_times, reading.dates, table.findings)
+        self._times = TraceTimes(self._all_times, dates, table.findings)
 
     def text(self, row: Row, column: str) -> str:
         value = row.values.get(column)

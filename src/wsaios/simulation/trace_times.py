@@ -102,7 +102,9 @@ class TraceTimes:
         # Whole seconds give day numbers with many digits, which a time in seconds matches only by chance.
         has_digits = any(len(text.partition(".")[2]) > _EXCEL_DIGITS for text in texts)
         if has_digits and all(abs(float(text) * _DAY_S - round(float(text) * _DAY_S)) < 1e-4 for text in texts):  # noqa: PLR2004 - ten decimals
-            self._findings.add("dates", f"times such as {texts[0]} are read as Excel dates; if not, add --dates seconds")
+            self._findings.add(
+                "dates", f"times such as {texts[0]} are read as Excel dates; if not, add --dates seconds"
+            )
             return True
         self._findings.add("dates", f"{texts[0]} is read as seconds; if it is an Excel date, add --dates excel")
         return False

@@ -41,7 +41,9 @@ def sheet_rows(
     except InputError:
         raise
     except Exception as error:  # openpyxl passes on whatever its parsers raise
-        reason = f"this is not a readable .xlsx workbook ({error}); save it as .xlsx or CSV, or extract it from its archive"
+        reason = (
+            f"this is not a readable .xlsx workbook ({error}); save it as .xlsx or CSV, or extract it from its archive"
+        )
         raise InputError(source, "", reason) from error
     if not lines:
         return []

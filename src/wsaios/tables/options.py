@@ -42,6 +42,9 @@ class TableOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
         return msgspec.structs.replace(self, format=kind, delimiter=delimiter, encoding=encoding)
 
 
+DETECT: Final = TableOptions()
+
+
 def _codec(name: str) -> str:
     try:
         "a".encode(name)  # also refuses codecs that are no text encodings, such as zip

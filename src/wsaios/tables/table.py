@@ -18,7 +18,7 @@ from wsaios.planning.inputs.rows import MAX_ROW_BYTES, Findings, Kind, Row
 from wsaios.planning.json_errors import DECODE_ERRORS
 from wsaios.tables.content import Content, OnBytes
 from wsaios.tables.encoding import as_utf8, detect_encoding
-from wsaios.tables.options import FORMATS, TableOptions
+from wsaios.tables.options import DETECT, FORMATS, TableOptions
 
 MAX_DOCUMENT_BYTES: Final = 256 << 20
 _SUFFIXES: Final = {f".{name}": name for name in FORMATS} | {
@@ -36,7 +36,6 @@ _UNSUPPORTED: Final = {
 }
 _JSON_START: Final = re.compile(rb'\s*(?:\{\s*(?:["}]|$)|\[\s*[\[{\]])')
 _SAMPLE_BYTES: Final = 1 << 16
-_DETECT: Final = TableOptions()
 
 
 class Table:
@@ -45,6 +44,7 @@ class Table:
     Attributes:
         name: the name in errors. Its extension suggests the format.
         kind: the format.
+        wanted: the columns that the caller looks for.
         is_document: whether the content is one JSON object, which is read as a whole.
         decimal_comma: whether text such as ``1,300`` has a decimal comma.
         findings: what was detected or skipped. It is complete once all rows have been read.
@@ -54,7 +54,7 @@ class Table:
         self,
         origin: Content | Path | IO[bytes],
         name: str,
-        options: TableOptions = _DETECT,
+        options: TableOptions = DETECT,
         wanted: Sequence[str] = (),
         text_column: str = "prompt",
     ) -> None:
@@ -77,7 +77,7 @@ class Table:
         self.findings = Findings()
         self.is_document = False
         self._content = origin if isinstance(origin, Content) else Content(origin, name)
-        self._wanted = wanted
+        self.wanted = wanted
         self._text_column = text_column
         self._encoding = "utf-8"
         self._layout = CsvLayout()
@@ -103,7 +103,7 @@ class Table:
             MissingExtra: the library for the format is not installed.
         """
         if self.kind == "csv":
-            return csv_rows(self._chunks(on_bytes), self.name, self._layout, self._wanted, self.findings)
+            return csv_rows(self._chunks(on_bytes), self.name, self._layout, self.wanted, self.findings)
         if self.kind == "text":
             return text_rows(self._chunks(on_bytes), self.name, self._text_column)
         if self.kind == "xlsx":
@@ -111,10 +111,10 @@ class Table:
         if self.kind == "parquet":
             rows = self._parquet_rows()
         elif self.is_document:
-            rows = document_rows(self.document(), self.name, self._wanted, self.findings)
+            rows = document_rows(self.document(), self.name, self.wanted, self.findings)
         else:
             rows = (json_rows if self.kind == "json" else jsonl_rows)(self._chunks(on_bytes), self.name)
-        return with_wanted_keys(rows, self._wanted, self.findings) if self._wanted else rows
+        return with_wanted_keys(rows, self.wanted, self.findings) if self.wanted else rows
 
     def document(self) -> bytes:
         """Return the whole content in UTF-8.
@@ -173,7 +173,7 @@ class Table:
             lines.pop()  # it may be incomplete
         layout = detect_layout(
             [line.decode(errors="replace") for line in lines],
-            self._wanted,
+            self.wanted,
             findings,
             usual="\t" if named in {"tsv", "txt"} else ",",
             delimiter=options.delimiter,
@@ -183,7 +183,9 @@ class Table:
             has_tabs = layout.delimiter == "\t" and layout.width > 1 and layout.is_regular
             if not (has_tabs or (layout.has_wanted and (layout.width > 1 or layout.header_line == 1))):
                 return self._as_text()
-            findings.add("format", f"read as a table with a header in line {layout.header_line}; if not, add --format text")
+            findings.add(
+                "format", f"read as a table with a header in line {layout.header_line}; if not, add --format text"
+            )
         self._layout = layout
         self.findings.notes |= findings.notes
         self.findings.adjusted |= findings.adjusted
@@ -213,7 +215,7 @@ class Table:
             raise MissingExtra("openpyxl, which reads .xlsx files,", "excel") from error
         if self._sheet is None:
             with self._content.open() as stream:
-                self._sheet = sheet_rows(stream, self.name, self.options, self._wanted, self.findings)
+                self._sheet = sheet_rows(stream, self.name, self.options, self.wanted, self.findings)
         return self._sheet
 
     def _parquet_rows(self) -> Iterator[Row]:

@@ -13,7 +13,9 @@ def read(tmp_path):
         (tmp_path / "trace").write_text(text, encoding="utf-8")
         notes = []
         jobs = read_trace(str(tmp_path / "trace"), TraceOptions(), dates=dates, on_note=notes.append).jobs
-        return [((job.arrival_us - jobs[0].arrival_us) / 1e6, job.service_us / 1e6, job.priority) for job in jobs], notes
+        return [
+            ((job.arrival_us - jobs[0].arrival_us) / 1e6, job.service_us / 1e6, job.priority) for job in jobs
+        ], notes
 
     return read
 

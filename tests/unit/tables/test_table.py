@@ -118,7 +118,8 @@ def test_an_encoding_is_detected_even_if_its_first_sign_comes_late(text, encodin
 
 
 @pytest.mark.parametrize(
-    "text, encoding", [("Какая сегодня погода?", "cp1251"), ("今日の天気はどうですか", "cp932"), ("오늘 날씨 어때요", "cp949")]
+    "text, encoding",
+    [("Какая сегодня погода?", "cp1251"), ("今日の天気はどうですか", "cp932"), ("오늘 날씨 어때요", "cp949")],
 )
 def test_another_encoding_needs_the_option(text, encoding):
     with pytest.raises(InputError, match=r"not UTF-8.*--encoding"):
@@ -137,7 +138,8 @@ def test_nan_is_missing_but_not_inside_text(name, data):
 
 
 @pytest.mark.parametrize(
-    "data, decimal_comma", [("a;b\n1;0,5\n", True), ("a;b\n1;1,250\n", True), ("a;b\n1;0.5\n", False), ('a\n"1,250"\n', False)]
+    "data, decimal_comma",
+    [("a;b\n1;0,5\n", True), ("a;b\n1;1,250\n", True), ("a;b\n1;0.5\n", False), ('a\n"1,250"\n', False)],
 )
 def test_the_decimal_mark_is_detected_and_can_be_given(data, decimal_comma):
     assert opened(data).decimal_comma is decimal_comma
@@ -183,7 +185,9 @@ def test_what_cannot_be_read_is_refused_with_its_cause(name, data, reason):
 
 
 @pytest.mark.parametrize("depth", [300, 100_000])
-@pytest.mark.parametrize("name, form", [("in.jsonl", '{"a": %s}'), ("in.json", '[{"a": %s}]'), ("in.json", '{"a": %s}')])
+@pytest.mark.parametrize(
+    "name, form", [("in.jsonl", '{"a": %s}'), ("in.json", '[{"a": %s}]'), ("in.json", '{"a": %s}')]
+)
 def test_deep_nesting_is_refused(name, form, depth):
     with pytest.raises(InputError, match="nested too deeply"):
         values(opened(form % ("[" * depth + "]" * depth), name))
@@ -205,7 +209,9 @@ def test_a_pipe_can_be_read_side_by_side():
     os.close(writing)
     with os.fdopen(reading, "rb") as stream:
         table = Table(stream, "standard input")
-    assert [(a.values, b.values) for a, b in zip(table.rows(), table.rows(), strict=True)] == [(each, each) for each in ROWS]
+    assert [(a.values, b.values) for a, b in zip(table.rows(), table.rows(), strict=True)] == [
+        (each, each) for each in ROWS
+    ]
 
 
 def test_a_workbook_is_read_from_the_sheet_that_has_the_columns():

@@ -6,6 +6,14 @@ import typer
 
 from wsaios.cli.connect import open_client
 from wsaios.cli.options import BatchArgument, ConfigOption, JsonOption, LedgerOption, LimitOption
+from wsaios.cli.table_options import (
+    DecimalOption,
+    DelimiterOption,
+    EncodingOption,
+    FormatOption,
+    HeaderLineOption,
+    SheetOption,
+)
 from wsaios.cli.terminal.output import print_json, print_lines
 from wsaios.kernel.views import amount
 
@@ -14,7 +22,13 @@ batch = typer.Typer(name="batch", help="Run an input file through a handler or a
 
 @batch.command()
 def run(
-    source: Annotated[str, typer.Argument(metavar="INPUT", help="A .csv, .json (array), .jsonl or .ndjson file.")],
+    source: Annotated[
+        str,
+        typer.Argument(
+            metavar="INPUT",
+            help="A CSV, TSV, text, JSON, JSONL, .xlsx or Parquet file, also gzipped, or - for standard input.",
+        ),
+    ],
     *,
     out: Annotated[
         str,
@@ -106,6 +120,12 @@ def run(
         str | None, typer.Option("--id", metavar="COLUMN", help="Column that identifies each row in the results.")
     ] = None,
     limit: Annotated[int | None, typer.Option("--limit", help="Run only the first N rows.")] = None,
+    input_format: FormatOption = None,
+    encoding: EncodingOption = None,
+    delimiter: DelimiterOption = None,
+    decimal: DecimalOption = None,
+    header_line: HeaderLineOption = None,
+    sheet: SheetOption = None,
     ledger: LedgerOption = None,
     lane: Annotated[
         str | None,
@@ -194,6 +214,7 @@ def run(
     from wsaios.sdk.batch.budget import Budget
     from wsaios.sdk.batch.plan import BatchRequest
     from wsaios.sdk.batch.prompts import PromptOptions
+    from wsaios.tables.options import TableOptions
 
     request = BatchRequest(
         source=source,
@@ -223,6 +244,14 @@ def run(
         outage_timeout_s=outage_timeout_s,
         keep_going=keep_going,
         cache=cache,
+        reading=TableOptions(
+            format=input_format,
+            encoding=encoding,
+            delimiter=delimiter,
+            decimal=decimal,
+            header_line=header_line,
+            sheet=sheet,
+        ),
         budget=Budget(
             price=price, requests_per_minute=rpm, tokens_per_minute=tpm, max_cost=max_cost, max_tokens=max_tokens
         ),

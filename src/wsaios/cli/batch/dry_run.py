@@ -7,6 +7,7 @@ from pathlib import Path
 
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
+from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount
@@ -20,7 +21,7 @@ def print_preview(request: BatchRequest, *, as_json: bool) -> None:
         if request.handler is not None:
             raise InvalidInput("--dry-run", "applies only to --model; to try a handler, use --limit")
         with only_json() if as_json else nullcontext():
-            plan = prepare(request, Path.cwd(), lambda _size: None, lambda _done: None)
+            plan = prepare(request, Path.cwd(), lambda _size: None, lambda _done: None, print_stderr)
         model = str(plan.request.model)
         found = preview(plan.arguments(), plan.models.served.get(model))
         if as_json:

@@ -101,9 +101,10 @@ def _run(
     request: BatchRequest, runner: asyncio.Runner, ledger: str | None, grace_s: float, *, quiet: bool
 ) -> tuple[Summary, signal.Signals | None]:
     progress = progress_for(quiet=quiet)
+    note = print_stderr if quiet else progress.note
     try:
         refuse_owned(ledger)
-        plan = prepare(request, Path.cwd(), lambda size: progress.phase("check", size), progress.advance)
+        plan = prepare(request, Path.cwd(), lambda size: progress.phase("check", size), progress.advance, note)
         run = BatchRun(plan, progress, ledger=ledger, grace_s=grace_s)
         interrupts = Interrupts(run, runner.get_loop(), grace_s, quiet=quiet)
         with _handling_signals(interrupts):

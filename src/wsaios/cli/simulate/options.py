@@ -5,6 +5,15 @@ from typing import Annotated
 import msgspec
 import typer
 
+from wsaios.cli.table_options import (
+    DecimalOption,
+    DelimiterOption,
+    EncodingOption,
+    FormatOption,
+    HeaderLineOption,
+    SheetOption,
+)
+
 
 class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The options of ``wsaios simulate``, one field each."""
@@ -13,7 +22,8 @@ class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
         str | None,
         typer.Argument(
             metavar="TRACE",
-            help="A CSV with arrival and service columns, an Azure LLM inference trace, or a WfFormat 1.5 workflow.",
+            help="A table with arrival and service columns, an Azure or Mooncake LLM trace, or a WfFormat 1.5 workflow; "
+            "- for standard input.",
         ),
     ] = None
     from_ledger: Annotated[
@@ -105,6 +115,18 @@ class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
             "--model-ms", metavar="A,B,C", help="Service time of a request: A + B × context + C × generated, in ms."
         ),
     ] = "10,0.15,30"
+    input_format: FormatOption = None
+    encoding: EncodingOption = None
+    delimiter: DelimiterOption = None
+    decimal: DecimalOption = None
+    header_line: HeaderLineOption = None
+    sheet: SheetOption = None
+    dates: Annotated[
+        str | None,
+        typer.Option(
+            "--dates", metavar="STYLE", help="How to read ambiguous times: day-first, month-first, excel or seconds."
+        ),
+    ] = None
     seed: Annotated[int, typer.Option("--seed", help="Random seed. The same seed gives identical output.")] = 0
     out: Annotated[str | None, typer.Option("--out", metavar="FILE", help="Write an HTML report with charts.")] = None
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON on one line.")] = False

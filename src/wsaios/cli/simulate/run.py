@@ -96,8 +96,17 @@ def _runs(
 def _trace(request: SimulateOptions, reading: TraceOptions) -> Trace:
     if request.trace is not None and request.from_ledger is None:
         from wsaios.simulation.trace_files import read_trace
+        from wsaios.tables.options import TableOptions
 
-        return read_trace(request.trace, reading)
+        options = TableOptions(
+            format=request.input_format,
+            encoding=request.encoding,
+            delimiter=request.delimiter,
+            decimal=request.decimal,
+            header_line=request.header_line,
+            sheet=request.sheet,
+        )
+        return read_trace(request.trace, reading, options, request.dates, print_stderr)
     if request.from_ledger is not None and request.trace is None:
         from wsaios.sdk.admin.maintenance import reading_of
         from wsaios.simulation.trace_ledger import ledger_trace

@@ -88,7 +88,9 @@ def detect_layout(
     return CsvLayout(best.delimiter, line, spaced, decimal_comma, best.width, best.hits > 0, best.is_regular)
 
 
-def _candidate(lines: Sequence[str], start: int, delimiter: str, wanted: Collection[str], *, is_fixed: bool) -> _Candidate:
+def _candidate(
+    lines: Sequence[str], start: int, delimiter: str, wanted: Collection[str], *, is_fixed: bool
+) -> _Candidate:
     reader = csv.reader(lines[start:], delimiter=delimiter, skipinitialspace=delimiter != " ")
     records: list[Record] = []
     line = start + 1

@@ -91,7 +91,9 @@ def _up_to_fault(block: LineBlock, source: str) -> Iterator[str]:
         line = block.line + index
         text = as_text(data, source, block.offset_of(index), line)
         if "\0" in text:
-            raise InputError(source, f"line {line}", "contains a NUL byte; check that this is a text file, or set --encoding")
+            raise InputError(
+                source, f"line {line}", "contains a NUL byte; check that this is a text file, or set --encoding"
+            )
         yield text
 
 

@@ -11,7 +11,8 @@ from wsaios.planning.inputs.rows import Row
 from wsaios.planning.json_errors import json_type_name
 
 _MAX_LISTED: Final = 20
-_OTHER_SEPARATORS: Final = frozenset(";\t|")
+_SEPARATORS: Final = frozenset(",;\t|")
+_EXACT_INTEGERS: Final = 2**53
 
 
 class ColumnMapping(msgspec.Struct, frozen=True):
@@ -55,7 +56,7 @@ class ColumnMapping(msgspec.Struct, frozen=True):
 
 
 def row_id(row: Row, column: str, *, source: str) -> str | int:
-    """Return the row's id from `column`, unmodified: a string, or in JSON input also an integer.
+    """Return the row's id from `column`, which is a string or an integer. The number 1.0 is the integer 1.
 
     Raises:
         InputError: the id is missing, is empty or has another type.
@@ -69,6 +70,8 @@ def row_id(row: Row, column: str, *, source: str) -> str | int:
             return found
     elif type(found) is int:
         return found
+    elif type(found) is float and found.is_integer() and abs(found) < _EXACT_INTEGERS:
+        return int(found)
     elif found is not None:
         what = "a decimal number" if type(found) is float else json_type_name(found)
         reason = f"the id in column {column!r} must be a string or an integer, not {what}"
@@ -78,8 +81,8 @@ def row_id(row: Row, column: str, *, source: str) -> str | int:
 
 def missing_column(row: Row, column: str, source: str, hint: str = "") -> InputError:
     """Return the error for a missing column. It lists the row's columns and ends with a hint, if there is one."""
-    if len(row.values) == 1 and _OTHER_SEPARATORS & set(next(iter(row.values))):
-        hint = "; fields must be separated by commas"
+    if len(row.values) == 1 and _SEPARATORS & set(next(iter(row.values))):
+        hint += "; if these are several columns, name their separator with --delimiter"
     return InputError(source, row.place, f"no column {column!r}; available columns: {listed(row.values)}{hint}")
 
 

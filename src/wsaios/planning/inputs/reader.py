@@ -64,13 +64,19 @@ class CheckedInput(msgspec.Struct, frozen=True):
 
 
 def wanted_columns(
-    mapping: ColumnMapping, id_column: str | None, arguments: Iterable[str], prompts: Prompts | None
+    mapping: ColumnMapping,
+    id_column: str | None,
+    required: frozenset[str],
+    accepted: frozenset[str] | None,
+    prompts: Prompts | None,
 ) -> tuple[str, ...]:
-    """Return the columns that a batch looks for, the main one first. `arguments` are those that its handler takes."""
+    """Return the columns that a batch looks for, the main one first."""
     if mapping.pairs:
         names = [column for _, column in mapping.pairs]
     elif prompts is None:
-        names = list(arguments)
+        names = sorted(
+            accepted or required, key=lambda name: (name not in required, name not in {"prompt", "text"}, name)
+        )
     elif prompts.template is not None:
         names = list(prompts.template.columns)
     else:

@@ -19,6 +19,7 @@ from wsaios.sdk.models.identity import changes
 _SEALED: Final = "sealed"
 _META_LABELS: Final = (
     ("digest", "the content of the input"),
+    ("reading", "how the input is read"),
     ("map", "--map"),
     ("id", "--id"),
     ("handler", "--handler or --model"),

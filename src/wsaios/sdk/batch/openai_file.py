@@ -6,22 +6,23 @@ from typing import Final
 
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.planning.inputs.prompts import RequestLines
-from wsaios.planning.inputs.reader import kind_of, read_rows
 from wsaios.planning.inputs.rows import Row
 from wsaios.planning.openai.batch_lines import InvalidLine, is_batch_line, parse_line
 from wsaios.sdk.batch.input_file import InputFile
 from wsaios.sdk.batch.output.formats import writer_for
+from wsaios.tables.options import TableOptions
+from wsaios.tables.table import Table
 
 _PROMPT_COLUMNS: Final = ("prompt", "messages", "text")
 
 
-def request_lines(source: str, *, model_given: bool) -> RequestLines | None:
+def request_lines(file: InputFile, options: TableOptions, *, model_given: bool) -> RequestLines | None:
     """Return what all lines must share with the first one, or None if the file has another format.
 
     Raises:
         InputError: the first line is invalid, or neither it nor the command names a model.
     """
-    first = _first_row(source)
+    source, first = file.source, _first_row(file, options)
     if first is None or not is_batch_line(first.values) or not first.values.keys().isdisjoint(_PROMPT_COLUMNS):
         return None
     try:
@@ -42,10 +43,9 @@ def refuse_options(out: str, options: Mapping[str, object]) -> None:
         raise InvalidInput("--out", "a file in the OpenAI Batch format gives JSON Lines; name a .jsonl file")
 
 
-def _first_row(source: str) -> Row | None:
+def _first_row(file: InputFile, options: TableOptions) -> Row | None:
     try:
-        kind = kind_of(source)
-        rows = read_rows(InputFile(source).chunks(), source=source, kind=kind)
-        return next(rows) if kind in {"json", "jsonl"} else None
+        table = Table(file.content, file.source, options)
+        return next(table.rows(), None) if table.kind in {"json", "jsonl"} else None
     except InputError:
         return None  # the check of the whole input reports it

@@ -23,11 +23,11 @@ from wsaios.planning.calls import check_integer, check_name, retries, stages_of
 from wsaios.planning.inputs.batch_key import batch_key
 from wsaios.planning.inputs.mapping import ColumnMapping, row_id
 from wsaios.planning.inputs.prompts import Prompts, RequestLines
-from wsaios.planning.inputs.reader import CheckedInput, RowSelection, check, entries, kind_of, read_rows
+from wsaios.planning.inputs.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
 from wsaios.planning.limits import of_handler, rate_of
 from wsaios.planning.openai.batch_lines import ID_FIELD
 from wsaios.sdk.batch.budget import Budget
-from wsaios.sdk.batch.input_file import InputFile, OnBytes
+from wsaios.sdk.batch.input_file import InputFile, InputTable
 from wsaios.sdk.batch.openai_file import refuse_options, request_lines
 from wsaios.sdk.batch.output.kept_columns import KeptColumns
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
@@ -36,6 +36,8 @@ from wsaios.sdk.handler_import import import_function
 from wsaios.sdk.models.handler import ServedModel
 from wsaios.sdk.models.identity import fingerprint, model_identity, model_revision, source_revision
 from wsaios.sdk.models.registry import Models
+from wsaios.tables.content import OnBytes
+from wsaios.tables.options import TableOptions
 
 MAX_WAIT_S = 0.01
 
@@ -67,6 +69,7 @@ class BatchRequest(msgspec.Struct, frozen=True, kw_only=True):
     keep_columns: bool = False
     outage_timeout_s: float = 600.0
     keep_going: bool = False
+    reading: TableOptions = TableOptions()
     budget: Budget = Budget()
     cache: bool = False
 
@@ -100,6 +103,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
 
     request: BatchRequest
     file: InputFile
+    table: InputTable
     intake: RowSelection
     checked: CheckedInput
     paths: Paths
@@ -125,6 +129,8 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "input": str(self.file.path),
             "out": str(self.paths.results),
             "digest": self.checked.digest,
+            "reading": self.table.reading(),
+            "wanted": list(self.table.wanted),
             "map": dict(self.intake.mapping.pairs),
             "id": request.id_column,
             "limit": request.limit,
@@ -143,10 +149,9 @@ class BatchPlan(msgspec.Struct, frozen=True):
         Raises:
             InputError: the file has changed since it was validated.
         """
-        chunks = self.file.unchanged(self.checked.digest)
-        for entry in entries(chunks, self.intake):
+        for entry in entries(self.table.rows(), self.intake):
             yield entry.arguments
-        chunks.verify()
+        self.table.verify(self.checked.digest)
 
     def row_ids(self) -> Iterator[RowId]:
         """Yield the id of every row, in order.
@@ -158,14 +163,17 @@ class BatchPlan(msgspec.Struct, frozen=True):
         if column is None:
             yield from range(1, self.checked.rows + 1)
             return
-        chunks = self.file.unchanged(self.checked.digest)
-        rows = read_rows(chunks, source=self.file.source, kind=self.intake.kind)
-        for _, row in zip(range(self.checked.rows), rows, strict=False):
+        for row in self.table.verified_rows(self.checked.rows):
             yield row_id(row, column, source=self.file.source)
-        chunks.verify()
 
 
-def prepare(request: BatchRequest, folder: Path, on_size: Callable[[int], None], on_bytes: OnBytes) -> BatchPlan:
+def prepare(
+    request: BatchRequest,
+    folder: Path,
+    on_size: Callable[[int], None],
+    on_bytes: OnBytes,
+    on_note: Callable[[str], None] = lambda _: None,
+) -> BatchPlan:
     """Validate the request and its whole input, and return the plan. Nothing is created.
 
     Args:
@@ -173,19 +181,19 @@ def prepare(request: BatchRequest, folder: Path, on_size: Callable[[int], None],
         folder: searched first for handler modules.
         on_size: called once with the size of the input in bytes, before it is read.
         on_bytes: called with the number of bytes read so far.
+        on_note: called with each note on what was detected or skipped in the input, also if it is refused.
 
     Raises:
         InvalidInput, InputError: names the option, or the position in the input.
         UnknownHandler, UnknownModel, MissingExtra: a handler or model is not available.
     """
-    request, lines = _with_request_lines(request)
+    file = InputFile(request.source)
+    request, lines = _with_request_lines(request, file)
     if (request.handler is None) == (request.model is None):
         raise InvalidInput("--handler", "give either --handler module:function or --model NAME")
     if request.resume and request.fresh:
         raise InvalidInput("--fresh", "it starts over, while --resume continues; give only one of them")
     columns = ColumnMapping.parse(request.mapping)
-    file = InputFile(request.source)
-    kind = kind_of(request.source)
     paths = Paths.of(request.out)
     if file.path.resolve() in {paths.results, paths.errors}:
         raise InvalidInput("--out", f"{request.out} would overwrite the input; name another file")
@@ -208,22 +216,38 @@ def prepare(request: BatchRequest, folder: Path, on_size: Callable[[int], None],
     )
     specs = tuple(_limited(spec, request, models) for spec in specs)
     request.budget.check(request.model, models, handlers)
-    intake = RowSelection(file.source, kind, columns, request.id_column, request.limit, required, accepted, prompts)
+    wanted = wanted_columns(columns, request.id_column, required, accepted, prompts)
     on_size(file.size_bytes)
-    checked = check(lambda: file.chunks(on_bytes), intake)
-    kept = KeptColumns(file, intake, checked) if request.keep_columns else None
+    table = InputTable(file, request.reading, wanted, text_column(wanted, request.id_column))
+    try:
+        intake = RowSelection(
+            file.source,
+            table.kind,
+            columns,
+            request.id_column,
+            request.limit,
+            required,
+            accepted,
+            prompts,
+            table.decimal_comma,
+        )
+        checked = CheckedInput(check(lambda: table.rows(on_bytes), intake, table.findings), table.digest)
+    finally:
+        for note in table.notes:
+            on_note(note)
+    kept = KeptColumns(table, intake, checked) if request.keep_columns else None
     paths.check_format(checked.rows, kept)
-    key = _key(request, columns, checked, _model_fingerprints(prompts, models))
+    key = _key(request, columns, checked, {"reading": table.reading(), **_model_fingerprints(prompts, models)})
     return BatchPlan(
-        request, file, intake, checked, paths, handlers, specs, key, folder, models, _revisions(handlers), kept
+        request, file, table, intake, checked, paths, handlers, specs, key, folder, models, _revisions(handlers), kept
     )
 
 
-def _with_request_lines(request: BatchRequest) -> tuple[BatchRequest, RequestLines | None]:
+def _with_request_lines(request: BatchRequest, file: InputFile) -> tuple[BatchRequest, RequestLines | None]:
     """Fill in the model and the id column if the input is in the OpenAI Batch format and is not read as plain rows."""
     prompt = request.prompt
     plain = request.handler is not None or request.mapping or prompt.template is not None or prompt.file is not None
-    lines = None if plain else request_lines(request.source, model_given=request.model is not None)
+    lines = None if plain else request_lines(file, request.reading, model_given=request.model is not None)
     if lines is None:
         return request, None
     options = {"--system": prompt.system, "--schema": prompt.schema, "--id": request.id_column not in {None, ID_FIELD}}
@@ -333,7 +357,9 @@ def _model_fingerprints(prompts: Prompts | None, models: Models) -> dict[str, st
     return {name: fingerprint(value) for name, value in values.items()}
 
 
-def _key(request: BatchRequest, columns: ColumnMapping, checked: CheckedInput, fingerprints: Mapping[str, str]) -> str:
+def _key(
+    request: BatchRequest, columns: ColumnMapping, checked: CheckedInput, fingerprints: Mapping[str, object]
+) -> str:
     return batch_key(
         content_digest=checked.digest,
         mapping=columns,

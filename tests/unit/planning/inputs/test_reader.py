@@ -24,9 +24,7 @@ def lines(*items: dict[str, Any]) -> bytes:
 
 
 @given(st.integers(1, 20), st.one_of(st.none(), st.integers(1, 25)), cuts)
-def test_checking_counts_the_rows_up_to_the_limit(
-    count: int, limit: int | None, places: Sequence[float]
-) -> None:
+def test_checking_counts_the_rows_up_to_the_limit(count: int, limit: int | None, places: Sequence[float]) -> None:
     data = b"text\n" + b"a\n" * count
 
     checked = check(opened(data, places), RowSelection("f.csv", "csv", limit=limit))
@@ -58,7 +56,9 @@ def test_without_an_id_column_the_row_number_is_the_id() -> None:
 
 
 def test_ids_of_json_stay_text_or_number() -> None:
-    found = entries(opened(lines({"k": 1}, {"k": "1"}, {"k": -1}, {"k": -2}))(), RowSelection("f", "jsonl", id_column="k"))
+    found = entries(
+        opened(lines({"k": 1}, {"k": "1"}, {"k": -1}, {"k": -2}))(), RowSelection("f", "jsonl", id_column="k")
+    )
 
     assert [entry.id for entry in found] == [1, "1", -1, -2]
 
