@@ -46,7 +46,7 @@ def table_trace(table: Table, reading: TraceOptions, dates: str | None) -> Trace
             table.name,
             "",
             f"no column {' or '.join(missing)} among {listed(columns)}; a trace has the columns arrival, service and "
-            f"optionally {', '.join(_KNOWN[2:])}, or {', '.join(_AZURE)}, or {', '.join(_MOONCAKE)}, or is WfFormat 1.5",
+            f"optionally {', '.join(_KNOWN[2:])}, or {', '.join(_AZURE)}, or {', '.join(_MOONCAKE)} or is WfFormat 1.5",
         )
     if unknown := [name for name in columns if name not in _KNOWN]:
         table.findings.add("unused", f"left out {listed(unknown)}; a trace has the columns {', '.join(_KNOWN)}")

@@ -35,7 +35,7 @@ _TIME: Final = re.compile(
 class TraceTimes:
     """Converts the times of one trace to microseconds since the epoch.
 
-    `style` is one of `DATE_STYLES`, or None to decide from `cells`, which returns all times and is called only if needed.
+    `style` is one of `DATE_STYLES`, or None to decide from `cells`, which returns all times when needed.
     """
 
     def __init__(self, cells: Callable[[], Iterable[str]], style: str | None, findings: Findings) -> None:

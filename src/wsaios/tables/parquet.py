@@ -1,6 +1,5 @@
 """Read a Parquet file in batches of rows."""
 
-from collections import Counter
 from collections.abc import Iterator
 from datetime import datetime
 from typing import IO, Any, Final
@@ -25,27 +24,29 @@ def parquet_rows(stream: IO[bytes], source: str, findings: Findings) -> Iterator
         InputError: the file is damaged, two columns have one name, or a row is too large or nested too deeply.
     """
     encode = msgspec.json.Encoder(enc_hook=_encodable).encode
-    number = 0
+    for number, values in enumerate(_records(stream, source, findings), 1):
+        try:
+            data = encode(values)
+            row = Row(number, 0, decode_row(data))
+        except (RecursionError, TypeError) as error:
+            raise InputError(source, f"row {number}", f"the row cannot be converted to JSON: {error}") from error
+        if len(data) > MAX_ROW_BYTES:
+            raise InputError(source, row.place, ROW_TOO_LONG)
+        yield row
+
+
+def _records(stream: IO[bytes], source: str, findings: Findings) -> Iterator[dict[str, Any]]:
     try:
         # Without threads and read-ahead, no other thread is left holding the stream when the reader stops early.
         file = pq.ParquetFile(stream, buffer_size=_BUFFER_BYTES, pre_buffer=False)
         names = [name for name in file.schema_arrow.names if not name.startswith(_PANDAS_INDEX)]
         if len(names) < len(file.schema_arrow.names):
             findings.add("index", "left out the index that pandas stored")
-        for name, times in Counter(names).items():
-            if times > 1:
-                raise InputError(source, "", f"there are {times} columns named {name!r}; give each its own name")
         for batch in file.iter_batches(_BATCH_ROWS, use_threads=False):
             for cells in zip(*(_values(batch.column(name)) for name in names), strict=True):
-                number += 1
-                data = encode(dict(zip(names, cells, strict=True)))
-                if len(data) > MAX_ROW_BYTES:
-                    raise InputError(source, f"row {number}", ROW_TOO_LONG)
-                yield Row(number, 0, decode_row(data))
-    except InputError:
-        raise
-    except RecursionError as error:
-        raise InputError(source, f"row {number}", "the row is nested too deeply") from error
+                yield dict(zip(names, cells, strict=True))
+    except KeyError as error:
+        raise InputError(source, "", "two columns have the same name; give each its own") from error
     except (pa.ArrowException, OSError, ValueError, TypeError, OverflowError) as error:
         raise InputError(source, "", f"this is not a readable Parquet file: {error}") from error
 

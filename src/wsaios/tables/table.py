@@ -29,7 +29,7 @@ _SUFFIXES: Final = {f".{name}": name for name in FORMATS} | {
     ".pq": "parquet",
 }
 _UNSUPPORTED: Final = {
-    b"\xd0\xcf\x11\xe0": "this is an .xls or password-protected workbook; save it as .xlsx without a password, or as CSV",
+    b"\xd0\xcf\x11\xe0": "this is an .xls or password-protected workbook; save it as .xlsx without a password",
     b"%PDF-": "this is a PDF document; save the table as CSV or .xlsx",
     b"\xfd7zXZ": "this is compressed with xz; decompress it, or use gzip",
     b"\x28\xb5\x2f\xfd": "this is compressed with zstd; decompress it, or use gzip",

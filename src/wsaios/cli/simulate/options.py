@@ -22,7 +22,7 @@ class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
         str | None,
         typer.Argument(
             metavar="TRACE",
-            help="A table with arrival and service columns, an Azure or Mooncake LLM trace, or a WfFormat 1.5 workflow; "
+            help="A table of arrival and service times, an Azure or Mooncake LLM trace, or a WfFormat 1.5 workflow; "
             "- for standard input.",
         ),
     ] = None
