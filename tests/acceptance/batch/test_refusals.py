@@ -29,7 +29,7 @@ CASES = {
     "broken JSON": Case(
         ("in.jsonl", "line 2", "invalid JSON"), ("in.jsonl", *MAPPED), {"in.jsonl": '{"text": "a"}\n{"text": \n'}
     ),
-    "not an array": Case(("in.json", "array"), ("in.json", *MAPPED), {"in.json": '{"text": "a"}'}),
+    "not an array": Case(("in.json", "array"), ("in.json", *MAPPED), {"in.json": '"a"'}),
     "a missing column": Case(("in.csv", "'body'", "'name', 'text'"), ("in.csv", *SHOUT, "--map", "text=body")),
     "a missing id column": Case(("in.csv", "'key'", "'name', 'text'"), ("in.csv", *MAPPED, "--id", "key")),
     "a duplicate id": Case(
@@ -38,10 +38,12 @@ CASES = {
     "an empty file": Case(("in.csv", "empty"), files={"in.csv": ""}),
     "a header alone": Case(("in.csv", "no data row"), files={"in.csv": "name,text\n"}),
     "an empty array": Case(("in.json", "no data row"), ("in.json", *MAPPED), {"in.json": "[]"}),
-    "a wrong encoding": Case(("in.csv", "byte 14", "UTF-8"), files={"in.csv": GOOD.encode() + b"\xff,x\n"}),
+    "a wrong encoding": Case(
+        ("in.csv", "byte 19", "--encoding"), files={"in.csv": f"{GOOD}é,x\n".encode() + b"\xff,x\n"}
+    ),
     "no such file": Case(("nowhere.csv", "no such file"), ("nowhere.csv", *MAPPED)),
     "a folder": Case((".csv", "folder"), ("some.csv", *MAPPED), {"some.csv/x": ""}),
-    "an unknown suffix": Case(("in.txt", ".csv"), ("in.txt", *MAPPED), {"in.txt": GOOD}),
+    "an unknown format": Case(("in.pdf", "PDF"), ("in.pdf", *MAPPED), {"in.pdf": "%PDF-1.7"}),
     "a row that is too short": Case(("in.csv", "row 2", "line 3"), files={"in.csv": GOOD + "x\n"}),
     "no such module": Case(
         ("nothere:f", "no module 'nothere'"), ("in.csv", "--handler", "nothere:f", "--out", "r.jsonl")
@@ -55,8 +57,8 @@ CASES = {
         {"in.csv": GOOD, "queue.py": "def mine(text): return text"},
     ),
     "other separators": Case(
-        ("'name;text'", "commas"),
-        ("in.csv", "--handler", "work:shout", "--out", "r.jsonl"),
+        ("'name;text'", "--delimiter"),
+        ("in.csv", "--delimiter", ",", "--handler", "work:shout", "--out", "r.jsonl"),
         {"in.csv": "name;text\na;b\n"},
     ),
     "an argument under another name": Case(
@@ -67,7 +69,7 @@ CASES = {
     "an id with a fraction": Case(
         ("row 1", "an integer", "decimal number"),
         ("in.jsonl", *MAPPED, "--id", "id"),
-        {"in.jsonl": '{"id": 1.0, "text": "a"}\n'},
+        {"in.jsonl": '{"id": 1.5, "text": "a"}\n'},
     ),
     "no such function": Case(("work:nothing", "shout"), ("in.csv", "--handler", "work:nothing", "--out", "r.jsonl")),
     "a handler without a colon": Case(
