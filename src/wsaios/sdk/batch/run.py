@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from wsaios.api.dispatcher import Dispatcher
 from wsaios.api.records import Records
+from wsaios.bootstrap.interpreter import TUNING
 from wsaios.bootstrap.settings import GRACE_S, Settings
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import Interrupted, LedgerBroken, LedgerUnavailable, Unacknowledged
@@ -205,6 +206,7 @@ class BatchRun:
             model.limits.publish = wiring.register_handler
         self._plan.models.answers = Records(Dispatcher(wiring.service).ask, ANSWERS)
         await self._plan.models.load()
+        TUNING.expect_requests(self._plan.models.concurrent_requests)
         for note in await describe_limits(wiring, self._plan, batch):
             listener.note(note)
         request = self._plan.request

@@ -107,6 +107,11 @@ class Models:
         hits = [model.cache.hits for model in self.served.values() if model.cache is not None]
         return sum(hits) if hits else None
 
+    @property
+    def concurrent_requests(self) -> int:
+        """The most calls that the models make to servers at a time."""
+        return sum(model.running for model in self.served.values() if isinstance(model.backend, OpenAiModel))
+
     def add(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
         """Add a model, without importing or loading anything. `source` replaces the class that `config` names."""
         if isinstance(config.schema, str):
