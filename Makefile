@@ -56,7 +56,7 @@ test-slow: test-setup ## run the slow tests: crash rounds, real timeouts and ser
 	-@$(PY) -m tests.servers.transformers_serve
 	$(PYTEST) -m slow
 
-test-install: $(READY) ## install outside the checkout, with the newest and the lowest dependencies, and run it
+test-install: $(DEMO_READY) ## install outside the checkout, with the newest and the lowest dependencies, and run it
 	$(PY) -m tools.install_check
 
 lint: $(READY) ## check rules and formatting with ruff

@@ -46,7 +46,7 @@ def run(
             "--model",
             metavar="NAME",
             help="Model to run instead of a handler: one in wsaios.toml, a built-in one, openai:NAME, "
-            "or any name on the server at --base-url.",
+            "hf:NAME_OR_FOLDER, or any name on the server at --base-url.",
         ),
     ] = None,
     base_url: Annotated[

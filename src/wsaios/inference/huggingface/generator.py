@@ -43,7 +43,7 @@ class Generator:
         chat: bool,
     ) -> None:
         device = set_up(device, index, pool_size)
-        shared = {key: options[key] for key in _SHARED_OPTIONS if key in options}
+        shared: dict[str, Any] = {key: options[key] for key in _SHARED_OPTIONS if key in options}
         # Left unset, transformers asks on the terminal whether to run a model's own code.
         shared.setdefault("trust_remote_code", False)
         loading = {"dtype": default_dtype(device), "device_map": device, **shared, **options}
@@ -91,7 +91,7 @@ class Generator:
 
     def _encode(self, given: ModelInput, params: GenerationParams) -> list[int]:
         messages = [{**message, "content": _text_of(message)} for message in given.messages]
-        messages[-1]["content"] += _instruction(params.response_format)
+        messages[-1]["content"] += _instruction(given.schema, params.response_format)
         if not self._chat:
             return list(self._tokenizer(ModelInput(messages).text)["input_ids"])
         text = self._tokenizer.apply_chat_template(
@@ -139,9 +139,10 @@ def _text_of(message: dict[str, Any]) -> str:
     return ModelInput([message]).text
 
 
-def _instruction(wanted: ResponseFormat | None) -> str:
-    """Return the text that asks for a format. Decoding is not constrained, so the answer may still have another."""
-    if wanted is None or wanted.type == "text":
+def _instruction(schema: dict[str, Any] | None, wanted: ResponseFormat | None) -> str:
+    """Return the text that asks for JSON. Decoding is not constrained, so the answer may still be something else."""
+    if schema is None and (wanted is None or wanted.type == "text"):
         return ""
-    schema = wanted.json_schema.get("schema")
-    return "\n\nAnswer only with JSON" + (f" that matches this schema: {json.dumps(schema)}" if schema else ".")
+    schema = schema or (None if wanted is None else wanted.json_schema.get("schema"))
+    shape = f" that matches this schema: {json.dumps(schema, ensure_ascii=False)}" if schema else "."
+    return f"\n\nAnswer only with JSON{shape}"
