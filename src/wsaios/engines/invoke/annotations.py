@@ -4,7 +4,7 @@ import dataclasses
 import functools
 import inspect
 import sys
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from types import SimpleNamespace
 from typing import Any, get_args, get_origin, get_type_hints, is_typeddict
@@ -29,12 +29,11 @@ def parameters_of(function: Callable[..., Any]) -> dict[str, inspect.Parameter]:
 
 def arguments_taken(function: Callable[..., Any], context: str | None, *, batched: bool) -> list[Argument]:
     """Return the arguments of one task: the function's parameters, or the fields of a batched handler's row type."""
-    parameters = parameters_of(function)
     if batched:
-        return _fields(_row_type(parameters))
+        return _fields(row_type(function))
     return [
         Argument(name, Any if each.annotation is each.empty else each.annotation, each.default is each.empty)
-        for name, each in parameters.items()
+        for name, each in parameters_of(function).items()
         if name != context and each.kind in {each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY}
     ]
 
@@ -45,7 +44,7 @@ def conversion_of(function: Callable[..., Any], context: str | None, *, batched:
     A value that does not fit its annotation is passed on unchanged.
     """
     if batched:
-        return _lenient(_row_type(parameters_of(function)))
+        return _lenient(row_type(function))
     taken = arguments_taken(function, context, batched=False)
     converters = [(each.name, convert) for each in taken if (convert := _lenient(each.annotation))]
 
@@ -90,7 +89,9 @@ def _evaluated(annotation: Any, names: dict[str, Any]) -> Any:
     return annotation
 
 
-def _row_type(parameters: Mapping[str, inspect.Parameter]) -> Any:
+def row_type(function: Callable[..., Any]) -> Any:
+    """Return ``Row`` for a batched handler that takes ``list[Row]``, or else `Any`."""
+    parameters = parameters_of(function)
     rows = members(next(iter(parameters.values())).annotation)[0] if parameters else None
     return get_args(rows)[0] if get_origin(rows) in {list, Sequence, Iterable} and get_args(rows) else Any
 

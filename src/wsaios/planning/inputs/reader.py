@@ -12,6 +12,7 @@ from wsaios.planning.inputs.mapping import ColumnMapping, listed, missing_column
 from wsaios.planning.inputs.prompts import Prompts
 from wsaios.planning.inputs.repeated_ids import IdHashes, repeat_among
 from wsaios.planning.inputs.rows import Findings, Kind, Row
+from wsaios.planning.inputs.typed_cells import TypedCells
 
 MAX_ROWS: Final = 1_000_000_000
 _MAX_NOTED: Final = 100
@@ -30,6 +31,7 @@ class RowSelection(msgspec.Struct, frozen=True):
         accepted: the arguments that the handler accepts, or None if it accepts any.
         prompts: builds a model's arguments from the mapped columns; None to pass the columns themselves.
         decimal_comma: whether text such as ``1,300`` has a decimal comma; see `plain_number`.
+        cells: converts cells to the types of the handler's arguments; None to pass them as they are.
     """
 
     source: str
@@ -41,6 +43,7 @@ class RowSelection(msgspec.Struct, frozen=True):
     accepted: frozenset[str] | None = None
     prompts: Prompts | None = None
     decimal_comma: bool = False
+    cells: TypedCells | None = None
 
     def __post_init__(self) -> None:
         if self.limit is not None and not 1 <= self.limit <= MAX_ROWS:
@@ -99,7 +102,7 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
         InputError: a column or id is missing, the arguments do not match the handler, or they exceed 1 MiB of JSON.
     """
     source, id_column, mapping = selection.source, selection.id_column, selection.mapping
-    required, accepted = selection.required, selection.accepted
+    required, accepted, cells = selection.required, selection.accepted, selection.cells
     if mapping.pairs:
         _check_arguments(mapping, selection)
     encode = msgspec.json.Encoder().encode_into
@@ -120,6 +123,8 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
             if not arguments.keys() >= required:
                 lacking = min(required - arguments.keys())
                 raise missing_column(row, lacking, source, f"; use --map {lacking}=COLUMN to choose one")
+        if cells is not None:
+            arguments = _typed(arguments, cells, row, selection)
         encode(arguments, payload)
         if len(payload) > MAX_PAYLOAD_BYTES:
             reason = f"the arguments are {len(payload):,} bytes as JSON; the limit is {MAX_PAYLOAD_BYTES:,}"
@@ -150,6 +155,15 @@ def check(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, findi
     if not count:
         raise InputError(selection.source, "", "the file has no data rows")
     return count
+
+
+def _typed(arguments: dict[str, Any], cells: TypedCells, row: Row, selection: RowSelection) -> dict[str, Any]:
+    try:
+        return cells.convert(arguments, decimal_comma=selection.decimal_comma)
+    except InvalidInput as error:
+        column = dict(selection.mapping.pairs).get(error.field, error.field)
+        place = f"{row.place}, column {column!r}" if column else row.place
+        raise InputError(selection.source, place, error.reason) from None
 
 
 def _prompt_row(row: Row, selection: RowSelection) -> Row:

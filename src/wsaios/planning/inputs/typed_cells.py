@@ -20,6 +20,7 @@ from wsaios.kernel.codec.library_values import scalar_type
 from wsaios.kernel.codec.typed import converter_of, members
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.signature import Argument
+from wsaios.planning.inputs.numbers import plain_number
 
 _MISSING: Final = frozenset({"", "nan", "nat", "na", "n/a", "#n/a", "<na>", "null", "none"})
 _BOOLEANS: Final = {
@@ -27,9 +28,6 @@ _BOOLEANS: Final = {
     **dict.fromkeys(("false", "f", "no", "n", "off", "0", "0.0", "falsch", "faux", "falso", "否"), False),
 }
 _NUMBER: Final = re.compile(r"[-+]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][-+]?[0-9]{1,3})?")
-_ONE_GROUP: Final = re.compile(r"[-+]?[1-9][0-9]{0,2}[.,][0-9]{3}")
-_COMMA_GROUPS: Final = re.compile(r"[-+]?[1-9][0-9]{0,2}(?:,[0-9]{3})+(?:\.[0-9]+)?")
-_POINT_GROUPS: Final = re.compile(r"[-+]?[1-9][0-9]{0,2}(?:[. \xa0\u202f][0-9]{3})+(?:,[0-9]+)?")
 _YEAR_FIRST: Final = re.compile(r"([0-9]{4})[-/.]([0-9]{1,2})[-/.]([0-9]{1,2})(?:[ T]([0-9]{1,2})(:.*))?")
 _EXACT_FLOAT: Final = 1 << 53
 
@@ -44,15 +42,23 @@ class _Unfit(ValueError):
 class TypedCells:
     """Converts cells for the arguments that are annotated with a type other than `str`. False if there are none."""
 
-    def __init__(self, arguments: Iterable[Argument] = ()) -> None:
+    def __init__(self, arguments: Iterable[Argument] = (), row: Any = Any, *, spreadsheet: bool = False) -> None:
+        """Take the arguments, which are the fields of `row` if a batched handler has that row type.
+
+        A spreadsheet stores a text such as 2024 as a number, so there `str` arguments are converted too.
+        """
+        arguments = list(arguments)
         self._columns = [
             (each.name, parsers, each.required, NoneType in members(each.annotation))
             for each in arguments
             if (parsers := _parsers(each.annotation))
         ]
+        texts = (each.name for each in arguments if members(each.annotation) in ((str,), (str, NoneType)))
+        self._texts = list(texts) if spreadsheet else []
+        self._row = converter_of(row) if arguments else None
 
     def __bool__(self) -> bool:
-        return bool(self._columns)
+        return bool(self._columns or self._texts or self._row)
 
     def convert(self, cells: dict[str, Any], *, decimal_comma: bool = False) -> dict[str, Any]:
         """Return a copy of `cells` in which each has the JSON form of its argument's type.
@@ -60,9 +66,9 @@ class TypedCells:
         An empty cell is left out if its argument has a default, and is otherwise None if the type allows that.
 
         Raises:
-            InvalidInput: a cell does not fit; the field is the name of the argument.
+            InvalidInput: a cell does not fit; the field is the name of the argument, or empty for the whole row.
         """
-        found = dict(cells)
+        found = cells | {name: str(cells[name]) for name in self._texts if cells.get(name) is not None}
         for name, parsers, required, optional in self._columns:
             if name not in found:
                 continue
@@ -79,6 +85,11 @@ class TypedCells:
                 else:
                     advice = f"fill it in, or give the argument {name!r} a default or allow None"
                     raise InvalidInput(name, f"the cell has no value; {advice}") from None
+        if self._row is not None:
+            try:
+                _checked(_structure, self._row, found, decimal_comma)
+            except _Unfit as unfit:
+                raise InvalidInput("", f"the row {unfit}") from None
         return found
 
 
@@ -96,7 +107,7 @@ def _parsers(annotation: Any) -> list[Parse]:
     options = [each for each in members(annotation) if each is not NoneType]
     if str in options or any(converter_of(each) is None for each in options):
         return []
-    if len(options) == 1 and options[0] is annotation and annotation in {int, float, bool}:
+    if len(options) == 1 and options[0] is annotation and annotation in (int, float, bool):
         return [_SCALARS[annotation]]
     return [partial(_checked, _parser(each), converter_of(annotation)) for each in options]
 
@@ -120,22 +131,13 @@ def _checked(parse: Parse, convert: Callable[[Any], Any] | None, cell: Any, deci
         if convert is not None:
             convert(value)
     except Exception as error:  # noqa: BLE001  # a user's validator may raise anything
-        raise _Unfit(f"does not fit the argument's type: {' '.join(str(error).split()):.300}") from None
+        raise _Unfit(f"does not fit the annotated type: {' '.join(str(error).split()):.300}") from None
     return value
 
 
 def _digits(cell: Any, decimal_comma: bool, what: str) -> str:
     """Return a number with a decimal point and without thousands separators."""
-    text = str(cell)
-    if isinstance(cell, str) and ("," in text or not _NUMBER.fullmatch(text)):
-        if _ONE_GROUP.fullmatch(text):
-            if not decimal_comma:
-                raise _Unfit(f"is ambiguous; write {text.replace(',', '')} or {text.replace(',', '.')}")
-        elif _COMMA_GROUPS.fullmatch(text):
-            text = text.replace(",", "")
-        elif _POINT_GROUPS.fullmatch(text):
-            text = "".join(text.replace(".", "").split())
-        text = text.replace(",", ".")
+    text = plain_number(cell, decimal_comma=decimal_comma) if isinstance(cell, str) else str(cell)
     if not _NUMBER.fullmatch(text):
         raise _Unfit(f"is not {what}")
     return text
@@ -146,8 +148,6 @@ def _int(cell: Any, decimal_comma: bool) -> int:
         return cell
     if isinstance(cell, str) and cell.isascii() and cell.isdigit() and len(cell) < 20:  # noqa: PLR2004  # 64 bits
         return int(cell)
-    if decimal_comma and isinstance(cell, str) and "." in cell and _ONE_GROUP.fullmatch(cell):
-        raise _Unfit(f"is ambiguous; write {cell.replace('.', '')} or {cell.partition('.')[0]}")
     text = _digits(cell, decimal_comma, "an integer")
     number = Decimal(text)
     if number != number.to_integral_value() or number.adjusted() > 1000:  # noqa: PLR2004  # Python limits the digits

@@ -12,6 +12,7 @@ from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings
 from wsaios.config.file import Config, read_config
 from wsaios.config.models import check_base_url
+from wsaios.engines.invoke.annotations import arguments_taken, row_type
 from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.models import resolve
 from wsaios.inference.openai.model import OpenAiModel
@@ -24,6 +25,7 @@ from wsaios.planning.inputs.batch_key import batch_key
 from wsaios.planning.inputs.mapping import ColumnMapping, row_id
 from wsaios.planning.inputs.prompts import Prompts, RequestLines
 from wsaios.planning.inputs.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
+from wsaios.planning.inputs.typed_cells import TypedCells
 from wsaios.planning.limits import of_handler, rate_of
 from wsaios.planning.openai.batch_lines import ID_FIELD
 from wsaios.sdk.batch.budget import Budget
@@ -230,6 +232,7 @@ def prepare(
             accepted,
             prompts,
             table.decimal_comma,
+            _cells(handler, spreadsheet=table.kind == "xlsx") if request.model is None else None,
         )
         checked = CheckedInput(check(lambda: table.rows(on_bytes), intake, table.findings), table.digest)
     finally:
@@ -286,6 +289,11 @@ def _prompts(request: BatchRequest, models: Models, folder: Path, lines: Request
     return None
 
 
+def _cells(handler: Handler, *, spreadsheet: bool) -> TypedCells | None:
+    taken = arguments_taken(handler.function, handler.context, batched=handler.batched)
+    return TypedCells(taken, row_type(handler.function) if handler.batched else Any, spreadsheet=spreadsheet) or None
+
+
 def _callee(
     request: BatchRequest, handlers: Handlers, models: Models, folder: Path
 ) -> tuple[Handler, int, frozenset[str], frozenset[str] | None]:
@@ -296,7 +304,9 @@ def _callee(
     if request.model is None:
         function = import_function(request.callee, folder)
         handler = handlers.add(request.callee, function, lane=request.lane, batched=size is not None)
-        return handler, size or 1, frozenset(handler.required if not handler.batched else ()), handler.accepts
+        fields = arguments_taken(function, None, batched=True) if handler.batched else ()
+        required = frozenset((*handler.required, *(each.name for each in fields if each.required)))
+        return handler, size or 1, required, handler.accepts
     if (served := models.served.get(request.model)) is not None:
         handler = handlers.add(request.callee, served, lane=request.lane, batched=True)
         columns = frozenset({"text"} if served.embeds else {"prompt", "messages"})

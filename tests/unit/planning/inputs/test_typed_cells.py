@@ -49,7 +49,6 @@ def test_a_cell_gets_the_json_form_of_the_type(annotation, cell, value):
     [
         (int, "12.5", "'12.5' is not an integer"),
         (int, True, "is not an integer"),
-        (int, "1,000", "is ambiguous; write 1000 or 1.000"),
         (int, "1.23457E+17", "has lost digits"),
         (int, "", "the cell has no value"),
         (float, "inf", "is not a number"),
@@ -75,5 +74,9 @@ def test_an_empty_cell_leaves_the_default():
 
 def test_a_file_with_decimal_commas_settles_three_decimals():
     assert converted(float, "1,250", decimal_comma=True) == 1.25
-    with pytest.raises(InvalidInput, match="ambiguous"):
-        converted(int, "1.000", decimal_comma=True)
+    assert converted(int, "1.000", decimal_comma=True) == converted(int, "1,000") == 1000
+
+
+def test_a_number_in_a_spreadsheet_is_text_for_a_str_argument():
+    cells = TypedCells([Argument("a", str, required=True), Argument("b", Any, required=True)], spreadsheet=True)
+    assert cells.convert({"a": 2024, "b": 2024}) == {"a": "2024", "b": 2024}
