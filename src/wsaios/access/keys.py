@@ -89,7 +89,7 @@ class Keys:
         Raises:
             InvalidInput: there is no such key.
         """
-        stored = await self._stored(key if _ID.fullmatch(key) else _id_of(key))
+        stored = await self._stored(key if _ID.fullmatch(key) else id_of(key))
         if stored is None:
             raise InvalidInput("key", "this ledger has no such key; `wsaios key list` shows the ids")
         revoked = stored.key
@@ -106,7 +106,7 @@ class Keys:
         Raises:
             Unauthenticated: the key is unknown, expired or revoked.
         """
-        stored = await self._stored(_id_of(text))
+        stored = await self._stored(id_of(text))
         if stored is None or not hmac.compare_digest(stored.sha256, _hash(text)):
             raise Unauthenticated("the API key is not valid")
         key = stored.key
@@ -120,7 +120,8 @@ class Keys:
         return None if value is None else _DECODER.decode(value)
 
 
-def _id_of(text: str) -> str:
+def id_of(text: str) -> str:
+    """Return the id of a key, or an empty string if `text` is no key."""
     found = KEY.fullmatch(text)
     return f"key_{found[1]}" if found else ""
 

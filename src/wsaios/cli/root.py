@@ -13,6 +13,7 @@ from wsaios.cli.ledger import ledger_app
 from wsaios.cli.limit import limit
 from wsaios.cli.model import model
 from wsaios.cli.policy import policy
+from wsaios.cli.serve import serve
 from wsaios.cli.simulate.command import simulate
 from wsaios.cli.task import task
 from wsaios.cli.terminal.streams import prepare
@@ -38,6 +39,7 @@ app.add_typer(workflow)
 app.add_typer(trigger)
 app.add_typer(ledger_app)
 app.command()(work)
+app.command()(serve)
 app.command()(emit)
 app.add_typer(limit)
 app.add_typer(model)

@@ -4,6 +4,7 @@ WsaiosError
 ├── CallerError            the call was invalid; nothing changed
 │   ├── InvalidInput       an invalid field, line or row
 │   │   ├── InputError     an error in an input file
+│   │   ├── InvalidValues  all values that do not match a JSON Schema
 │   │   ├── InvalidExpression   an error in an expression
 │   │   └── InvalidDefinition   all flaws in a workflow definition
 │   ├── UnknownTask · UnknownBatch · UnknownRun · UnknownWorkflow · UnknownHandler · UnknownLane
@@ -74,6 +75,14 @@ class InputError(InvalidInput):
         super().__init__(location, reason)
         self.source = source
         self.where = where
+
+
+class InvalidValues(InvalidInput):
+    """Values do not match a JSON Schema; `wrong` has a JSON Pointer and a message for each."""
+
+    def __init__(self, field: str, reason: str, wrong: list[tuple[str, str]]) -> None:
+        super().__init__(field, reason)
+        self.wrong = wrong
 
 
 class InvalidExpression(InvalidInput):

@@ -1,0 +1,84 @@
+"""Measure durable ``POST /api/v1/tasks`` against ``GET /healthz``, an empty route of the same `wsaios serve`."""
+
+import asyncio
+import os
+import re
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+import httpx
+
+from benchmarks.harness.figures import Values
+from benchmarks.harness.loops import run
+from benchmarks.harness.processes import Job
+
+_ADMIN_KEY: Final = "the-admin-key-of-the-benchmark-0123456789"
+_HANDLER: Final = "benchmarks.measures.throughput:noop"
+_ROUNDS: Final = 4
+_LENGTH: Final = re.compile(rb"content-length: (\d+)")
+
+
+def measure(job: Job) -> Values:
+    """Send `n` requests to each route over `connections` connections, in alternating rounds.
+
+    The tasks run while the requests arrive, and the caller is a submitter of an ordinary tenant.
+    """
+    with served(job, "--handler", _HANDLER) as admin:
+        key = admin.post("/api/v1/keys", json={"tenant": "bench", "role": "submitter"}).json()["key"]
+        body = f'{{"handler": "{_HANDLER}", "arguments": {{"i": 1}}}}'
+        head = f"HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {key}\r\n"
+        empty = f"GET /healthz {head}\r\n".encode()
+        post = f"POST /api/v1/tasks {head}Content-Length: {len(body)}\r\n\r\n{body}".encode()
+        connections = job.number("connections")
+        each = max(1, job.number("n") // _ROUNDS // connections)
+        seconds = {empty: 0.0, post: 0.0}
+        for number in range(1 + _ROUNDS):
+            for request, status in ((empty, b"200"), (post, b"201")):
+                taken_s = run(_load(admin.base_url.port or 0, request, status, connections, each), "uvloop")
+                seconds[request] += taken_s if number else 0.0
+        overview = admin.get("/api/v1/overview").json()
+    stored, sent = sum(overview["live"].values()) + sum(overview["ended"].values()), connections * each
+    if stored != sent * (1 + _ROUNDS):
+        raise AssertionError(f"{sent * (1 + _ROUNDS)} tasks were acknowledged, but the ledger has {stored}")
+    return {"per_s": [sent * _ROUNDS / seconds[post]], "empty_per_s": [sent * _ROUNDS / seconds[empty]]}
+
+
+@contextmanager
+def served(job: Job, *arguments: str) -> Iterator[httpx.Client]:
+    """Run `wsaios serve` on the job's ledger, and yield a client with an admin key."""
+    command = [sys.executable, "-m", "wsaios", "serve", "--port", "0", "--ledger", job.ledger(), *arguments]
+    environment = os.environ | {"WSAIOS_API_KEY": _ADMIN_KEY}
+    with subprocess.Popen(command, env=environment, stderr=subprocess.PIPE, text=True) as server:
+        try:
+            line = server.stderr.readline() if server.stderr else ""
+            address = re.search(r"http://\S+", line)
+            if address is None:
+                raise AssertionError(f"the server did not start: {line}")
+            headers = {"Authorization": f"Bearer {_ADMIN_KEY}"}
+            with httpx.Client(base_url=address[0], headers=headers, timeout=60, trust_env=False) as client:
+                yield client
+        finally:
+            server.terminate()
+
+
+async def _load(port: int, request: bytes, status: bytes, connections: int, each: int) -> float:
+    """Return the seconds that `each` requests on every connection take. An HTTP library would be the bottleneck."""
+
+    async def send(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        for _ in range(each):
+            writer.write(request)
+            head = await reader.readuntil(b"\r\n\r\n")
+            length = _LENGTH.search(head)
+            if length is None or head[9:12] != status:
+                raise AssertionError(f"expected status {status.decode()}, got {head!r}")
+            await reader.readexactly(int(length[1]))
+        writer.close()
+
+    streams = [await asyncio.open_connection("127.0.0.1", port) for _ in range(connections)]
+    begun = time.perf_counter()
+    await asyncio.gather(*(send(*stream) for stream in streams))
+    return time.perf_counter() - begun

@@ -1,0 +1,131 @@
+"""The handlers that a service offers, and the validation of arguments against their JSON Schemas."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import islice
+from typing import Any, Final, NamedTuple, NoReturn
+
+import jsonschema_rs
+import msgspec
+
+from wsaios.kernel.errors import InvalidInput, InvalidValues
+
+MAX_VIOLATIONS: Final = 100
+_MAX_MESSAGE_CHARS: Final = 300
+Location = tuple[str | int, ...]
+
+
+class HandlerView(msgspec.Struct, frozen=True):
+    """A registered handler. `schema` is the JSON Schema of its arguments."""
+
+    name: str
+    lane: str
+    batch_size: int
+    schema: dict[str, Any]
+
+
+class Violation(NamedTuple):
+    """A wrong value, and the keys and indexes that lead to it."""
+
+    location: Location
+    message: str
+
+
+class Schema:
+    """A compiled JSON Schema. References to other documents are never fetched."""
+
+    def __init__(self, schema: Mapping[str, Any], field: str = "schema") -> None:
+        """Raise InvalidInput, naming `field`, unless `schema` is a valid JSON Schema."""
+        try:
+            self._validator = jsonschema_rs.validator_for(dict(schema), retriever=_refuse_reference)
+        except (ValueError, jsonschema_rs.ReferencingError) as error:
+            raise InvalidInput(field, f"is not a valid JSON Schema: {str(error).splitlines()[0]}") from error
+
+    def violations(self, value: Any, at: Location = ()) -> Iterator[Violation]:
+        """Yield everything that is wrong with a value, which is located at `at`."""
+        if not self._validator.is_valid(value):
+            yield from _violations(self._validator.iter_errors(value), at)
+
+
+def _violations(errors: Iterable[jsonschema_rs.ValidationError], at: Location) -> Iterator[Violation]:
+    for error in errors:
+        location = (*at, *error.instance_path)
+        missing = getattr(error.kind, "property", None)
+        unexpected = getattr(error.kind, "unexpected", None)
+        branches = [each for each in getattr(error.kind, "context", ()) if not _wants_null(each)]
+        if missing is not None:
+            yield Violation((*location, missing), "is missing")
+        elif unexpected and isinstance(error.instance, dict):
+            yield from (Violation((*location, name), "is not a known name") for name in unexpected)
+        elif len(branches) == 1:
+            # An optional value: say what is wrong inside it, rather than that it fits no alternative.
+            yield from _violations(branches[0], at)
+        else:
+            yield Violation(location, _shortened(error.message))
+
+
+def _wants_null(errors: list[jsonschema_rs.ValidationError]) -> bool:
+    return [list(getattr(error.kind, "types", ())) for error in errors] == [["null"]]
+
+
+class Catalog:
+    """Looks up the registered handlers, including those that are registered later."""
+
+    def __init__(self, names: Callable[[], Iterable[str]], find: Callable[[str], HandlerView | None]) -> None:
+        self._names = names
+        self._find = find
+        self._compiled: dict[str, tuple[HandlerView, Schema]] = {}
+
+    def handlers(self) -> list[HandlerView]:
+        """Return all handlers, ordered by name."""
+        return [found for name in sorted(self._names()) if (found := self._find(name)) is not None]
+
+    def schema(self, handler: str) -> Schema | None:
+        """Return the schema of a handler's arguments, or None if there is no such handler.
+
+        Raises:
+            InvalidInput: the handler was registered with an invalid schema.
+        """
+        view = self._find(handler)
+        if view is None:
+            return None
+        known = self._compiled.get(handler)
+        if known is None or known[0] is not view:
+            known = self._compiled[handler] = view, Schema(view.schema, f"the schema of handler {handler!r}")
+        return known[1]
+
+    def check(self, handler: str, arguments: Mapping[str, Any]) -> None:
+        """Raise InvalidValues unless the arguments fit. An unknown handler is left for `access` to refuse."""
+        schema = self.schema(handler)
+        if schema is not None:
+            refuse(schema.violations(arguments, ("arguments",)))
+
+    def check_rows(self, handler: str, rows: Iterable[Mapping[str, Any]]) -> None:
+        """Check the rows of a batch as `check` does. Rows are counted from 0, as in the JSON array."""
+        schema = self.schema(handler)
+        if schema is not None:
+            refuse(each for index, row in enumerate(rows) for each in schema.violations(row, ("rows", index)))
+
+
+def refuse(violations: Iterable[Violation]) -> None:
+    """Raise InvalidValues with the first `MAX_VIOLATIONS` violations, if there is any."""
+    found = list(islice(violations, MAX_VIOLATIONS))
+    if found:
+        location, message = found[0]
+        more = f" (and {len(found) - 1} more)" if len(found) > 1 else ""
+        wrong = [(_pointer(each.location), each.message) for each in found]
+        raise InvalidValues(".".join(map(str, location)) or "body", message + more, wrong)
+
+
+def _pointer(location: Location) -> str:
+    return "".join("/" + str(part).replace("~", "~0").replace("/", "~1") for part in location)
+
+
+def _shortened(message: str) -> str:
+    """Cut the middle out of a long message, which begins with the value and ends with what is wrong."""
+    half = _MAX_MESSAGE_CHARS // 2
+    return message if len(message) <= _MAX_MESSAGE_CHARS else f"{message[:half]} … {message[-half:]}"
+
+
+def _refuse_reference(address: str) -> NoReturn:
+    message = f"it refers to {address}; put that schema under $defs"
+    raise ValueError(message)

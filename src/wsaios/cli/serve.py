@@ -1,0 +1,113 @@
+"""``wsaios serve``: run a scheduler behind its network API."""
+
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from wsaios.cli.errors import reporting_errors
+from wsaios.cli.options import ConfigOption, LedgerOption
+from wsaios.cli.terminal.streams import print_stderr
+from wsaios.kernel.errors import InputError, InvalidInput
+
+if TYPE_CHECKING:
+    from wsaios.sdk.embedded.scheduler import Scheduler
+
+
+def serve(  # one argument for each option
+    *,
+    handler: Annotated[
+        list[str] | None,
+        typer.Option("--handler", metavar="MODULE:FUNCTION", help="Register a handler under this name. Repeatable."),
+    ] = None,
+    app: Annotated[
+        str | None,
+        typer.Option("--app", metavar="MODULE:SCHEDULER", help="Serve this Scheduler, with its handlers and settings."),
+    ] = None,
+    watch: Annotated[
+        str | None,
+        typer.Option("--watch", metavar="FOLDER", help="Publish the workflows in this folder whenever they change."),
+    ] = None,
+    host: Annotated[str, typer.Option("--host", help="Address to listen on; 0.0.0.0 for all.")] = "127.0.0.1",
+    port: Annotated[int, typer.Option("--port", min=0, max=65535, help="HTTP port; 0 picks a free one.")] = 8420,
+    tls_cert: Annotated[
+        str | None, typer.Option("--tls-cert", metavar="FILE", help="Serve TLS with this PEM certificate chain.")
+    ] = None,
+    tls_key: Annotated[
+        str | None, typer.Option("--tls-key", metavar="FILE", help="The private key, if --tls-cert lacks it.")
+    ] = None,
+    tls_client_ca: Annotated[
+        str | None,
+        typer.Option("--tls-client-ca", metavar="FILE", help="Also require a client certificate from this authority."),
+    ] = None,
+    standby: Annotated[
+        bool,
+        typer.Option("--standby", help="If the ledger has an owner, forward to it. The default on PostgreSQL."),
+    ] = False,
+    ledger: LedgerOption = None,
+    config: ConfigOption = None,
+) -> None:
+    """Run a scheduler and serve its REST API, until SIGINT or SIGTERM.
+
+    Every request needs a key: set WSAIOS_API_KEY, or use `wsaios key create`. If there is none, a new admin key is
+    printed. Only registered handlers, models and published workflows can be named.
+    """
+    with reporting_errors():
+        from wsaios.cli.workflow.follow import run_loop
+        from wsaios.ledger.location import locate
+        from wsaios.sdk.handler_import import import_function
+        from wsaios.server import run
+        from wsaios.server.app import Server
+        from wsaios.server.http import HttpListener, Tls
+
+        origin = Path.cwd()
+        if watch is not None and not Path(watch).is_dir():
+            raise InputError(watch, "", "there is no such folder")
+        if tls_cert is None and (tls_key or tls_client_ca):
+            raise InvalidInput("--tls-cert", "is needed for the other TLS options")
+        key_file, ca_file = (name and str(origin / name) for name in (tls_key, tls_client_ca))
+        tls = None if tls_cert is None else Tls(str(origin / tls_cert), key_file, ca_file)
+
+        async def main() -> None:
+            scheduler = _scheduler(origin, app, ledger, config, standby=standby)
+            for name in handler or ():
+                scheduler.add_handler(name, import_function(name, origin))
+            server = Server(scheduler)
+            listeners: list[run.Listener] = [HttpListener(server, host, port, tls)]
+
+            async def started() -> None:
+                if watch is not None:
+                    await scheduler.watch_workflows(origin / watch)
+                role = " as a standby" if scheduler.on_standby else ""
+                addresses = " and ".join(listener.address for listener in listeners)
+                print_stderr(f"serving {locate(scheduler.url).name}{role} on {addresses} (see /docs); Ctrl-C stops")
+
+            await run.serve(server, listeners, started)
+
+        run_loop(main())
+
+
+def _scheduler(origin: Path, app: str | None, ledger: str | None, config: str | None, *, standby: bool) -> "Scheduler":
+    from wsaios.bootstrap.ledgers import ledger_url
+    from wsaios.bootstrap.settings import Settings
+    from wsaios.ledger.location import locate
+    from wsaios.sdk.embedded.scheduler import Scheduler
+    from wsaios.sdk.handler_import import import_object
+    from wsaios.sdk.working_dir import lanes_from
+
+    if app is None:
+        settings = Settings(lanes_from(origin), who="wsaios serve")
+        return Scheduler(ledger, config=config, settings=settings, standby=standby or None)
+    if config is not None or standby:
+        raise InvalidInput("--app", "its Scheduler has its own settings; pass config= or standby= to that instead")
+    wanted = None if ledger is None else locate(ledger_url(ledger))
+    if ledger is not None:
+        # A Scheduler that names no ledger reads this.
+        os.environ["WSAIOS_LEDGER"] = ledger
+    found = import_object(app, origin, "--app")
+    if not isinstance(found, Scheduler):
+        raise InvalidInput("--app", f"{app} is {type(found).__name__}, not a wsaios.Scheduler")
+    if wanted is not None and (wanted.path or wanted) != (locate(found.url).path or locate(found.url)):
+        raise InvalidInput("--ledger", f"{app} names its own ledger, {locate(found.url).name}")
+    return found

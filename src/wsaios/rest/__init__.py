@@ -1,0 +1,1 @@
+"""The REST API: HTTP routes mapped onto requests."""

@@ -1,0 +1,85 @@
+"""Assemble the ASGI app."""
+
+from collections.abc import Sequence
+from typing import Any, Final, Literal
+
+from fastapi import FastAPI
+from fastapi_offline import FastAPIOffline
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.types import Lifespan
+from typing_extensions import TypedDict
+
+from wsaios.kernel.version import __version__
+from wsaios.rest import openapi, problems
+from wsaios.rest.gateway import Gateway
+from wsaios.rest.routes import accounts, batch_uploads, batches, control, settings, tasks, triggers, workflows
+from wsaios.rest.routing import Routes
+
+ROUTES: Final = (
+    tasks.routes,
+    batch_uploads.routes,
+    batches.routes,
+    workflows.routes,
+    control.routes,
+    triggers.routes,
+    settings.routes,
+    accounts.routes,
+)
+"""The routes under /api/v1. They are matched in this order, so the busiest come first."""
+
+
+class Health(TypedDict):
+    """The process answers."""
+
+    status: Literal["ok"]
+
+
+class Readiness(TypedDict):
+    """The scheduler accepts work, as the ledger's owner or as a standby."""
+
+    role: str
+
+
+def build_app(gateway: Gateway, groups: Sequence[Routes], lifespan: Lifespan[FastAPI] | None = None) -> FastAPI:
+    """Return an app with these routes. Only the probes and the API's own documentation need no credential."""
+    app = FastAPIOffline(
+        title="WSAIOS",
+        version=__version__,
+        summary="A durable scheduler for AI work.",
+        redoc_url=None,
+        static_url="/docs/static",
+        # Swagger UI would otherwise send the document's address to an outside validator.
+        swagger_ui_parameters={"validatorUrl": None},
+        redirect_slashes=False,
+        lifespan=lifespan,
+        exception_handlers={HTTPException: _answer_error},
+    )
+    unready = {"description": "It is starting, stopping or has failed.", "content": {problems.MEDIA_TYPE: {}}}
+
+    @app.get("/healthz", tags=["probes"], operation_id="healthz")
+    async def healthz() -> Health:
+        """Check that the process answers."""
+        return {"status": "ok"}
+
+    @app.get("/readyz", tags=["probes"], operation_id="readyz", responses={503: unready})
+    async def readyz() -> Readiness:
+        """Check that the scheduler accepts work."""
+        role = None if gateway.waits.closed else gateway.role()
+        if role is None:
+            raise HTTPException(503, "the scheduler is not running", {"Retry-After": "1"})
+        return {"role": role}
+
+    app.router.routes[:0] = [route for group in groups for route in group.bind(gateway)]
+    generate = app.openapi
+
+    def document() -> dict[str, Any]:
+        return app.openapi_schema or openapi.describe(generate(), groups)
+
+    app.openapi = document  # type: ignore[method-assign]  # FastAPI's documented way to extend it
+    return app
+
+
+async def _answer_error(_: Request, error: Exception) -> Response:
+    return problems.problem_response(error)

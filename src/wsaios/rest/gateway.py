@@ -1,0 +1,69 @@
+"""What the routes need from the process that serves them."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import IO, Any
+
+from wsaios.access.gate import Access
+from wsaios.api.catalog import Catalog
+from wsaios.api.updates import FeedSource
+from wsaios.planning.inputs.mapping import ColumnMapping
+from wsaios.scheduler.runtime.log import Log
+
+ReadTable = Callable[[IO[bytes], str, str, ColumnMapping], Iterable[dict[str, Any]]]
+"""Takes a file, its name and a handler. The rows can be iterated repeatedly, which blocks."""
+WriteTable = Callable[[Sequence[str], IO[bytes], Path], None]
+"""Writes these columns of a JSON Lines file to a path, in the format of its extension. Blocks."""
+
+
+class Waits:
+    """The long polls and event streams in progress, which must not delay a shutdown."""
+
+    def __init__(self) -> None:
+        self._limits: set[asyncio.Timeout] = set()
+        self.closed = False
+
+    @asynccontextmanager
+    async def at_most(self, seconds: float | None) -> AsyncIterator[Callable[[], None]]:
+        """Leave the block quietly after `seconds`, at `close`, or when the yielded function is called."""
+        limit = asyncio.timeout(0 if self.closed else seconds)
+        try:
+            async with limit:
+                self._limits.add(limit)
+                yield lambda: self._end(limit)
+        except TimeoutError:
+            if not limit.expired():
+                raise
+        finally:
+            self._limits.discard(limit)
+
+    def close(self) -> None:
+        """End every wait now, and later ones as they begin."""
+        self.closed = True
+        for limit in self._limits:
+            self._end(limit)
+
+    def _end(self, limit: asyncio.Timeout) -> None:
+        if limit in self._limits and not limit.expired():
+            limit.reschedule(0)
+
+
+@dataclass(frozen=True)
+class Gateway:
+    """The collaborators of all routes. The scheduler itself is reachable only through a guard from `access`.
+
+    Attributes:
+        role: Returns ``"owner"`` or ``"standby"``, or None while the scheduler does not accept work.
+    """
+
+    access: Access
+    catalog: Catalog
+    feed: FeedSource
+    role: Callable[[], str | None]
+    read_table: ReadTable
+    write_table: WriteTable
+    log: Log
+    waits: Waits = field(default_factory=Waits)

@@ -1,0 +1,163 @@
+"""Submit a batch, from JSON rows or from an uploaded file."""
+
+import asyncio
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from hashlib import sha256
+from itertools import islice
+from typing import Annotated, Any, Final
+from weakref import WeakValueDictionary
+
+import msgspec
+from starlette.datastructures import FormData, UploadFile
+from starlette.exceptions import HTTPException
+from starlette.formparsers import MultiPartException, MultiPartParser
+
+from wsaios.access.identity import Role
+from wsaios.api import requests
+from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, NotPossible, UnknownHandler, WsaiosError
+from wsaios.kernel.ids import encode
+from wsaios.kernel.task import Batch, BatchState
+from wsaios.planning.inputs.mapping import ColumnMapping
+from wsaios.rest import bodies
+from wsaios.rest.models import Accepted, TaskOptions
+from wsaios.rest.parameters import Name, idempotency_key, token_of
+from wsaios.rest.routing import Call, Routes
+
+routes: Final = Routes("batches")
+MAX_JSON_ROWS: Final = 100_000
+_CHUNK_ROWS: Final = 500
+_CHUNK_BYTES: Final = 1 << 20
+_MAX_FIELDS: Final = 200
+_DIGEST: Final = "request_digest"
+_KEY_LOCKS: Final["WeakValueDictionary[str, asyncio.Lock]"] = WeakValueDictionary()
+_FORM: Final = {
+    "type": "object",
+    "required": ["file", "handler"],
+    "additionalProperties": False,
+    "properties": {
+        "file": {"type": "string", "format": "binary", "description": "A table, in a format that `batch run` reads."},
+        "handler": {"type": "string"},
+        "map": {"type": "array", "items": {"type": "string"}, "description": "`argument=column`, once for each."},
+        "options": {"type": "string", "description": "A JSON object: `name`, `keep`, and the options of a task."},
+    },
+}
+
+
+class BatchOptions(TaskOptions, kw_only=True):
+    """The options of a batch. `name` is a label, and `keep` exempts its rows from pruning."""
+
+    name: Name | None = None
+    keep: bool = False
+
+
+class NewBatch(BatchOptions, kw_only=True):
+    """One call of a handler for each row. `name` is a label, and `keep` exempts the rows from pruning."""
+
+    handler: Name
+    rows: Annotated[list[dict[str, Any]], msgspec.Meta(max_length=MAX_JSON_ROWS)]
+
+
+class AcceptedBatch(Accepted):
+    """A batch that is on disk. `url` is the path that gives its state."""
+
+    rows: int
+
+
+_OPTIONS: Final = bodies.BodyType(BatchOptions)
+
+
+@routes.add("POST", "/batches", Role.SUBMITTER, status=201, idempotent=True, body_bytes=bodies.LARGE_BODY_BYTES)
+async def submit_batch(call: Call, body: NewBatch) -> AcceptedBatch:
+    """Submit a batch. If any row is invalid, none is accepted."""
+    await asyncio.to_thread(call.gateway.catalog.check_rows, body.handler, body.rows)
+    return await _submit(call, body.handler, body, body.rows)
+
+
+@routes.add(
+    "POST", "/batches/upload", Role.SUBMITTER, status=201, idempotent=True, consumes={"multipart/form-data": _FORM}
+)
+async def upload_batch(call: Call) -> AcceptedBatch:
+    """Submit a batch with one task for each row of a file. If any row is invalid, none is accepted."""
+    form = await _form(call)
+    try:
+        file, handler = form.get("file"), "".join(_texts(form, "handler")[-1:])
+        unknown = form.keys() - {"file", "handler", "map", "options"}
+        if unknown or not handler or not isinstance(file, UploadFile):
+            raise InvalidInput("form", "needs a file named `file` and `handler`, and may have `map` and `options`")
+        if not call.guard.offers(handler):
+            raise UnknownHandler(handler)
+        options = _OPTIONS.decode("".join(_texts(form, "options")[-1:]).encode(errors="replace"))
+        mapping = ColumnMapping.parse(_texts(form, "map"))
+        rows = await asyncio.to_thread(call.gateway.read_table, file.file, file.filename or "", handler, mapping)
+        await asyncio.to_thread(call.gateway.catalog.check_rows, handler, rows)
+        return await _submit(call, handler, options, rows)
+    finally:
+        await form.close()
+
+
+async def _form(call: Call) -> FormData:
+    """Parse a multipart body. A large file goes to disk."""
+    if not call.request.headers.get("content-type", "").lower().startswith("multipart/form-data"):
+        raise HTTPException(400, "the body must be multipart/form-data, as `curl -F file=@rows.csv` sends it")
+    body = bodies.chunks(call.request, bodies.UPLOAD_BYTES)
+    try:
+        return await MultiPartParser(call.request.headers, body, max_files=1, max_fields=_MAX_FIELDS).parse()
+    except (MultiPartException, ValueError) as error:
+        raise HTTPException(400, f"the form is malformed: {getattr(error, 'message', error)}") from error
+
+
+def _texts(form: FormData, name: str) -> list[str]:
+    return [each for each in form.getlist(name) if isinstance(each, str)]
+
+
+async def _submit(call: Call, handler: str, given: BatchOptions, rows: Iterable[Mapping[str, Any]]) -> AcceptedBatch:
+    """Submit rows, which can be iterated more than once, unless the Idempotency-Key already has its batch."""
+    options = given.given("handler", "rows", "name", "keep")
+    meta = {"name": given.name} if given.name else {}
+    key = token_of(call, "batch")
+    if key:
+        meta[_DIGEST] = await asyncio.to_thread(_digest, handler, rows)
+    async with _KEY_LOCKS.setdefault(key, asyncio.Lock()) if key else asyncio.Lock():
+        batch = await call.guard.ask(requests.BatchFind(key)) if key else None
+        if batch is None:
+            batch = await _upload(call, requests.BatchOpen(handler, options, given.keep, meta, key), _chunks(rows))
+    batch_id = encode(batch.id, "batch")
+    if batch.meta.get(_DIGEST) != meta.get(_DIGEST):
+        raise IdempotencyConflict(idempotency_key(call) or "", batch_id)
+    if batch.state == BatchState.STAGING:
+        raise NotPossible("repeat", batch_id, "still being uploaded", "try again")
+    return AcceptedBatch(batch_id, call.locate(f"/batches/{batch_id}"), batch.rows)
+
+
+async def _upload(call: Call, opening: requests.BatchOpen, chunks: Iterator[list[bytes]]) -> Batch:
+    handle = await call.guard.ask(opening)
+    try:
+        while (chunk := await asyncio.to_thread(next, chunks, None)) is not None:
+            await call.guard.ask(requests.BatchRows(handle, chunk))
+        return await call.guard.ask(requests.BatchSeal(handle))
+    except BaseException:
+        with suppress(WsaiosError):
+            await call.guard.ask(requests.BatchAbort(handle))
+        raise
+
+
+def _chunks(rows: Iterable[Mapping[str, Any]]) -> Iterator[list[bytes]]:
+    encoded = map(msgspec.json.encode, rows)
+    while True:
+        chunk, size_bytes = [], 0
+        for row in islice(encoded, _CHUNK_ROWS):
+            chunk.append(row)
+            size_bytes += len(row)
+            if size_bytes >= _CHUNK_BYTES:
+                break
+        if not chunk:
+            return
+        yield chunk
+
+
+def _digest(handler: str, rows: Iterable[Mapping[str, Any]]) -> str:
+    found = sha256(msgspec.json.encode(handler))
+    for row in rows:
+        found.update(msgspec.json.encode(row, order="sorted"))
+    return found.hexdigest()

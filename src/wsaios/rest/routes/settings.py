@@ -1,0 +1,89 @@
+"""The scheduler as a whole: its overview, handlers, models, limits and policy."""
+
+from typing import Annotated, Any, Final
+
+import msgspec
+
+from wsaios.access.identity import Role
+from wsaios.api import requests
+from wsaios.api.catalog import HandlerView
+from wsaios.kernel.limit import Limit, LimitView
+from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
+from wsaios.kernel.task import MODEL
+from wsaios.kernel.views import Overview
+from wsaios.rest.models import Body
+from wsaios.rest.parameters import Name, Page
+from wsaios.rest.routing import Call, Routes
+
+routes: Final = Routes("scheduler")
+
+
+class Model(msgspec.Struct):
+    """A model, and the handler that tasks name to call it."""
+
+    name: str
+    handler: str
+    batch_size: int
+    schema: dict[str, Any]
+
+
+class NewLimits(Body):
+    """Limits that each replace the one on the same subject. One without any bound removes it."""
+
+    limits: Annotated[list[Limit], msgspec.Meta(max_length=1000)]
+
+
+class NewOrdering(Body):
+    """A policy, by name or with its parameters, and fair share between tenants. Null leaves a setting unchanged."""
+
+    policy: Name | AnyPolicy | None = None
+    fair_share: bool | FairShare | None = None
+
+
+@routes.add("GET", "/overview", Role.VIEWER)
+async def get_overview(call: Call) -> Overview:
+    """Count the tasks and runs of the whole ledger."""
+    return await call.guard.ask(requests.OverviewOf())
+
+
+@routes.add("GET", "/handlers", Role.VIEWER)
+async def list_handlers(call: Call) -> Page[HandlerView]:
+    """List the handlers that tasks can name, with the JSON Schemas of their arguments."""
+    return Page([each for each in call.gateway.catalog.handlers() if call.guard.offers(each.name)])
+
+
+@routes.add("GET", "/models", Role.VIEWER)
+async def list_models(call: Call) -> Page[Model]:
+    """List the models."""
+    handlers = [each for each in (await list_handlers(call)).items if each.name.startswith(MODEL)]
+    return Page([Model(each.name.removeprefix(MODEL), each.name, each.batch_size, each.schema) for each in handlers])
+
+
+@routes.add("GET", "/limits", Role.VIEWER)
+async def list_limits(call: Call) -> Page[LimitView]:
+    """List the limits with their current usage."""
+    return Page(await call.guard.ask(requests.LimitBy()))
+
+
+@routes.add("PATCH", "/limits", Role.ADMIN)
+async def set_limits(call: Call, body: NewLimits) -> Page[LimitView]:
+    """Store limits, and list all limits."""
+    return Page(await call.guard.ask(requests.LimitBy(body.limits)))
+
+
+@routes.add("GET", "/policy", Role.VIEWER)
+async def get_policy(call: Call) -> Ordering:
+    """Get the scheduling policy and fair share."""
+    return await call.guard.ask(requests.OrderBy())
+
+
+@routes.add("PATCH", "/policy", Role.ADMIN)
+async def set_policy(call: Call, body: NewOrdering) -> Ordering:
+    """Set the scheduling policy, fair share or both."""
+    return await call.guard.ask(requests.OrderBy(body.policy, body.fair_share))
+
+
+@routes.add("POST", "/flush", Role.OPERATOR, status=204)
+async def flush(call: Call) -> None:
+    """Wait until everything that the scheduler has received is committed."""
+    await call.guard.ask(requests.Flush())

@@ -1,0 +1,1 @@
+"""Composes a scheduler with its network protocols."""

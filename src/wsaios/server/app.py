@@ -1,0 +1,93 @@
+"""`Server`: a scheduler's network API as an ASGI app."""
+
+# ruff: noqa: SLF001  # this package composes a Scheduler with the gateways, through what is not its public API
+
+import sys
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+
+from wsaios.access.gate import Access
+from wsaios.engines.invoke.schema import arguments_schema
+from wsaios.kernel.errors import MissingExtra
+from wsaios.kernel.task import HandlerSpec
+from wsaios.scheduler.runtime.change_feed import ChangeFeed
+from wsaios.sdk.embedded.scheduler import Scheduler
+from wsaios.server.responder import GatewayResponder
+from wsaios.server.tables import UploadedRows, write_table
+
+try:
+    from wsaios.api.catalog import Catalog, HandlerView
+    from wsaios.rest.app import ROUTES, build_app
+    from wsaios.rest.gateway import Gateway
+except ModuleNotFoundError as error:
+    raise MissingExtra(f"{error.name}, which the server needs,", "server") from error
+
+
+class Server:
+    """Serves a scheduler over HTTP. Run `app` with any ASGI server, or mount it in your own app.
+
+    A mounted app gets no lifespan events, so give `lifespan` to the outer one.
+
+    Raises:
+        InvalidInput: a handler was registered with an invalid `schema`.
+    """
+
+    def __init__(self, scheduler: Scheduler) -> None:
+        self.scheduler = scheduler
+        self._views: dict[str, tuple[HandlerSpec, HandlerView]] = {}
+        catalog = Catalog(scheduler._specs.keys, self._handler_view)
+        for name in scheduler._specs:
+            catalog.schema(name)
+        self.gateway = Gateway(
+            access=Access(GatewayResponder(scheduler), scheduler._specs, config=scheduler._models.config.access),
+            catalog=catalog,
+            feed=self._feed,
+            role=self._role,
+            read_table=partial(UploadedRows, scheduler._handlers),
+            write_table=write_table,
+            log=scheduler._wiring.log,
+        )
+        self.app = build_app(self.gateway, ROUTES, self.lifespan)
+
+    @asynccontextmanager
+    async def lifespan(self, _app: object = None) -> AsyncIterator[None]:
+        """Run the scheduler during the block. If there is no credential at all, print a new admin key."""
+        self.gateway.waits.closed = False
+        await self.scheduler.start()
+        try:
+            key = await self.gateway.access.ensure_key()
+            if key is not None:
+                sys.stderr.write(f"new admin key, shown only this once: {key}\n")
+            yield
+        finally:
+            self.gateway.waits.close()
+            try:
+                await self.gateway.access.close()
+            finally:
+                await self.scheduler.stop()
+
+    def _role(self) -> str | None:
+        scheduler = self.scheduler
+        if scheduler._started and scheduler.on_standby:
+            return "standby"
+        return "owner" if scheduler._started and scheduler._wiring.loop.running() else None
+
+    def _feed(self) -> ChangeFeed | None:
+        # The feed is not thread-safe, so an app on another event loop polls.
+        usable = self._role() == "owner" and self.scheduler.home.is_current()
+        return self.scheduler._wiring.loop.waiters.changes if usable else None
+
+    def _handler_view(self, name: str) -> HandlerView | None:
+        """Describe a handler, once for each time that it is registered. One that `access` hides has no view."""
+        spec, handler = self.scheduler._specs.get(name), self.scheduler._handlers.get(name)
+        if spec is None or handler is None or spec.implicit:
+            return None
+        known = self._views.get(name)
+        if known is None or known[0] is not spec:
+            schema = self.scheduler._schemas.get(name)
+            view = HandlerView(
+                name, spec.lane, spec.batch_size, arguments_schema(handler) if schema is None else schema
+            )
+            known = self._views[name] = spec, view
+        return known[1]

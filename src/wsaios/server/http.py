@@ -1,0 +1,93 @@
+"""Listen for HTTP requests with uvicorn."""
+
+import asyncio
+import socket
+import ssl
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from typing import Final, NamedTuple
+
+from wsaios.kernel.errors import InvalidInput, MissingExtra
+from wsaios.server.app import Server
+
+try:
+    import uvicorn
+except ModuleNotFoundError as error:
+    raise MissingExtra("uvicorn, which the server needs,", "server") from error
+
+_BACKLOG: Final = 4096
+_FINISH_S: Final = 10
+"""How long a shutdown waits for the requests in progress."""
+_KEEP_ALIVE_S: Final = 75
+"""Longer than the idle time of clients' pools and load balancers, so that they never reuse a closing connection."""
+
+
+class Tls(NamedTuple):
+    """PEM files: the certificate chain, its key, and the authority that client certificates must come from, if any."""
+
+    cert: str
+    key: str | None = None
+    client_ca: str | None = None
+
+
+class _Uvicorn(uvicorn.Server):
+    @contextmanager
+    def capture_signals(self) -> Iterator[None]:
+        """Leave the signals to `serve`, which stops all listeners and then the scheduler."""
+        yield
+
+
+class HttpListener:
+    """Binds its port at once, so that a wrong address or certificate is reported before the scheduler starts.
+
+    Raises:
+        InvalidInput: the address cannot be bound, or a TLS file cannot be used.
+    """
+
+    def __init__(self, server: Server, host: str, port: int, tls: Tls | None) -> None:
+        self._config = uvicorn.Config(
+            server.app,
+            lifespan="off",
+            ws="none",
+            log_config=None,
+            access_log=False,
+            server_header=False,
+            proxy_headers=False,
+            backlog=_BACKLOG,
+            timeout_keep_alive=_KEEP_ALIVE_S,
+            timeout_graceful_shutdown=_FINISH_S,
+            ssl_certfile=tls and tls.cert,
+            ssl_keyfile=tls and tls.key,
+            ssl_ca_certs=tls and tls.client_ca,
+            ssl_cert_reqs=ssl.CERT_REQUIRED if tls and tls.client_ca else ssl.CERT_NONE,
+        )
+        try:
+            self._config.load()
+        except OSError as error:
+            files = ", ".join(filter(None, tls or ()))
+            raise InvalidInput("TLS", f"cannot use {files}: {error.strerror or error}") from error
+        try:
+            family = socket.AF_INET6 if ":" in host else socket.AF_INET
+            self._socket = socket.create_server((host, port), family=family, backlog=_BACKLOG)
+        except (OSError, TypeError, UnicodeError) as error:
+            reason = getattr(error, "strerror", None) or str(error)
+            raise InvalidInput("--host and --port", f"cannot listen on {host}:{port}: {reason}") from error
+        # asyncio sets this only on sockets that it created; accepted connections inherit it.
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        shown = f"[{host}]" if ":" in host else host
+        self.address = f"{'https' if tls else 'http'}://{shown}:{self._socket.getsockname()[1]}"
+
+    @asynccontextmanager
+    async def listening(self) -> AsyncIterator[None]:
+        """Serve during the block; then refuse new connections, and finish the requests in progress."""
+        server = _Uvicorn(self._config)
+        serving = asyncio.ensure_future(server.serve([self._socket]))
+        try:
+            yield
+        finally:
+            server.should_exit = True
+            await serving
+
+    def close(self) -> None:
+        """Release the port. Safe to call twice."""
+        self._socket.close()

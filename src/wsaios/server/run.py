@@ -1,0 +1,65 @@
+"""Run a scheduler and its listeners until a signal arrives."""
+
+# ruff: noqa: SLF001  # this package composes a Scheduler with the gateways, through what is not its public API
+
+import asyncio
+import resource
+import signal
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, suppress
+from typing import Final, Protocol
+
+from wsaios.sdk.embedded.signals import Signals
+from wsaios.server.app import Server
+
+_OPEN_FILES: Final = 65_536
+
+
+class Listener(Protocol):
+    """A network server for one protocol."""
+
+    address: str
+
+    def listening(self) -> AbstractAsyncContextManager[None]:
+        """Serve during the block; then refuse new calls, and finish those in progress."""
+
+    def close(self) -> None:
+        """Release the port, even if it never served."""
+
+
+async def serve(server: Server, listeners: Sequence[Listener], started: Callable[[], Awaitable[None]]) -> None:
+    """Start the scheduler, then the listeners, and call `started`. At SIGTERM or SIGINT stop them in reverse order.
+
+    Raises:
+        WsaiosError: the scheduler cannot start, or had to stop by itself.
+    """
+    _allow_many_connections()
+    scheduler, stop = server.scheduler, asyncio.Event()
+    signals = Signals(stop.set)
+    signals.listen(signal.SIGTERM, signal.SIGINT)
+    async with AsyncExitStack() as stack:
+        stack.callback(signals.close)
+        for listener in listeners:
+            stack.callback(listener.close)
+        # A handler that calls stop() ends the server, as it ends Scheduler.run.
+        scheduler._runs.add(stop)
+        await stack.enter_async_context(server.lifespan())
+        for listener in listeners:
+            await stack.enter_async_context(listener.listening())
+        stack.callback(server.gateway.waits.close)
+        await started()
+        failed, stopping = asyncio.ensure_future(scheduler._wait_stopped()), asyncio.ensure_future(stop.wait())
+        stack.callback(failed.cancel)
+        stack.callback(stopping.cancel)
+        await asyncio.wait((failed, stopping), return_when=asyncio.FIRST_COMPLETED)
+        if failed.done():
+            raise failed.result()
+
+
+def _allow_many_connections() -> None:
+    """Raise the limit on open files, whose usual default of 1,024 is less than the streams that a server may hold."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = _OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, _OPEN_FILES)
+    if 0 <= soft < wanted:
+        with suppress(OSError, ValueError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))

@@ -1,0 +1,100 @@
+import csv
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.integration.service.helpers import all_pages, events, finished, ok, problem, submit, unique
+
+
+def upload(http, name, content, **fields):
+    return http.post("/batches/upload", files={"file": (name, content)}, data=fields)
+
+
+def results(http, batch):
+    assert finished(http, f"/batches/{batch['id']}")["finished"]
+    return [each["result"] for each in all_pages(http, f"/batches/{batch['id']}/results", limit=500)]
+
+
+def test_results_come_in_input_order_as_pages_and_as_a_file(http):
+    batch = ok(http.post("/batches", json={"handler": "add", "rows": [{"a": a} for a in range(1200)]}), 201)
+    assert batch["rows"] == 1200
+    assert results(http, batch) == list(range(1, 1201))
+    lines = http.get(f"/batches/{batch['id']}/download").text.splitlines()
+    assert [(row["row"], row["result"]) for row in map(json.loads, lines)] == [(n, n) for n in range(1, 1201)]
+
+
+def test_a_csv_download_keeps_text_from_becoming_a_formula(http):
+    submit(http, "release", {"gate": "=1+1"})
+    batch = ok(http.post("/batches", json={"handler": "gated", "rows": [{"gate": "=1+1"}]}), 201)
+    assert results(http, batch) == ["=1+1"]
+    text = http.get(f"/batches/{batch['id']}/download", params={"format": "csv"}).content.decode("utf-8-sig")
+    assert [row["result"] for row in csv.DictReader(text.splitlines())] == ["'=1+1"]
+
+
+def test_wrong_rows_are_all_named_and_none_is_accepted(http):
+    tenant, rows = unique(), [{"a": 1}, {"a": "x"}, *[{"a": 1}] * 1000, {}]
+    found = problem(http.post("/batches", json={"handler": "add", "rows": rows, "tenant": tenant}), 422)
+    assert [each["pointer"] for each in found["errors"]] == ["/rows/1/a", "/rows/1002/a"]
+    rows = [*[{}] * 600, {"x": "x" * (1 << 20)}]
+    problem(http.post("/batches", json={"handler": "echo", "rows": rows, "tenant": tenant}), 422)
+    assert all_pages(http, "/batches", tenant=tenant, state="sealed") == []
+
+
+def test_too_many_rows_are_refused(http):
+    found = problem(http.post("/batches", json={"handler": "echo", "rows": [{}] * 100_001}), 422)
+    assert "100000" in found["detail"]
+
+
+@pytest.mark.parametrize(
+    "name, content, fields",
+    [
+        ("rows.csv", "a,b\n1,2\n3,\n", {}),
+        ("rows.csv", "x,y,other\n1,2,\n3,1,\n", {"map": ["a=x", "b=y"]}),
+        ("rows.json", '[{"a": 1, "b": 2}, {"a": 3}]', {}),
+        ("rows.jsonl", '{"a": 1, "b": 2}\n{"a": 3}\n', {}),
+    ],
+)
+def test_a_file_becomes_a_batch(http, name, content, fields):
+    batch = ok(upload(http, name, content, handler="add", options='{"name": "mine"}', **fields), 201)
+    assert results(http, batch) == [3, 4]
+    assert ok(http.get(f"/batches/{batch['id']}"))["meta"] == {"name": "mine"}
+
+
+@pytest.mark.parametrize(
+    "name, content, fields, says",
+    [
+        ("rows.csv", "a\n1\nmany\n", {"handler": "add"}, "row 2"),
+        ("rows.csv", "a\n1\n", {"handler": "os:getcwd"}, "os:getcwd"),
+        ("rows.csv", "a\n1\n", {}, "handler"),
+        ("rows.csv", "a\n1\n", {"handler": "add", "options": '{"priorty": 1}'}, "priorty"),
+        ("rows.exe", "a\n1\n", {"handler": "add"}, "format"),
+        ("rows.csv", "", {"handler": "add"}, "rows.csv"),
+    ],
+)
+def test_a_bad_upload_says_why(http, name, content, fields, says):
+    assert says in problem(upload(http, name, content, **fields), 422)["detail"]
+
+
+def test_concurrent_requests_with_one_key_make_one_batch(http):
+    def post(a):
+        return http.post("/batches", json={"handler": "add", "rows": [{"a": a}]}, headers={"Idempotency-Key": key})
+
+    key = unique()
+    with ThreadPoolExecutor(4) as pool:
+        assert len({ok(each, 201)["id"] for each in pool.map(post, [1] * 4)}) == 1
+    problem(post(2), 409)
+
+
+def test_a_batch_can_be_followed_paused_and_cancelled(http):
+    batch = ok(http.post("/batches", json={"handler": "echo", "rows": [{}, {}], "delay_s": 3600}), 201)
+    path = f"/batches/{batch['id']}"
+    assert [each["state"] for each in all_pages(http, f"{path}/results")] == ["unfinished"] * 2
+    assert len(all_pages(http, "/tasks", batch=batch["id"])) == 2
+    with http.stream("GET", f"{path}/updates") as response:
+        stream = events(response)
+        assert next(stream)[1]["state"] == "running"
+        ok(http.post(f"{path}/pause"))
+        assert next(stream)[1]["state"] == "paused"
+        assert ok(http.post(f"{path}/cancel")) == {"count": 2}
+        assert list(stream)[-1][1]["counts"] == {"cancelled": 2}
