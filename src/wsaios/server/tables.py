@@ -1,34 +1,70 @@
 """Read uploaded tables and write result files, with the readers and writers of `batch run`."""
 
 import threading
+import zipfile
 from collections.abc import Iterator, Sequence
-from functools import partial
+from itertools import accumulate
 from pathlib import Path
-from typing import IO, Any
+from typing import IO, Any, Final
 
+from wsaios.engines.invoke.annotations import arguments_taken
 from wsaios.engines.invoke.handlers import Handlers
-from wsaios.kernel.errors import UnknownHandler
+from wsaios.kernel.errors import InputError, InvalidInput, UnknownHandler
 from wsaios.planning.inputs.mapping import ColumnMapping
-from wsaios.planning.inputs.reader import RowSelection, entries, kind_of
-from wsaios.sdk.batch.input_file import CHUNK_BYTES
+from wsaios.planning.inputs.reader import RowSelection, entries, text_column, wanted_columns
+from wsaios.planning.inputs.typed_cells import TypedCells
+from wsaios.sdk.batch.output import table as output
 from wsaios.sdk.batch.output.formats import writer_for
-from wsaios.sdk.batch.output.table import Table
+from wsaios.tables.content import Content
+from wsaios.tables.table import Table
+
+MAX_ROWS: Final = 1_000_000
+MAX_EXPANDED_BYTES: Final = 256 << 20
 
 
 class UploadedRows:
-    """The arguments of each row of an uploaded file. Every iteration reads the file from its start, and blocks."""
+    """The arguments of each row of an uploaded file. Every iteration reads the file from its start.
+
+    Creating it and iterating both block, and raise `InputError` for a file that cannot become a batch.
+    """
 
     def __init__(self, handlers: Handlers, file: IO[bytes], name: str, handler: str, mapping: ColumnMapping) -> None:
         found = handlers.get(handler)
         if found is None:
             raise UnknownHandler(handler)
-        self._file = file
-        self._selection = RowSelection(name, kind_of(name), mapping)
+        content = Content(file, name)
+        _check_expanded_size(content)
+        required = frozenset(() if found.batched else found.required)
+        wanted = wanted_columns(mapping, None, required, found.accepts, None)
+        self._table = Table(content, name, wanted=wanted, text_column=text_column(wanted, None))
+        self._selection = RowSelection(name, self._table.kind, mapping, required=required, accepted=found.accepts)
+        self._cells = TypedCells(arguments_taken(found.function, found.context, batched=found.batched))
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
-        self._file.seek(0)
-        chunks = iter(partial(self._file.read, CHUNK_BYTES), b"")
-        return (entry.arguments for entry in entries(chunks, self._selection))
+        name, count = self._table.name, 0
+        for count, entry in enumerate(entries(self._table.rows(), self._selection), 1):
+            if count > MAX_ROWS:
+                raise InputError(name, "", f"an upload may have at most {MAX_ROWS:,} rows")
+            try:
+                yield self._cells.convert(entry.arguments, decimal_comma=self._table.decimal_comma)
+            except InvalidInput as error:
+                raise InputError(name, f"row {entry.number}", str(error)) from error
+        if not count:
+            raise InputError(name, "", "the file has no data rows")
+
+
+def _check_expanded_size(content: Content) -> None:
+    """Refuse a small gzip file or workbook that expands to a huge one."""
+    too_large = any(size > MAX_EXPANDED_BYTES for size in accumulate(map(len, content.chunks())))
+    if not too_large:
+        with content.open() as stream:
+            try:
+                with zipfile.ZipFile(stream) as archive:
+                    too_large = sum(each.file_size for each in archive.infolist()) > MAX_EXPANDED_BYTES
+            except (zipfile.BadZipFile, ValueError, NotImplementedError):
+                return
+    if too_large:
+        raise InputError(content.name, "", f"an upload may expand to at most {MAX_EXPANDED_BYTES >> 20} MiB")
 
 
 def write_table(columns: Sequence[str], lines: IO[bytes], path: Path) -> None:
@@ -41,4 +77,4 @@ def write_table(columns: Sequence[str], lines: IO[bytes], path: Path) -> None:
     lines.seek(0)
     write = writer_for(path, sum(1 for _ in lines), len(columns))
     assert write is not None  # noqa: S101  # JSON Lines is streamed instead
-    write(Table(columns, lines, threading.Event()), path)
+    write(output.Table(columns, lines, threading.Event()), path)

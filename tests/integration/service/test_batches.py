@@ -1,4 +1,5 @@
 import csv
+import gzip
 import json
 from concurrent.futures import ThreadPoolExecutor
 
@@ -51,6 +52,7 @@ def test_too_many_rows_are_refused(http):
     [
         ("rows.csv", "a,b\n1,2\n3,\n", {}),
         ("rows.csv", "x,y,other\n1,2,\n3,1,\n", {"map": ["a=x", "b=y"]}),
+        pytest.param("rows.csv.gz", gzip.compress(b"a;b;c\n1;2;x\n3;1;y\n"), {}, id="gzip"),
         ("rows.json", '[{"a": 1, "b": 2}, {"a": 3}]', {}),
         ("rows.jsonl", '{"a": 1, "b": 2}\n{"a": 3}\n', {}),
     ],
@@ -68,7 +70,15 @@ def test_a_file_becomes_a_batch(http, name, content, fields):
         ("rows.csv", "a\n1\n", {"handler": "os:getcwd"}, "os:getcwd"),
         ("rows.csv", "a\n1\n", {}, "handler"),
         ("rows.csv", "a\n1\n", {"handler": "add", "options": '{"priorty": 1}'}, "priorty"),
-        ("rows.exe", "a\n1\n", {"handler": "add"}, "format"),
+        ("rows.pdf", "%PDF-1.7", {"handler": "add"}, "PDF"),
+        pytest.param(
+            "a.gz",
+            gzip.compress(b"a" * (1 << 20)) * 257,
+            {"handler": "add"},
+            "256 MiB",
+            id="bomb",
+            marks=pytest.mark.slow,
+        ),
         ("rows.csv", "", {"handler": "add"}, "rows.csv"),
     ],
 )
