@@ -61,6 +61,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += prompt_measures(quick=quick)
     measures.append(_local_model(quick=quick))
     measures += [_rate_limit(*case, 2 if quick else 30) for case in _RATE_LIMITS]
+    measures.append(_service(512 if quick else 40_000))
     measures.append(_simulator(2_000 if quick else 1_000_000))
     return [*measures, _blocked(max(1_000, many // 10), 50 if quick else 300), _waiting(many)]
 
@@ -265,6 +266,14 @@ def _rate_limit(tighter: str, source: str, seconds: int) -> Measure:
     tpm = 1_200_000 if tighter == "tokens" else 2_400_000
     size: dict[str, int | str] = {"rpm": 6_000, "tpm": tpm, "source": source, "seconds": seconds}
     return Measure(f"rate_limit.{tighter}.{source}", "rate_limit", figures, size)
+
+
+def _service(n: int) -> Measure:
+    figures = (
+        Figure("per_s", "durable POST /tasks, 64 connections", "/s", Baseline("an empty route", key="empty_per_s")),
+        Figure("empty_per_s", "GET /healthz, 64 connections", "/s", detail=True),
+    )
+    return Measure("service.post", "service", figures, {"n": n, "connections": 64})
 
 
 def _simulator(n: int) -> Measure:

@@ -46,6 +46,7 @@ class IntakeBatch(msgspec.Struct, frozen=True, array_like=True):
     meta: dict[str, Any]
     rows: int = 0
     ranges: list[tuple[int, int]] = []
+    key: str | None = None
 
 
 class IntakeRows(msgspec.Struct, frozen=True, array_like=True):

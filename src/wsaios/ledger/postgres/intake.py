@@ -61,7 +61,7 @@ def batch_of(record: IntakeRecord) -> Batch:
         record.at_us,
         head.rows,
         head.keep,
-        None,
+        head.key,
         head.ranges,
         {},
         head.meta,

@@ -30,6 +30,7 @@ class PostgresBatchUpload:
         *,
         keep: bool,
         meta: dict[str, Any],
+        key: str | None = None,
     ) -> None:
         """Prepare the upload without writing anything.
 
@@ -40,6 +41,7 @@ class PostgresBatchUpload:
             with_ledger: runs the first write, creating the ledger if it does not exist.
             keep: exempts the batch's rows from pruning.
             meta: the batch's metadata.
+            key: identifies the batch for `BatchFind`, once the owner has admitted it.
         """
         self._with_ledger = with_ledger
         self._writer = writer
@@ -47,6 +49,7 @@ class PostgresBatchUpload:
         self._template = template
         self._keep = keep
         self._meta = meta
+        self._key = key
         self._batch = 0
         self._rows = 0
         self._id_ranges: list[IdRange] = []
@@ -148,7 +151,7 @@ class PostgresBatchUpload:
             raise Interrupted(self._name, self._rows) from error
 
     def _header(self) -> bytes:
-        return self._encode(IntakeBatch(self._template, self._keep, self._meta, self._rows, self._ranges()))
+        return self._encode(IntakeBatch(self._template, self._keep, self._meta, self._rows, self._ranges(), self._key))
 
     def _ranges(self) -> list[tuple[int, int]]:
         ranges = [(id_range.first, id_range.length) for id_range in self._id_ranges]

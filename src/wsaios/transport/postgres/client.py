@@ -207,6 +207,7 @@ class PostgresClient:
             self._with_ledger,
             keep=request.keep,
             meta=move_callback_to_batch(template.task, meta),
+            key=request.key or None,
         )
 
     async def flush(self) -> None:
