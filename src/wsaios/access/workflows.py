@@ -127,9 +127,12 @@ async def run_end(caller: Caller, request: requests.RunEnd) -> RunView:
 
 async def runs(caller: Caller, request: requests.ListRuns) -> list[RunView]:
     """List the tenant's runs."""
-    workflow = request.workflow and await stored_name(caller, request.workflow)
-    found = await caller.forward(replace(request, tenant=caller.tenant_filter(request.tenant), workflow=workflow))
-    return [_shown(caller, view) for view in found]
+    tenant, name = caller.tenant_filter(request.tenant), request.workflow
+    found: list[RunView] = []
+    # The tenant's own workflow and a shared one can have the same name.
+    for workflow in {name, name and caller.prefix + name}:
+        found += await caller.forward(replace(request, tenant=tenant, workflow=workflow))
+    return [_shown(caller, view) for view in sorted(found, key=lambda view: view.id, reverse=True)[: request.limit]]
 
 
 def _shown(caller: Caller, view: RunView) -> RunView:

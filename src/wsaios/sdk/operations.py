@@ -56,8 +56,20 @@ class Operations(ABC):
         """Explain what a task is waiting for, since when, and how many tasks are ahead of it."""
         return await self._send(requests.WhyOf(number_of(task_id)))
 
-    async def tasks(self, states: Sequence[str] = (), *, after: str | None = None, limit: int = 100) -> list[Status]:
-        """List up to `limit` (1 to 1000) tasks in id order, starting after the id `after`; no `states` means all.
+    async def tasks(
+        self,
+        states: Sequence[str] = (),
+        *,
+        after: str | None = None,
+        limit: int = 100,
+        tenant: str | None = None,
+        batch: str | None = None,
+        handler: str | None = None,
+        newest_first: bool = False,
+    ) -> list[Status]:
+        """List up to `limit` (1 to 1000) tasks in id order, or `newest_first`; no `states` means all.
+
+        For the next page, pass the last id as `after`. `tenant`, `batch` and `handler` narrow the list.
 
         Raises:
             InvalidInput: a state name is unknown.
@@ -66,7 +78,10 @@ class Operations(ABC):
             numbers = [int(state_by_name(state)) for state in states]
         except ValueError as error:
             raise InvalidInput("states", str(error)) from error
-        return await self._send(requests.ListTasks(numbers, number_of(after) if after else 0, limit))
+        cursor, batch_number = number_of(after) if after else 0, number_of(batch, "batch") if batch else 0
+        return await self._send(
+            requests.ListTasks(numbers, cursor, limit, tenant or "", batch_number, handler or "", newest_first)
+        )
 
     async def overview(self) -> Overview:
         """Return counts for the whole ledger, and the tasks that were running during repeated scheduler crashes."""
@@ -99,9 +114,21 @@ class Operations(ABC):
             requests.GetUsage(groups, name, 0 if batch is None else number_of(batch, "batch"), since)
         )
 
-    async def batches(self, *, limit: int = 100) -> list[BatchView]:
-        """List up to `limit` (1 to 1000) batches, newest first."""
-        return await self._send(requests.ListBatches(limit))
+    async def batches(
+        self,
+        *,
+        limit: int = 100,
+        before: str | None = None,
+        tenant: str | None = None,
+        handler: str | None = None,
+        states: Sequence[str] = (),
+    ) -> list[BatchView]:
+        """List up to `limit` (1 to 1000) batches older than `before`, newest first.
+
+        `tenant`, `handler` and `states` (staging, sealed, aborted) narrow the list.
+        """
+        cursor = number_of(before, "batch") if before else 0
+        return await self._send(requests.ListBatches(limit, cursor, tenant or "", handler or "", list(states)))
 
     async def batch_status(self, batch_id: str) -> BatchView:
         """Return the current status of a batch."""
@@ -216,10 +243,20 @@ class Operations(ABC):
         return await self._send(requests.RunDefinition(version))
 
     async def runs(
-        self, states: Sequence[str] = (), *, before: str | Handle | None = None, limit: int = 100
+        self,
+        states: Sequence[str] = (),
+        *,
+        before: str | Handle | None = None,
+        limit: int = 100,
+        tenant: str | None = None,
+        workflow: str | None = None,
     ) -> list[RunView]:
-        """List up to `limit` (1 to 1000) runs older than `before`, newest first; no `states` means all."""
-        return await self._send(requests.ListRuns(list(states), number_of(before, "run") if before else 0, limit))
+        """List up to `limit` (1 to 1000) runs older than `before`, newest first; no `states` means all.
+
+        `tenant` and `workflow`, a name, narrow the list.
+        """
+        cursor = number_of(before, "run") if before else 0
+        return await self._send(requests.ListRuns(list(states), cursor, limit, tenant or "", workflow or ""))
 
     async def signal(
         self, event: str = "", data: Any = None, *, run: str | Handle | None = None, step: str = ""

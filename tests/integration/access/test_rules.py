@@ -1,8 +1,103 @@
 from typing import get_args
 
+import pytest
+
+from tests.integration.access.service import flow
+from wsaios import FairShare, Limit
 from wsaios.access.rules import RULES
-from wsaios.api.requests import AnyRequest
+from wsaios.api import requests
+from wsaios.api.records import Records
+from wsaios.kernel.errors import Forbidden, InvalidInput, UnknownTask
+from wsaios.kernel.ids import decode, encode
+from wsaios.ports.events import Scope
 
 
 def test_every_request_has_a_rule():
-    assert set(RULES) == set(get_args(AnyRequest))
+    assert set(RULES) == set(get_args(requests.AnyRequest))
+
+
+async def test_a_request_without_a_rule_is_refused(service, monkeypatch):
+    monkeypatch.delitem(RULES, requests.OverviewOf)
+    with pytest.raises(Forbidden, match="not available over the network"):
+        await service.root.overview()
+
+
+async def test_not_even_a_global_admin_reaches_the_records(service):
+    records = Records(service.root.ask, "api_keys")
+    for call in (lambda: records.get("k"), records.scan, lambda: records.put("k", b"v")):
+        with pytest.raises(Forbidden):
+            await call()
+
+
+async def test_each_change_needs_its_role(service):
+    task = await service.a.submit(delay_s=60)
+    await service.a.publish(flow())
+    changes = {
+        "submitter": [
+            lambda user: user.submit(),
+            lambda user: user.upload(1),
+            lambda user: user.run("flow"),
+            lambda user: user.emit("x"),
+            lambda user: user.signal("x"),
+        ],
+        "operator": [
+            lambda user: user.pause(task),
+            lambda user: user.resume(task),
+            lambda user: user.publish(flow()),
+            lambda user: user.route("flow", {1: 100}),
+            lambda user: user.triggers.on_event("x", "echo", name="t"),
+            lambda user: user.triggers.remove("t"),
+        ],
+        "admin": [lambda user: user.guard.audit_log()],
+    }
+    changes["submitter"].append(lambda user: user.cancel(other))
+    other = await service.a.submit(delay_s=60)
+    for lower, (role, calls) in zip(("viewer", "submitter", "operator"), changes.items(), strict=True):
+        for call in calls:
+            with pytest.raises(Forbidden, match=f"needs the role {role}"):
+                await call(service.user("a", lower))
+            await call(service.user("a", role))
+
+
+@pytest.mark.parametrize("tenant, role", [("a", "admin"), ("default", "operator")])
+async def test_what_tenants_share_needs_a_global_admin(service, tenant, role):
+    for call in (
+        lambda user: user.pause("all"),
+        lambda user: user.cancel("lane:default"),
+        lambda user: user.order_by("fcfs"),
+        lambda user: user.order_by(fair_share=FairShare({"a": 9})),
+        lambda user: user.limit(Limit("tenant:a", {"tasks": 99})),
+        lambda user: user.triggers.on_change("secret", "echo", name="t"),
+    ):
+        with pytest.raises(Forbidden, match="concerns all tenants"):
+            await call(service.user(tenant, role))
+        await call(service.root)
+
+
+async def test_a_scope_cannot_name_one_batch_and_pause_another(service):
+    own, other = await service.a.upload(1, delay_s=60), await service.b.upload(1, delay_s=60)
+    with pytest.raises(InvalidInput):
+        await service.a.ask(requests.ActOn("pause", Scope("batch", own.id, str(other.id)), ""))
+    assert not (await service.b.batch_status(encode(other.id, "batch"))).paused
+
+
+async def test_changes_by_operators_are_logged_for_their_tenant(service):
+    a, root = service.a, service.root
+    task = await a.submit(delay_s=60)
+    await a.pause(task)
+    await a.publish(flow())
+    await a.limit()
+    await root.order_by("fcfs")
+    await service.user("a", "submitter").cancel(task)
+    with pytest.raises(UnknownTask):
+        await service.b.resume(task)
+    entries = await root.guard.audit_log()
+    assert [(each.subject, each.action) for each in entries] == [
+        ("admin@default", "set policy"),
+        ("operator@a", "publish"),
+        ("operator@a", "pause"),
+    ]
+    assert [each.target for each in entries[1:]] == ["flow", encode(decode(task))]
+    assert await root.guard.audit_log(before=entries[0].id, limit=1) == entries[1:2]
+    assert await service.user("a", "admin").guard.audit_log() == entries[1:]
+    assert await service.user("b", "admin").guard.audit_log() == []

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from itertools import islice
-from typing import Any, Final, Protocol
+from typing import Any, Final, NoReturn, Protocol
 
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.views import amount
@@ -90,8 +90,13 @@ def validator(schema: Mapping[str, Any]) -> Validator:
         from jsonschema_rs import Draft202012Validator  # noqa: PLC0415  # an optional dependency
     except ImportError as error:
         raise MissingExtra("jsonschema-rs, which checks definitions,", "workflows") from error
-    made: Validator = Draft202012Validator(dict(schema))
+    made: Validator = Draft202012Validator(dict(schema), retriever=_refuse_reference)
     return made
+
+
+def _refuse_reference(_uri: str) -> NoReturn:
+    # A definition may come over the network, so its declarations must not make the scheduler read a file or a URL.
+    raise ValueError("$ref can refer only to a part of the same schema")
 
 
 def _findings_for(error: Any, document: Any, findings: Findings) -> list[Finding]:

@@ -133,6 +133,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             fair_share=fair_share,
         )
         configured = read_config(config, Path.cwd())
+        bounds = {limit.on: limit for limit in (*configured.access.limits(), *limits_of(chosen.bounds))}
+        chosen = msgspec.structs.replace(chosen, bounds=tuple(bounds.values()))
         self._handlers = Handlers()
         self._specs: dict[str, HandlerSpec] = {}
         self._schemas: dict[str, dict[str, Any] | None] = {}

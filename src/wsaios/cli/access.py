@@ -1,0 +1,90 @@
+"""``wsaios key`` and ``wsaios audit``: manage the service's API keys, and show who changed what."""
+
+from typing import Annotated
+
+import typer
+
+from wsaios.cli.errors import reporting_errors
+from wsaios.cli.options import JsonOption, LedgerOption, LimitOption
+from wsaios.cli.terminal.output import plain, print_json, print_lines, table
+
+key = typer.Typer(name="key", help="Create, list and revoke the API keys of the service.", no_args_is_help=True)
+TenantOption = Annotated[str | None, typer.Option("--tenant", help="Only those of this tenant.")]
+
+
+@key.command()
+def create(
+    role: Annotated[str, typer.Option("--role", help="viewer, submitter, operator or admin.")] = "submitter",
+    tenant: Annotated[str, typer.Option("--tenant", help="The tenant whose work the key can see.")] = "default",
+    name: Annotated[str, typer.Option("--name", help="A label, such as who holds the key.")] = "",
+    expires_in_days: Annotated[
+        float | None, typer.Option("--expires-in-days", metavar="DAYS", help="Lifetime. Default: it never expires.")
+    ] = None,
+    ledger: LedgerOption = None,
+) -> None:
+    """Create a key and print it. Only its hash is stored, so it cannot be shown again."""
+    from wsaios.access.identity import role_of
+    from wsaios.access.keys import Keys
+    from wsaios.planning.calls import seconds
+    from wsaios.sdk.admin.access import local_user, on_ledger
+
+    with reporting_errors():
+        chosen, lifetime_s = role_of(role), None
+        if expires_in_days is not None:
+            lifetime_s = 86_400 * seconds("--expires-in-days", expires_in_days, 1e-6, 36_500, what="number of days")
+        text = on_ledger(
+            ledger, lambda each: Keys(each).create(tenant, chosen, by=local_user(), name=name, expires_in_s=lifetime_s)
+        )
+        print_lines([text])
+
+
+@key.command("list")
+def list_keys(tenant: TenantOption = None, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """List the keys, oldest first."""
+    from wsaios.access.keys import Keys
+    from wsaios.sdk.admin.access import on_ledger
+
+    with reporting_errors(as_json=as_json):
+        keys = [each for each in on_ledger(ledger, lambda each: Keys(each).list()) if tenant in {None, each.tenant}]
+        if as_json:
+            print_json([{**plain(each), "state": each.state} for each in keys])
+            return
+        rows = [(k.id, k.tenant, k.role, k.state, k.created_at, k.expires_at or "never", k.name) for k in keys]
+        print_lines(table(("id", "tenant", "role", "state", "created (UTC)", "expires (UTC)", "name"), rows))
+
+
+@key.command()
+def revoke(
+    which: Annotated[str, typer.Argument(metavar="ID", help="The id that `key list` shows, or the key itself.")],
+    ledger: LedgerOption = None,
+) -> None:
+    """Revoke a key. Once this command returns, no server accepts it."""
+    from wsaios.access.keys import Keys
+    from wsaios.sdk.admin.access import local_user, on_ledger
+
+    with reporting_errors():
+        revoked = on_ledger(ledger, lambda each: Keys(each).revoke(which, by=local_user()))
+        print_lines([f"{revoked.id} is revoked"])
+
+
+def audit(
+    tenant: TenantOption = None,
+    before: Annotated[str, typer.Option("--before", metavar="ID", help="Only entries older than this one.")] = "",
+    ledger: LedgerOption = None,
+    limit: LimitOption = 50,
+    *,
+    as_json: JsonOption = False,
+) -> None:
+    """Show the changes to keys, and those that operators and admins made through the service, newest first."""
+    from wsaios.access.audit import AuditLog
+    from wsaios.sdk.admin.access import on_ledger
+
+    with reporting_errors(as_json=as_json):
+        entries = on_ledger(ledger, lambda each: AuditLog(each).entries(tenant or "", before, limit))
+        if as_json:
+            print_json([plain(each) for each in entries])
+            return
+        rows = [(each.at, each.subject, each.tenant, each.role, each.action, each.target) for each in entries]
+        print_lines(table(("time (UTC)", "subject", "tenant", "role", "action", "target"), rows))
+        if len(entries) == limit:
+            print_lines([f"… there may be more; use --before {entries[-1].id}"])

@@ -1,0 +1,34 @@
+"""Manage a ledger's API keys and read its audit log, with or without a running scheduler."""
+
+import asyncio
+import getpass
+import os
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+from wsaios.access.identity import Identity, Role
+from wsaios.api.requests import Responder
+from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.sdk.embedded.responder import SchedulerResponder
+from wsaios.sdk.remote.client import AsyncClient
+
+T = TypeVar("T")
+
+
+def on_ledger(ledger: str | None, operation: Callable[[Responder], Awaitable[T]]) -> T:
+    """Connect to the ledger, and return the result of an operation on it."""
+
+    async def run() -> T:
+        async with AsyncClient(ledger) as client:
+            return await operation(SchedulerResponder(client))
+
+    return asyncio.run(run())
+
+
+def local_user() -> Identity:
+    """Return this process's user as the audit log names it. Whoever can open the ledger may do anything."""
+    try:
+        name = getpass.getuser()
+    except (KeyError, OSError):
+        name = str(os.getuid())
+    return Identity(f"local:{name}", DEFAULT_TENANT, Role.ADMIN)
