@@ -46,6 +46,7 @@ demo: $(DEMO_READY) ## index Python's standard library and answer three question
 
 test-setup: setup
 	@tools/postgres.sh
+	@tools/redis.sh
 # Tests start many processes. If Python may not write bytecode, each would compile the package again.
 	@$(PY) -m compileall -q src tests benchmarks
 

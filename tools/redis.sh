@@ -1,6 +1,6 @@
 #!/bin/sh
-# Install Debian's Redis package for `make bench`, if it is missing and this script runs as root.
-# Always exits with 0. Benchmarks that need Redis report that it is missing.
+# Install Debian's Redis package for the tests and benchmarks, if it is missing and this script runs as root.
+# Always exits with 0. Those that need Redis report that it is missing.
 set -eu
 
 say() { printf '%s\n' "$*" >&2; }
@@ -18,4 +18,4 @@ if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
         DEBIAN_FRONTEND=noninteractive apt-get install -y -qq -o Dpkg::Options::=--force-confold redis-server >&2 || true
 fi
 command -v redis-server >/dev/null ||
-    say "Redis is not installed: the Redis peers cannot run. On Debian or Ubuntu run: sudo apt-get install redis-server"
+    say "Redis is not installed: its tests and benchmarks cannot run. On Debian or Ubuntu run: sudo apt-get install redis-server"

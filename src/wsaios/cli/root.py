@@ -6,6 +6,7 @@ from typing import Annotated, NoReturn
 
 import typer
 
+from wsaios.cli.access import audit, key
 from wsaios.cli.batch.commands import batch
 from wsaios.cli.doctor import doctor
 from wsaios.cli.exit_codes import UNEXPECTED
@@ -45,6 +46,8 @@ app.add_typer(limit)
 app.add_typer(model)
 app.command()(usage)
 app.command()(policy)
+app.add_typer(key)
+app.command()(audit)
 app.command()(simulate)
 app.command()(doctor)
 
