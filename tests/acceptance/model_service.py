@@ -106,6 +106,8 @@ def _answer(path: str, body: dict[str, Any]) -> Reply:
         return error(404, "no such path")
     prompt = body["messages"][-1]["content"]
     text = next((answer for about, answer in ANSWERS.items() if about in prompt), prompt.upper())
+    if schema := body.get("response_format", {}).get("json_schema"):
+        text = json.dumps(dict.fromkeys(schema["schema"].get("required", ()), text))
     if not body.get("stream"):
         return chat(text)
     last = {"choices": [{"index": 0, "delta": {}, "finish_reason": "stop"}]}

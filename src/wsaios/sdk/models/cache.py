@@ -25,7 +25,7 @@ class AnswerCache:
 
     Args:
         records: Returns the collection that holds the answers, or None if there is no ledger.
-        model: Returns a fingerprint of the model, its settings and its servers. It may block, and is called once.
+        model: Returns a fingerprint of the model, its settings and its servers. It may block; the result is kept.
         ttl_s: How long an answer is kept.
 
     Attributes:
