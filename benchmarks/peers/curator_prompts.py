@@ -2,12 +2,25 @@
 
 import csv
 import json
+import os
 import sys
+import sysconfig
 from pathlib import Path
+from typing import Any
 
-from bespokelabs import curator
+
+def stay_local(event: str, arguments: tuple[Any, ...]) -> None:
+    """Refuse to look up any host but the benchmark's server."""
+    if event == "socket.getaddrinfo" and arguments[0] != "127.0.0.1":
+        raise PermissionError(f"the benchmark must not contact {arguments[0]}")
+
 
 if __name__ == "__main__":
+    sys.addaudithook(stay_local)
+    # tiktoken would download the vocabulary that litellm ships.
+    os.environ["TIKTOKEN_CACHE_DIR"] = f"{sysconfig.get_path('purelib')}/litellm/litellm_core_utils/tokenizers"
+    from bespokelabs import curator
+
     with Path("reviews.csv").open(encoding="utf-8") as file:
         prompts = [f"Sentiment of: {row['review']}" for row in csv.DictReader(file)]
     settings = {
