@@ -73,16 +73,21 @@ async def test_every_call_of_a_split_micro_batch_is_counted():
         assert sum([(await scheduler.status(task)).usage.tokens for task in tasks]) == sum(reported) == 505
 
 
-async def test_totals_add_up_across_owners_and_can_be_grouped(service):
+@pytest.fixture(params=["sqlite", pytest.param("postgres", marks=pytest.mark.slow)])
+def ledger(request):
+    return LEDGER if request.param == "sqlite" else request.getfixturevalue("postgres").fresh()
+
+
+async def test_totals_add_up_across_owners_and_can_be_grouped(service, ledger):
     for tenant in ("acme", "acme", "acme2"):
-        async with Scheduler(LEDGER) as scheduler:
+        async with Scheduler(ledger) as scheduler:
             scheduler.add_model("chat", base_url=service.url, price=PRICE)
             scheduler.add_model("free", base_url=service.url)
             await finished(scheduler, "model/chat", {"prompt": "tea"}, tenant=tenant)
             batch = await scheduler.submit_many("model/free", [{"prompt": "tea"}] * 2, tenant=tenant)
             await scheduler.wait(batch.id)
             (live,) = await scheduler.usage()
-    async with AsyncClient(LEDGER) as client:
+    async with AsyncClient(ledger) as client:
         assert await client.usage() == [live] == [UsageRow(9, 63, 18, 81, 0.045, unpriced=6)]
         assert [(row.model, row.calls, row.cost) for row in await client.usage(by="model", tenant="acme")] == [
             ("chat", 2, 0.03),
