@@ -126,6 +126,12 @@ async def test_the_tokens_of_an_answer_are_charged_to_any_limit_on_tokens(servic
         assert [view.used for view in await scheduler.limit()] == [{}, {"tokens": 9}]
 
 
+async def test_cached_answers_use_none_of_the_requests_per_minute(service):
+    await run(cache=True)
+    summary = await run(cache=True, fresh=True, budget=Budget(requests_per_minute=0.1))
+    assert (summary.succeeded, summary.usage, len(service.requests)) == (20, None, 20)
+
+
 async def test_a_429_lowers_the_concurrency_of_a_model(service):
     service.script = lambda _: (
         error(429, "slow down", **{"retry-after-ms": "1"}) if len(service.requests) == 1 else None

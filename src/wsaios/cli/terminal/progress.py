@@ -3,15 +3,12 @@
 import os
 import sys
 import time
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, Protocol, TextIO
+from collections.abc import Callable, Iterable
+from typing import Final, Protocol, TextIO
 
 from wsaios.cli.terminal.eta import RateEstimator, span, speed
 from wsaios.cli.terminal.streams import try_write
-from wsaios.kernel.usage import Usage, format_cost
-
-if TYPE_CHECKING:
-    from rich.progress import Progress as RichProgress
+from wsaios.kernel.usage import Usage, format_cost, format_usage
 
 _EVERY_S: Final = 5.0
 _NEVER: Final = 11
@@ -30,8 +27,6 @@ _IN_BYTES: Final = ("check", "copy")
 _BRIEF_BYTES: Final = 4 << 20
 _BRIEF_ROWS: Final = 20_000
 _TOKEN_UNITS: Final = ((10**9, "B"), (10**6, "M"), (10**3, "k"))
-_LABEL_AND_BAR: Final = 15
-"""The least width of the label and the bar. If usage leaves less, only the numbers are shown."""
 _WIDE: Final = 72
 _PLAIN_TERMINALS: Final = ("dumb", "unknown")
 Clock = Callable[[], float]
@@ -124,17 +119,26 @@ class BarProgress:
     """A progress bar with rows done, rate, failures and remaining time."""
 
     def __init__(self, now_s: Clock = time.monotonic) -> None:
-        from rich.console import Console
+        from rich.console import Console, RenderableType
         from rich.progress import BarColumn, Progress, TextColumn
+        from rich.text import Text
+
+        class WithFooter(Progress):
+            footer = ""
+
+            def get_renderables(self) -> Iterable[RenderableType]:
+                yield from super().get_renderables()
+                if self.footer:
+                    yield Text(self.footer)
 
         self._now_s = now_s
         console, counts = Console(stderr=True), TextColumn("{task.fields[counts]}")
         # On a narrow terminal, show only the numbers.
         before = [TextColumn("{task.description:<9}"), BarColumn(bar_width=None)] if console.width >= _WIDE else []
-        self._bar: RichProgress = Progress(*before, counts, console=console, auto_refresh=False, expand=True)
+        self._bar = WithFooter(*before, counts, console=console, auto_refresh=False, expand=True)
         self._task = self._bar.add_task("", total=None, counts="", visible=False)
         self._estimator = RateEstimator(0)
-        self._phase = self._usage = ""
+        self._phase = ""
         self._total = 0
         self._frame_s = 0.0
         self._shown = False
@@ -146,7 +150,6 @@ class BarProgress:
         self._estimator = RateEstimator(total)
         self._shown = phase == "run" or not _brief(phase, total)
         if self._shown:
-            self._usage = ""
             self._bar.update(
                 self._task, description=_PHASE_LABELS[phase], total=total or 1, completed=0, counts="", visible=True
             )
@@ -158,14 +161,12 @@ class BarProgress:
         if not self._shown or (now_s < self._frame_s and done < self._total):
             return
         self._frame_s = now_s + _FRAME_S
-        counts = progress_counts(self._phase, done, self._total, failed, self._estimator) + self._usage
-        if self._usage and len(counts) > self._bar.console.width - _LABEL_AND_BAR:
-            self._bar.columns = self._bar.columns[-1:]
+        counts = progress_counts(self._phase, done, self._total, failed, self._estimator)
         self._bar.update(self._task, completed=done, counts=counts, refresh=True)
 
     def used(self, usage: Usage) -> None:
-        """Add the tokens and cost to the bar of this phase."""
-        self._usage = _usage_text(usage)
+        """Show the tokens and cost on a line below the bar."""
+        self._bar.footer = format_usage(usage)
 
     def note(self, text: str) -> None:
         """Print the message above the bar."""

@@ -181,7 +181,7 @@ class Limiter:
         changed = False
         for unit, rate in self.rates.items():
             cell, amount = (reservation.paid or {}).get((self.name, unit), (0, 0))
-            spent = 0 if now_us is None else amount if unit == REQUESTS else (reservation.spent or {}).get(unit, amount)
+            spent = 0 if now_us is None else (reservation.spent or {}).get(unit, amount)
             if spent < amount:
                 rate.give_back(amount - spent, cell)
             elif spent > amount and now_us is not None:

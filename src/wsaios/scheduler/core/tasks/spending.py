@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from wsaios.components.executor.reservation import Reservation
-from wsaios.kernel.limit import MILLION
+from wsaios.kernel.limit import MILLION, REQUESTS
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Shard
@@ -89,7 +89,10 @@ class Spending:
         model = shard.handler.startswith(MODEL)
         uncounted = model and spend.calls > 0 and not spend.tokens
         if model and not uncounted and reservation is not None:
-            reservation.spent = {TOKENS: (reservation.spent or {}).get(TOKENS, 0) + spend.tokens * MILLION}
+            # The rows of a call share its requests: none if they were cached, several if one was asked for again.
+            before = reservation.spent or {}
+            requests = max(before.get(REQUESTS, 0), spend.calls * MILLION)
+            reservation.spent = {TOKENS: before.get(TOKENS, 0) + spend.tokens * MILLION, REQUESTS: requests}
         if self._batch and shard.batch == self._batch:
             self.watched += spend
             if self._cap is not None:
