@@ -152,6 +152,8 @@ class Table:
 
     def _json_kind(self, head: bytes, named: str | None) -> Kind:
         first = head.lstrip()[:1]
+        if head.lstrip().startswith((b"```", b"//", b"/*")):
+            raise InputError(self.name, "", "the JSON starts with a Markdown code fence or a comment; remove it")
         if first != b"{":
             return "json" if first == b"[" or named == "json" else "jsonl"
         if named == "jsonl":

@@ -83,6 +83,7 @@ def test_letter_case_changes_only_towards_a_wanted_name(name, data):
     "data, wanted, first",
     [
         ("text\na;b\nc;d\n", (), {"text": "a;b"}),
+        ("yes|no\nyes\n", (), {"yes|no": "yes"}),
         ("a,b;c\n1,2;3\n", (), {"a": "1", "b;c": "2;3"}),
         ("id;prompt\n1;x\n", ("id;prompt",), {"id;prompt": "1;x"}),
         ("id, prompt\n1, x\n", (" prompt",), {"id": "1", " prompt": " x"}),
@@ -94,6 +95,12 @@ def test_a_file_that_is_right_as_written_is_not_adjusted(data, wanted, first):
     table = opened(data, wanted=wanted)
     assert values(table)[0] == first
     assert not table.findings.adjusted
+
+
+def test_rows_of_units_and_totals_are_kept_and_noted():
+    table = opened("Row ID,Max Tokens\n,(n)\na,5\nTotal,5\n", wanted=("row_id", "maxTokens"))
+    assert [row["maxTokens"] for row in values(table)] == ["(n)", "5", "5"]
+    assert table.findings.notes.keys() == {"names", "units", "total"}
 
 
 def test_a_single_column_may_have_commas_without_quotes():
@@ -175,6 +182,7 @@ def test_an_invalid_option_is_named(option, value):
         ("in.csv", "id,prompt\na,Hello, you\nb,Yes, no\n", "3 fields, but the header has 2"),
         ("in.csv.gz", gzip.compress(CSV.encode())[:-9], "gzip data is damaged"),
         ("in.xls", b"\xd0\xcf\x11\xe0\xa1\xb1", "save it as .xlsx"),
+        ("in.jsonl", f"```json\n{JSONL}```", "code fence"),
         ("in.json", '{"id": [1], "prompt": []}', "differ in length"),
         ("in.json", '{"id": {"0": 1, "0": 2}}', "duplicate key"),
     ],

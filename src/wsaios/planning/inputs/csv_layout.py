@@ -82,7 +82,7 @@ def detect_layout(
     names = [name for name in next(csv.reader(lines[line - 1 :], delimiter=best.delimiter))[1:] if name]
     spaced = bool(names) and all(name.startswith(" ") and name not in wanted for name in names)
     if spaced:
-        findings.add("spaces", "skipped the spaces after each separator", adjusts=True)
+        findings.add("spaces", "skipped the spaces after each separator", adjusts=not wanted)
     cells = (cell for record in best.records[best.header + 1 :] for cell in record.cells)
     decimal_comma = uses_decimal_comma(cells, best.delimiter, findings)
     return CsvLayout(best.delimiter, line, spaced, decimal_comma, best.width, best.hits > 0, best.is_regular)
@@ -113,6 +113,8 @@ def _score(candidate: _Candidate, usual: str) -> tuple[int, ...]:
     if not candidate.records:
         return ()
     is_wide, is_regular = candidate.width > 1, candidate.is_regular
-    is_single = candidate.delimiter == usual and not _DELIMITERS.keys() & set(candidate.records[0].cells[0])
+    # A single column is really several if another separator is in both its name and its values.
+    name, *values = (_DELIMITERS.keys() & set(record.cells[0]) for record in candidate.records)
+    is_single = candidate.delimiter == usual and name.isdisjoint(set().union(*values))
     is_plain = is_regular and candidate.header == 0 and (is_wide or is_single)
     return candidate.hits, is_plain, is_wide and is_regular, is_wide, is_regular, -candidate.header

@@ -16,7 +16,8 @@ SAMPLE_ROWS: Final = 200
 _MAX_TITLE_ROWS: Final = 20
 _MAX_KEYS: Final = 10_000
 _SEPARATORS: Final = re.compile(r"[\s_-]+")
-_TOTALS: Final = frozenset({"total", "totals", "grand_total", "sum", "合计", "总计"})
+_UNIT: Final = re.compile(r"|-|%|m?s|kg|[(\[].{1,12}[)\]]")
+_TOTALS: Final = frozenset({"total", "totals", "grandtotal", "sum", "合计", "总计"})
 
 
 class Record(NamedTuple):
@@ -27,8 +28,8 @@ class Record(NamedTuple):
 
 
 def folded(name: str) -> str:
-    """Return a column name in a form that ignores letter case, outer spaces, and space or hyphen for underscore."""
-    return _SEPARATORS.sub("_", unicodedata.normalize("NFKC", name).strip().casefold())
+    """Return a column name in a form that ignores letter case, spaces, hyphens and underscores."""
+    return _SEPARATORS.sub("", unicodedata.normalize("NFKC", name).casefold())
 
 
 def matches(cells: Iterable[str], wanted: Collection[str]) -> int:
@@ -159,6 +160,8 @@ class Header:
                 reason = f"column {index + 1} of the header has no name, but line {line} has a value in it"
                 remedy = "name the column, or choose the header with --header-line"
                 raise InputError(self._source, f"line {self._line}", f"{reason}; {remedy}")
+        if number == 1 and not filled[0] and all(_UNIT.fullmatch(str(cell).strip()) for cell in cells):
+            self._findings.add("units", f"line {line} is read as data; if it holds units, remove it from the file")
         if has_index and filled[0]:
             self._findings.add("index", "left out the first column, which has no name, like an index from pandas")
         return {name: cells[index] for name, index in zip(self.names, self._named, strict=True)}
