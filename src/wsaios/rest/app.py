@@ -14,6 +14,7 @@ from typing_extensions import TypedDict
 from wsaios.kernel.version import __version__
 from wsaios.rest import openapi, problems
 from wsaios.rest.gateway import Gateway
+from wsaios.rest.openai import app as openai_api
 from wsaios.rest.routes import accounts, batch_uploads, batches, control, settings, tasks, triggers, workflows
 from wsaios.rest.routing import Routes
 
@@ -26,8 +27,9 @@ ROUTES: Final = (
     triggers.routes,
     settings.routes,
     accounts.routes,
+    *openai_api.ROUTES,
 )
-"""The routes under /api/v1. They are matched in this order, so the busiest come first."""
+"""The routes under /api/v1 and /v1. They are matched in this order, so the busiest come first."""
 
 
 class Health(TypedDict):
@@ -81,5 +83,7 @@ def build_app(gateway: Gateway, groups: Sequence[Routes], lifespan: Lifespan[Fas
     return app
 
 
-async def _answer_error(_: Request, error: Exception) -> Response:
+async def _answer_error(request: Request, error: Exception) -> Response:
+    if openai_api.serves(request):
+        return openai_api.error_response(error)
     return problems.problem_response(error)

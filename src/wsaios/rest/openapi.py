@@ -55,7 +55,14 @@ def describe(document: dict[str, Any], groups: Iterable[Routes]) -> dict[str, An
     for group in groups:
         for operation in group.operations:
             path = document.setdefault("paths", {}).setdefault(operation.template, {})
-            path[operation.method.lower()] = {"tags": [group.tag], **_operation(operation, schemas)}
+            described = path[operation.method.lower()] = {"tags": [group.tag], **_operation(operation, schemas)}
+            if group.error_type is not None:
+                error = {
+                    "description": "An error.",
+                    "content": {"application/json": {"schema": schemas.of(group.error_type)}},
+                }
+                success = str(int(operation.status))
+                described["responses"] = {success: described["responses"][success], "4XX": error, "5XX": error}
     problem = {problems.MEDIA_TYPE: {"schema": schemas.of(problems.Problem)}}
     components = document.setdefault("components", {})
     components["responses"] = {

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any, Final, TypeVar, get_origin, get_type_hints
+from uuid import uuid4
 
 import msgspec
 from starlette.requests import ClientDisconnect, Request
@@ -106,10 +107,23 @@ class Operation:
 
 
 class Routes:
-    """The operations of one subject. `render_error` turns an error into the answer that their protocol expects."""
+    """The operations of one subject. `render_error` turns an error into the answer that their protocol expects.
 
-    def __init__(self, tag: str, prefix: str = API, render_error: RenderError = problem_response) -> None:
+    `error_type` documents that answer, unless it is a problem. `request_ids` adds the header x-request-id.
+    """
+
+    def __init__(
+        self,
+        tag: str,
+        prefix: str = API,
+        render_error: RenderError = problem_response,
+        *,
+        error_type: type | None = None,
+        request_ids: bool = False,
+    ) -> None:
         self.tag = tag
+        self.error_type = error_type
+        self._request_ids = request_ids
         self.operations: list[Operation] = []
         self._prefix = prefix
         self._render_error = render_error
@@ -128,7 +142,7 @@ class Routes:
         return [
             Route(
                 each.path,
-                Endpoint(each, gateway, self._render_error),
+                Endpoint(each, gateway, self._render_error, request_ids=self._request_ids),
                 methods=[each.method],
                 name=each.function.__name__,
             )
@@ -139,8 +153,9 @@ class Routes:
 class Endpoint:
     """The ASGI app of one operation. It checks the caller before it reads any of the body."""
 
-    def __init__(self, operation: Operation, gateway: Gateway, render_error: RenderError) -> None:
+    def __init__(self, operation: Operation, gateway: Gateway, render_error: RenderError, *, request_ids: bool) -> None:
         self.operation = operation
+        self._request_ids = request_ids
         self._gateway = gateway
         self._render_error = render_error
 
@@ -155,6 +170,8 @@ class Endpoint:
                 reason = str(error) if isinstance(error, WsaiosError) else traceback.format_exc()
                 self._gateway.log.error("a request failed", route=self.operation.template, reason=reason)  # noqa: TRY400  # not logging
             response = self._render_error(error)
+        if self._request_ids:
+            response.headers.setdefault("x-request-id", f"req_{uuid4().hex}")
         await response(scope, receive, send)
 
     async def _answer(self, request: Request) -> Response:

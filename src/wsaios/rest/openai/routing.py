@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from wsaios.rest.openai.errors import error_response
+from wsaios.rest.openai.errors import ErrorObject, error_response
 from wsaios.rest.routing import Routes
 
 PREFIX: Final = "/v1"
@@ -10,4 +10,4 @@ PREFIX: Final = "/v1"
 
 def openai_routes() -> Routes:
     """Return an empty group of routes under /v1, which answers errors as OpenAI does."""
-    return Routes("openai", PREFIX, error_response)
+    return Routes("openai", PREFIX, error_response, error_type=ErrorObject, request_ids=True)
