@@ -131,7 +131,8 @@ async def runs(caller: Caller, request: requests.ListRuns) -> list[RunView]:
     found: list[RunView] = []
     # The tenant's own workflow and a shared one can have the same name.
     for workflow in {name, name and caller.prefix + name}:
-        found += await caller.forward(replace(request, tenant=tenant, workflow=workflow))
+        page = await caller.forward(replace(request, tenant=tenant, workflow=workflow))
+        found += page
     return [_shown(caller, view) for view in sorted(found, key=lambda view: view.id, reverse=True)[: request.limit]]
 
 

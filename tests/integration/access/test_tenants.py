@@ -197,3 +197,19 @@ async def test_a_tenant_cannot_replace_what_a_handler_declares_for_limits(servic
             service.a.run(flow(handler="big", **option)),
         ):
             assert (await _refusal(call))[0] is errors.Forbidden
+
+
+@pytest.mark.slow
+async def test_the_rules_hold_through_a_standby(url):
+    async with started(url), started(url, standby=True) as service:
+        a, b = service.a, service.b
+        assert service.scheduler.on_standby
+        task = await a.submit(arguments={"value": 1})
+        assert await a.result(task) == 1
+        assert (await _refusal(b.status(task)))[0] is errors.UnknownTask
+        for user in (a, b):
+            await user.triggers.on_event("x", "echo", name="t")
+        await a.emit("x")
+        assert [(await user.triggers.get("t")).fired for user in (a, b)] == [1, 0]
+        assert (len(await a.tasks()), await b.tasks(), (await b.overview()).ended) == (2, [], {})
+        assert len(await service.root.guard.audit_log()) == 2
