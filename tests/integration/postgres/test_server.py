@@ -69,7 +69,9 @@ def test_the_package_is_installed_where_it_is_missing_and_may_be(tmp_path: Path,
     for name, body in {"id": f"echo {0 if may else 1000}", "apt-get": 'echo "$@" >>calls', "mkdir": ""}.items():
         (programs / name).write_text(f"#!/bin/sh\n{body}\n")
         (programs / name).chmod(0o755)
-    script = (ROOT / "tools" / "postgres.sh").read_text().replace("/usr/lib/postgresql", str(tmp_path / "none"))
+    script = (ROOT / "tools" / "postgres.sh").read_text()
+    for folder in ("/usr/lib/postgresql", "/usr/sbin"):
+        script = script.replace(folder, str(tmp_path / "none"))
     settings = tmp_path / "createcluster.conf"
     done = subprocess.run(
         ["/bin/sh", "-c", script],
@@ -83,5 +85,5 @@ def test_the_package_is_installed_where_it_is_missing_and_may_be(tmp_path: Path,
     assert "sudo apt-get install postgresql" in done.stderr
     calls = (tmp_path / "calls").read_text().splitlines() if may else []
     assert [call.split()[0] for call in calls] == (["update", "install"] if may else [])
-    assert not may or calls[1].split()[-1] == "postgresql"
+    assert not may or calls[1].split()[-3:] == ["postgresql", "pgbouncer", "openssl"]
     assert settings.exists() == may
