@@ -114,12 +114,15 @@ async def test_a_seed_gives_the_same_sample_in_any_batch(smol):
 
 
 @on_shared_loop
-async def test_a_schema_is_added_to_the_prompt(smol):
+async def test_a_response_format_is_added_to_the_prompt(smol):
     plain = ask(FRANCE, max_tokens=1)
-    shaped = replace(plain, schema={"type": "object", "required": ["capital"]})
+    schema = {"type": "object", "required": ["capital"]}
+    shaped = ask(FRANCE, max_tokens=1, response_format={"type": "json_schema", "json_schema": {"schema": schema}})
     any_json = ask(FRANCE, max_tokens=1, response_format={"type": "json_object"})
-    least, middle, most = [each.input_tokens for each in await smol.generate([plain, any_json, shaped])]
-    assert least < middle < most
+    # The messages of an input with a schema already ask for it.
+    inputs = [plain, replace(plain, schema=schema), any_json, shaped]
+    least, same, middle, most = [each.input_tokens for each in await smol.generate(inputs)]
+    assert least == same < middle < most
 
 
 @on_shared_loop

@@ -8,6 +8,7 @@ import pytest
 from tests.acceptance.model_service import KEY, Reply, chat
 from tests.integration.models.backend import refusing_url
 from wsaios import ModelOutput, Scheduler
+from wsaios.inference.errors import InvalidRequest
 from wsaios.kernel.errors import TaskFailed
 from wsaios.planning.openai.requests import CHAT, COMPLETIONS, EMBEDDINGS
 from wsaios.planning.openai.responses import error_response
@@ -83,6 +84,15 @@ async def test_another_backend_gets_a_response_that_the_openai_library_accepts()
     assert (answer.model, answer.usage.prompt_tokens, answer.usage.total_tokens) == ("small", 3, 7)
     answer = types.Completion.model_validate(await respond(COMPLETIONS, {"prompt": ["a", "b"], "stop": None}, Local))
     assert [(each.index, each.text) for each in answer.choices] == [(0, "a {}"), (1, "b {}")]
+
+
+async def test_a_request_that_a_local_model_rejects_gets_status_400():
+    class Strict:
+        def generate(self, inputs):
+            return [InvalidRequest("no such parameter") for _ in inputs]
+
+    status, body = await respond(CHAT, {"messages": MESSAGES}, Strict)
+    assert (status, body["error"]["message"]) == (400, "no such parameter")
 
 
 async def test_vectors_are_encoded_as_asked():

@@ -91,7 +91,7 @@ class Generator:
 
     def _encode(self, given: ModelInput, params: GenerationParams) -> list[int]:
         messages = [{**message, "content": _text_of(message)} for message in given.messages]
-        messages[-1]["content"] += _instruction(given.schema, params.response_format)
+        messages[-1]["content"] += _instruction(params.response_format)
         if not self._chat:
             return list(self._tokenizer(ModelInput(messages).text)["input_ids"])
         text = self._tokenizer.apply_chat_template(
@@ -139,10 +139,10 @@ def _text_of(message: dict[str, Any]) -> str:
     return ModelInput([message]).text
 
 
-def _instruction(schema: dict[str, Any] | None, wanted: ResponseFormat | None) -> str:
+def _instruction(wanted: ResponseFormat | None) -> str:
     """Return the text that asks for JSON. Decoding is not constrained, so the answer may still be something else."""
-    if schema is None and (wanted is None or wanted.type == "text"):
+    if wanted is None or wanted.type == "text":
         return ""
-    schema = schema or (None if wanted is None else wanted.json_schema.get("schema"))
+    schema = wanted.json_schema.get("schema")
     shape = f" that matches this schema: {json.dumps(schema, ensure_ascii=False)}" if schema else "."
     return f"\n\nAnswer only with JSON{shape}"

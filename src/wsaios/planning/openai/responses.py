@@ -16,6 +16,7 @@ _BAD_GATEWAY: Final = 502
 _TIMEOUT: Final = 504
 _STATUS_BY_KIND: Final = {
     "InvalidInput": _BAD_REQUEST,
+    "InvalidRequest": _BAD_REQUEST,
     "UnusableAnswer": _BAD_GATEWAY,
     "ConnectionFailed": _BAD_GATEWAY,
     "ConnectionDropped": _BAD_GATEWAY,
