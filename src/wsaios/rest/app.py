@@ -73,7 +73,7 @@ def build_app(gateway: Gateway, groups: Sequence[Routes], lifespan: Lifespan[Fas
             raise HTTPException(503, "the scheduler is not running", {"Retry-After": "1"})
         return {"role": role}
 
-    app.router.routes[:0] = [route for group in groups for route in group.bind(gateway)]
+    app.router.routes.extend(route for group in groups for route in group.bind(gateway))
     generate = app.openapi
 
     def document() -> dict[str, Any]:

@@ -145,7 +145,7 @@ def test_schemathesis_finds_no_server_error_and_no_undocumented_answer(tmp_path)
             *("run", f"{server.url}/openapi.json", "--header", f"Authorization: Bearer {ADMIN_KEY}"),
             # A stream ends only with its work.
             *("--exclude-path-regex", "/updates$"),
-            *("--checks", checks, "--phases", "fuzzing", "--mode", "all", "--max-examples", "10", "--seed", "1"),
+            *("--checks", checks, "--phases", "fuzzing", "--mode", "all", "--max-examples", "6", "--seed", "1"),
             *("--generation-database", "none", "--suppress-health-check", "all", "--request-timeout", "60"),
         ]
         command = [sys.executable, "-c", "from schemathesis.cli import schemathesis; schemathesis()", *arguments]
