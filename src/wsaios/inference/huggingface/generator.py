@@ -11,6 +11,7 @@ from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.huggingface.answer import Answer
 from wsaios.inference.huggingface.device import default_dtype, max_padding, set_up, size_mib
 from wsaios.inference.huggingface.params import GenerationParams, ResponseFormat, parse
+from wsaios.inference.huggingface.prefix import shared_prefix
 from wsaios.inference.huggingface.sampler import Sampler
 from wsaios.inference.worker.child import Call
 from wsaios.ports.model import ModelInput, ModelOutput
@@ -118,8 +119,12 @@ class Generator:
             return torch.tensor(done, device=tokens.device)
 
         width, device = max(len(row.prompt) for row in rows), self._model.device
-        padded = [[self._pad_token] * (width - len(row.prompt)) + row.prompt for row in rows]
-        mask = [[0] * (width - len(row.prompt)) + [1] * len(row.prompt) for row in rows]
+        shared, cache = shared_prefix(self._model, [row.prompt for row in rows])
+        padded, mask = [], []
+        for row in rows:
+            gap = width - len(row.prompt)
+            padded.append(row.prompt[:shared] + [self._pad_token] * gap + row.prompt[shared:])
+            mask.append([1] * shared + [0] * gap + [1] * (len(row.prompt) - shared))
         self._model.generate(
             input_ids=torch.tensor(padded, device=device),
             attention_mask=torch.tensor(mask, device=device),
@@ -129,6 +134,7 @@ class Generator:
             pad_token_id=self._pad_token,
             logits_processor=LogitsProcessorList([sample]),
             stopping_criteria=StoppingCriteriaList([ended]),
+            **({} if cache is None else {"cache": cache}),
         )
 
 
