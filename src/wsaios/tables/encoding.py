@@ -27,12 +27,13 @@ _WIDE_STARTS: Final = (
 _NON_ASCII: Final = re.compile(r"[^\0-\x7f]")
 # The punctuation and the 3,755 most common characters of GB 2312, or a four-byte character such as an emoji.
 _COMMON_CHINESE: Final = re.compile(rb"[\xa1-\xa3\xb0-\xd7][\xa1-\xfe]|.{4}", re.DOTALL)
+_PAIR_IN_WORD: Final = re.compile(rb"(?<=[A-Z])[\xc0-\xd6][\xc0-\xdd](?=[A-Z])")
 _KOREAN: Final = re.compile(r"[가-힣]{10}|[가-힣]{2} [가-힣]")
 _WESTERN_CHARACTER: Final = "[À-ÿŒœ‘’“”„–—…€£¥°«»§©®™·•¿¡µ±¼½¾²³ªº´\u00a0]"  # noqa: RUF001 - cp1252's punctuation
 # Western text has such characters singly, or a few in a row inside or beside a word.
 _WESTERN: Final = re.compile(
     rf"(?<![^\0-\x7f])(?:(?<=[A-Za-z0-9]){_WESTERN_CHARACTER}{{1,3}}|{_WESTERN_CHARACTER}{{1,3}}(?=[A-Za-z0-9])"
-    rf"|{_WESTERN_CHARACTER})(?![^\0-\x7f])"
+    rf"|[«“¿¡]?{_WESTERN_CHARACTER}[»”…]?)(?![^\0-\x7f])"
 )
 _MIN_SHARE: Final = 0.75
 
@@ -77,6 +78,8 @@ def likely_encoding(data: bytes) -> str | None:
         return "cp949"
     chinese = _NON_ASCII.findall(data.decode("gb18030", "replace").removesuffix("\ufffd"))
     common = sum(bool(_COMMON_CHINESE.fullmatch(each.encode("gb18030"))) for each in chinese if each != "\ufffd")
+    # Two accented capitals inside a word, as in DESCRIÇÃO, are also one common Chinese character.
+    common -= len(_PAIR_IN_WORD.findall(data))
     if chinese and common >= _MIN_SHARE * len(chinese):
         return "gb18030"
     western = data.decode("cp1252", "replace")

@@ -116,7 +116,14 @@ def test_text_has_one_row_a_line_and_a_csv_without_a_header_is_noted():
 
 @pytest.mark.parametrize(
     "text, encoding",
-    [("今天天气怎么样？", "gb18030"), ("你好", "gb18030"), ("It’s 5 €", "cp1252"), ("Größe, informação", "cp1252")],
+    [
+        ("今天天气怎么样？", "gb18030"),
+        ("你好", "gb18030"),
+        ("It’s 5 €", "cp1252"),
+        ("DESCRIÇÃO", "cp1252"),
+        ("«À bientôt»", "cp1252"),
+        ("Größe, informação", "cp1252"),
+    ],
 )
 def test_an_encoding_is_detected_even_if_its_first_sign_comes_late(text, encoding):
     table = opened(("a" * 99 + "\n").encode() * (CHUNK_BYTES // 90) + text.encode(encoding), "in.txt")
