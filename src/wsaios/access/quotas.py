@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Final
 
+from wsaios.api.records import Records
 from wsaios.api.requests import A, GetUsage, OverviewOf, Request, Responder
 from wsaios.config.access import Quota
 from wsaios.kernel.errors import Forbidden, QuotaExceeded
@@ -15,6 +16,9 @@ from wsaios.kernel.states import State
 
 Measurement = tuple[float, float]
 """The amount in use, and the seconds after which a refused caller should try again."""
+STORED: Final = "stored_bytes"
+"""The record collection of what else counts as stored: sizes in decimal, under the tenant, U+001F and any name."""
+_PAGE: Final = 10_000
 _NONE: Final = Quota()
 _MAX_AGE_S: Final = 1.0
 _MAX_QUERY_SHARE: Final = 0.1
@@ -126,8 +130,11 @@ class Quotas:
         return sum(live.values()) - live.get(State.RUNNING.word, 0), 1.0
 
     async def _stored(self, tenant: str, _: str) -> Measurement:
-        # Room is made only when finished tasks are pruned.
-        return (await self._ask(OverviewOf(tenant))).size_bytes, 3600.0
+        size_bytes, after = (await self._ask(OverviewOf(tenant))).size_bytes, ""
+        while page := await Records(self._ask, STORED).scan(f"{tenant}\x1f", after, _PAGE):
+            size_bytes, after = size_bytes + sum(int(record.value) for record in page), page[-1].key
+        # Room is made only when finished tasks are pruned or files are deleted.
+        return size_bytes, 3600.0
 
     async def _used(self, tenant: str, unit: str) -> Measurement:
         now = datetime.now(UTC)

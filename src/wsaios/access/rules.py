@@ -117,6 +117,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.OrderBy: Rule(Role.VIEWER, settings.order_by, _ordered),
     requests.LimitBy: Rule(Role.VIEWER, settings.limit, _limited),
     requests.OverviewOf: Rule(Role.VIEWER, of_tenant),
+    requests.BatchRelease: NEVER,
     requests.GetRecords: NEVER,
     requests.ScanRecords: NEVER,
     requests.PutRecords: NEVER,

@@ -170,6 +170,12 @@ class BatchFind(Read[Batch | None], frozen=True, tag="batch_find"):
     key: Token
 
 
+class BatchRelease(Write[None], frozen=True, tag="batch_release"):
+    """Let a batch that was opened with `keep` be pruned like any other."""
+
+    batch: Number
+
+
 class ResultOf(Wait[bytes], frozen=True, tag="result"):
     """Wait for a task to finish and return its result as JSON."""
 

@@ -92,6 +92,13 @@ class AbortBatch(msgspec.Struct):
     batch: int
 
 
+class ReleaseBatch(msgspec.Struct):
+    """Clear a batch's `keep`, so that its rows are pruned like any others."""
+
+    token: Token
+    batch: int
+
+
 class Reported(msgspec.Struct):
     """Apply an engine's reports. If there is a token, the reply follows the fenced commit."""
 
@@ -296,6 +303,7 @@ Event = (
     | StageRows
     | SealBatch
     | AbortBatch
+    | ReleaseBatch
     | StartRun
     | Publish
     | Route

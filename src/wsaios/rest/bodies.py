@@ -6,7 +6,9 @@ from itertools import accumulate
 from typing import Any, Final
 
 import msgspec
+from starlette.datastructures import FormData
 from starlette.exceptions import HTTPException
+from starlette.formparsers import MultiPartException, MultiPartParser
 from starlette.requests import Request
 
 from wsaios.api.catalog import Schema, refuse
@@ -16,6 +18,7 @@ from wsaios.kernel.errors import InvalidInput
 BODY_BYTES: Final = 2 << 20
 LARGE_BODY_BYTES: Final = 16 << 20
 UPLOAD_BYTES: Final = 256 << 20
+_MAX_FIELDS: Final = 200
 _NOT_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
 _DEPTH_CHANGE: Final = dict(zip(b"[{]}", (1, 1, -1, -1), strict=True))
 
@@ -40,6 +43,17 @@ async def read(request: Request, limit_bytes: int) -> bytes:
     return b"".join([chunk async for chunk in chunks(request, limit_bytes)])
 
 
+async def form(request: Request, limit_bytes: int) -> FormData:
+    """Parse a multipart body with one file, which goes to disk if it is large. The caller closes the form."""
+    if not request.headers.get("content-type", "").lower().startswith("multipart/form-data"):
+        raise HTTPException(400, "the body must be multipart/form-data, as `curl -F file=@NAME` sends it")
+    body = chunks(request, limit_bytes)
+    try:
+        return await MultiPartParser(request.headers, body, max_files=1, max_fields=_MAX_FIELDS).parse()
+    except (MultiPartException, ValueError) as error:
+        raise HTTPException(400, f"the form is malformed: {getattr(error, 'message', error)}") from error
+
+
 class BodyType:
     """Decodes JSON bodies of one type, whatever their Content-Type says."""
 
@@ -55,7 +69,7 @@ class BodyType:
             InvalidInput: it is nested too deeply, or does not fit the type. The error lists every wrong path.
         """
         data = data or b"{}"
-        _check_depth(data)
+        check_depth(data)
         try:
             try:
                 return self._decode(data)
@@ -71,7 +85,7 @@ class BodyType:
         return Schema(msgspec.json.schema(self.kind))
 
 
-def _check_depth(data: bytes) -> None:
+def check_depth(data: bytes) -> None:
     """Refuse deep nesting before any recursive code sees it."""
     if data.count(b"[") + data.count(b"{") <= MAX_DEPTH:
         return

@@ -11,6 +11,7 @@ from wsaios.access.gate import Access
 from wsaios.api.catalog import Catalog
 from wsaios.api.updates import FeedSource
 from wsaios.planning.inputs.mapping import ColumnMapping
+from wsaios.rest.openai.batching.runner import BatchRunner
 from wsaios.scheduler.runtime.log import Log
 
 ReadTable = Callable[[IO[bytes], str, str, ColumnMapping], Iterable[dict[str, Any]]]
@@ -57,6 +58,7 @@ class Gateway:
 
     Attributes:
         role: Returns ``"owner"`` or ``"standby"``, or None while the scheduler does not accept work.
+        openai: The files and batches of the OpenAI API. Routes must pass it the caller's tenant.
     """
 
     access: Access
@@ -66,4 +68,5 @@ class Gateway:
     read_table: ReadTable
     write_table: WriteTable
     log: Log
+    openai: BatchRunner
     waits: Waits = field(default_factory=Waits)

@@ -20,6 +20,7 @@ try:
     from wsaios.api.catalog import Catalog, HandlerView
     from wsaios.rest.app import ROUTES, build_app
     from wsaios.rest.gateway import Gateway
+    from wsaios.rest.openai.batching.runner import BatchRunner
 except ModuleNotFoundError as error:
     raise MissingExtra(f"{error.name}, which the server needs,", "server") from error
 
@@ -39,14 +40,17 @@ class Server:
         catalog = Catalog(scheduler._specs.keys, self._handler_view)
         for name in scheduler._specs:
             catalog.schema(name)
+        responder, wiring = GatewayResponder(scheduler), scheduler._wiring
+        access = Access(responder, scheduler._specs, config=scheduler._models.config.access)
         self.gateway = Gateway(
-            access=Access(GatewayResponder(scheduler), scheduler._specs, config=scheduler._models.config.access),
+            access=access,
             catalog=catalog,
             feed=self._feed,
             role=self._role,
             read_table=partial(UploadedRows, scheduler._handlers),
             write_table=write_table,
-            log=scheduler._wiring.log,
+            log=wiring.log,
+            openai=BatchRunner(responder, access, wiring.log, wiring.settings.limits.payload_bytes),
         )
         self.app = build_app(self.gateway, ROUTES, self.lifespan)
 
@@ -59,7 +63,8 @@ class Server:
             key = await self.gateway.access.ensure_key()
             if key is not None:
                 sys.stderr.write(f"new admin key, shown only this once: {key}\n")
-            yield
+            async with self.gateway.openai.running():
+                yield
         finally:
             self.gateway.waits.close()
             try:

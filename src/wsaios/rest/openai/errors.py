@@ -82,7 +82,7 @@ def error_response(error: Exception) -> Response:
     """Return the answer to a request that failed."""
     status, body = error_of(error)
     headers = problems.headers_of(error)
-    if status == HTTPStatus.CONFLICT:
-        # The official clients would otherwise repeat the request.
+    if status == HTTPStatus.CONFLICT or isinstance(error, errors.Unacknowledged):
+        # The official clients would otherwise repeat the request, in vain or with a second effect.
         headers["x-should-retry"] = "false"
     return Response(msgspec.json.encode(body), status, headers, "application/json")

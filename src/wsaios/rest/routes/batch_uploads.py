@@ -10,8 +10,6 @@ from weakref import WeakValueDictionary
 
 import msgspec
 from starlette.datastructures import FormData, UploadFile
-from starlette.exceptions import HTTPException
-from starlette.formparsers import MultiPartException, MultiPartParser
 
 from wsaios.access.identity import Role
 from wsaios.api import requests
@@ -28,7 +26,6 @@ routes: Final = Routes("batches")
 MAX_JSON_ROWS: Final = 100_000
 _CHUNK_ROWS: Final = 500
 _CHUNK_BYTES: Final = 1 << 20
-_MAX_FIELDS: Final = 200
 _DIGEST: Final = "request_digest"
 _KEY_LOCKS: Final["WeakValueDictionary[str, asyncio.Lock]"] = WeakValueDictionary()
 _FORM: Final = {
@@ -79,7 +76,7 @@ async def submit_batch(call: Call, body: NewBatch) -> AcceptedBatch:
 )
 async def upload_batch(call: Call) -> AcceptedBatch:
     """Submit a batch with one task for each row of a file. If any row is invalid, none is accepted."""
-    form = await _form(call)
+    form = await bodies.form(call.request, bodies.UPLOAD_BYTES)
     try:
         file, handler = form.get("file"), "".join(_texts(form, "handler")[-1:])
         unknown = form.keys() - {"file", "handler", "map", "options"}
@@ -94,17 +91,6 @@ async def upload_batch(call: Call) -> AcceptedBatch:
         return await _submit(call, handler, options, rows)
     finally:
         await form.close()
-
-
-async def _form(call: Call) -> FormData:
-    """Parse a multipart body. A large file goes to disk."""
-    if not call.request.headers.get("content-type", "").lower().startswith("multipart/form-data"):
-        raise HTTPException(400, "the body must be multipart/form-data, as `curl -F file=@rows.csv` sends it")
-    body = bodies.chunks(call.request, bodies.UPLOAD_BYTES)
-    try:
-        return await MultiPartParser(call.request.headers, body, max_files=1, max_fields=_MAX_FIELDS).parse()
-    except (MultiPartException, ValueError) as error:
-        raise HTTPException(400, f"the form is malformed: {getattr(error, 'message', error)}") from error
 
 
 def _texts(form: FormData, name: str) -> list[str]:

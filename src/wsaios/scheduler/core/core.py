@@ -119,6 +119,7 @@ class Core:
             ev.StageRows: self._batches.stage,
             ev.SealBatch: self._batches.seal,
             ev.AbortBatch: self._batches.abort,
+            ev.ReleaseBatch: self._batches.release,
             ev.Act: self._act,
             ev.StartRun: self.runs.start,
             ev.Publish: self._catalog.publish,

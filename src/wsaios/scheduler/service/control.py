@@ -12,6 +12,7 @@ from wsaios.planning.calls import reason_of
 from wsaios.ports.events import (
     Act,
     Barrier,
+    ReleaseBatch,
     Scope,
     Verb,
 )
@@ -53,6 +54,10 @@ class ControlService:
         if scope.kind == "run":
             return RunState(answer).word
         return State(answer).word if scope.kind == "task" else answer + in_intake
+
+    async def release(self, batch: int) -> None:
+        """Let a batch that was submitted with `keep` be pruned. Raises `UnknownBatch`."""
+        await self._post(lambda token: ReleaseBatch(token, batch))
 
     async def flush(self) -> None:
         """Wait until every earlier event is committed."""

@@ -10,7 +10,7 @@ from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.stage import put_stages
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState
-from wsaios.ports.events import AbortBatch, OpenBatch, SealBatch, StageRows
+from wsaios.ports.events import AbortBatch, OpenBatch, ReleaseBatch, SealBatch, StageRows
 from wsaios.ports.ledger import Answer, BatchById, Payload
 from wsaios.scheduler.core.dispatch.reorder import Reordering
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -101,6 +101,21 @@ class Batches:
         if batch is not None:
             self.discard(batch)
             self._table.reply(event.token, batch.id)
+
+    def release(self, event: ReleaseBatch, loaded: Answer | None = None) -> None:
+        """Let a kept batch be pruned. A finished one is not in memory, so it is loaded first."""
+        table = self._table
+        if event.batch not in table.batches and loaded is None:
+            table.ask(BatchById(event.batch), partial(self.release, event))
+            return
+        batch = table.batches.get(event.batch) or (loaded.batches[0] if loaded and loaded.batches else None)
+        if batch is None or batch.state != BatchState.SEALED:
+            table.reply(event.token, error=UnknownBatch(encode(event.batch, "batch")))
+            return
+        batch.keep = False
+        table.batches[batch.id] = batch
+        table.touch_batch(batch)
+        table.reply(event.token, batch.id)
 
     def discard(self, batch: Batch) -> None:
         """Mark an unsealed batch as aborted and schedule the deletion of its rows."""

@@ -1,0 +1,25 @@
+"""The ids of files and batches. They sort by creation time, so an id is also a position in a list."""
+
+import re
+import secrets
+import time
+from typing import Final
+
+FILE: Final = "file-"
+BATCH: Final = "batch_"
+_DIGITS: Final = re.compile(r"[0-9a-f]{24}")
+
+
+def new_id(prefix: str) -> str:
+    """Return an id made of the time in microseconds and 40 random bits."""
+    return f"{prefix}{time.time_ns() // 1000:014x}{secrets.token_hex(5)}"
+
+
+def is_id(text: str, prefix: str) -> bool:
+    """Return whether a text has the form of an id with this prefix."""
+    return text.startswith(prefix) and _DIGITS.fullmatch(text, len(prefix)) is not None
+
+
+def key_of(tenant: str, name: str = "") -> str:
+    """Return the key of a tenant's record; without a name, how all its keys begin."""
+    return f"{tenant}\x1f{name}"
