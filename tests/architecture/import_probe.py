@@ -15,6 +15,7 @@ import threading
 from pathlib import Path
 
 FOREIGN = ("KMP_DUPLICATE_LIB_OK",)  # threadpoolctl sets it for the OpenMP of other libraries
+LIBRARIES = ("openpyxl",)  # their own imports read system files; only adapters that need them import them
 CODE = (".py", ".pyc", ".so", ".pth")
 REFUSED = (
     "socket.",
@@ -100,6 +101,8 @@ def main(source: str, names: list[str]) -> None:
     import apsw  # noqa: PLC0415 -- its own import must not be charged to the first module that needs it
 
     apsw.connection_hooks.append(lambda connection: probe.refuse(f"connected to {connection.filename!r}"))
+    for library in LIBRARIES if len(names) > 1 else ():
+        importlib.import_module(library)
     sys.addaudithook(probe.audit)
     for name in names:
         probe.try_module(name)

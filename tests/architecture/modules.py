@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCE = ROOT / "src"
+NEEDS_TORCH = re.compile(r"^(import|from) (torch|transformers|sentence_transformers)\b", re.MULTILINE)
 
 
 def module_names(source: Path = SOURCE) -> list[str]:
+    """Return all modules, except those that only the workers of local models import: torch takes long to load."""
     names = []
     for path in sorted((source / "wsaios").rglob("*.py")):
+        if NEEDS_TORCH.search(path.read_text(encoding="utf-8")):
+            continue
         parts = path.relative_to(source).with_suffix("").parts
         names.append(".".join(parts[:-1] if parts[-1] == "__init__" else parts))
     return names

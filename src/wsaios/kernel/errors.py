@@ -5,6 +5,7 @@ WsaiosError
 │   ├── InvalidInput       an invalid field, line or row
 │   │   ├── InputError     an error in an input file
 │   │   ├── InvalidValues  all values that do not match a JSON Schema
+│   │   ├── InvalidLine    an error in a line of an OpenAI batch file
 │   │   ├── InvalidExpression   an error in an expression
 │   │   └── InvalidDefinition   all flaws in a workflow definition
 │   ├── UnknownTask · UnknownBatch · UnknownRun · UnknownWorkflow · UnknownHandler · UnknownLane
@@ -83,6 +84,14 @@ class InvalidValues(InvalidInput):
     def __init__(self, field: str, reason: str, wrong: list[tuple[str, str]]) -> None:
         super().__init__(field, reason)
         self.wrong = wrong
+
+
+class InvalidLine(InvalidInput):
+    """A line of an OpenAI batch file is not valid. `code` is the Batch API's name for the reason."""
+
+    def __init__(self, code: str, field: str, reason: str) -> None:
+        super().__init__(field, reason)
+        self.code = code
 
 
 class InvalidExpression(InvalidInput):

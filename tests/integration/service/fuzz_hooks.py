@@ -2,22 +2,7 @@
 
 from contextlib import suppress
 
-import jsonschema_rs
 import schemathesis
-from hypothesis.internal.conjecture.utils import many
-
-
-def _more(self):
-    if not hasattr(self, "steps"):
-        self.steps = iter(self.__enter__())
-    return next(self.steps, False) is None
-
-
-# schemathesis 4.24 needs two methods that later versions of Hypothesis and jsonschema-rs have removed.
-if not hasattr(many, "more"):
-    many.more = _more
-if not hasattr(jsonschema_rs.CanonicalSchema, "is_satisfiable"):
-    jsonschema_rs.CanonicalSchema.is_satisfiable = lambda _: False
 
 
 @schemathesis.hook

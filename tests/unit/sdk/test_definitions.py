@@ -6,6 +6,7 @@ from typing import Any, cast
 import pytest
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.task import HandlerSpec
 from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.scheduler.service.workflows import WorkflowService
 from wsaios.sdk import definitions
@@ -18,6 +19,7 @@ class Shelf:
 
     def __init__(self) -> None:
         self.handlers: list[str] = []
+        self.specs: dict[str, HandlerSpec] = {}
         self.told: list[tuple[str, str, str]] = []
 
     async def plan(self, version: str) -> WorkflowPlan:
@@ -33,6 +35,7 @@ class Shelf:
         if name == "json:dump":
             raise OSError("no room")
         self.handlers.append(name)
+        self.specs[name] = HandlerSpec(name, "default")
 
     def warning(self, event: str, **fields: Any) -> None:
         """Something is odd."""
@@ -46,7 +49,9 @@ class Shelf:
 async def test_a_version_that_fails_is_named_and_keeps_no_other_from_being_known() -> None:
     ready_index = Shelf()
     versions = ["absent", "dump", "loads", "nothing"]
-    failed = await restore_run_handlers(ready_index, (), cast("WorkflowService", ready_index), ready_index, versions)
+    failed = await restore_run_handlers(
+        ready_index, ready_index.specs, cast("WorkflowService", ready_index), ready_index, versions
+    )
     assert (failed, ready_index.handlers) == ({"absent", "dump", "nothing"}, ["json:loads"])
     kinds = [(kind, version) for kind, version, _ in ready_index.told]
     assert kinds == [("warning", "absent"), ("error", "dump"), ("warning", "nothing")]

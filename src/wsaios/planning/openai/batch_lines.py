@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.errors import InvalidInput, InvalidLine
 from wsaios.kernel.ids import encode
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure
@@ -18,14 +18,6 @@ _NOT_RUN: Final = {
     State.CANCELLED: ("batch_cancelled", "The request was cancelled before it finished."),
     State.EXPIRED: ("batch_expired", "The request expired before it could run."),
 }
-
-
-class InvalidLine(InvalidInput):
-    """A line of an input file is not valid. `code` is the Batch API's name for the reason."""
-
-    def __init__(self, code: str, field: str, reason: str) -> None:
-        super().__init__(field, reason)
-        self.code = code
 
 
 class BatchLine(msgspec.Struct, frozen=True):

@@ -7,8 +7,8 @@ from typing import IO, Any, Final, NamedTuple
 
 import msgspec
 
-from wsaios.kernel.errors import InvalidInput
-from wsaios.planning.openai.batch_lines import BatchLine, InvalidLine, parse_line
+from wsaios.kernel.errors import InvalidInput, InvalidLine
+from wsaios.planning.openai.batch_lines import BatchLine, parse_line
 from wsaios.planning.openai.requests import CHAT, EMBEDDINGS, outputs_of
 from wsaios.ports.model import ApiRequest
 from wsaios.rest.bodies import check_depth
