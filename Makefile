@@ -17,7 +17,7 @@ ONLY ?=
 
 export PYTHON
 
-.PHONY: help setup demo test test-slow test-install test-setup lint types arch pins reference check format
+.PHONY: help setup demo test test-slow test-install test-setup lint types arch pins reference generated proto check format
 .PHONY: crash chaos simulate bench soak growth docs clean FORCE
 
 help: ## show this list
@@ -47,6 +47,7 @@ demo: $(DEMO_READY) ## index Python's standard library and answer three question
 test-setup: setup
 	@tools/postgres.sh
 	@tools/redis.sh
+	@tools/grpcurl.sh $(VENV)
 # Tests start many processes. If Python may not write bytecode, each would compile the package again.
 	@$(PY) -m compileall -q src tests benchmarks
 
@@ -76,7 +77,13 @@ pins: $(READY) ## check that the constraints match what is installed
 reference: $(READY) ## check that docs/reference matches the docstrings
 	$(PY) -m tools.reference --check
 
-check: lint types arch pins reference ## run all static checks
+generated: $(READY) ## check that the generated gRPC code matches its .proto file
+	$(PY) -m tools.proto --check
+
+proto: $(READY) ## generate the gRPC code from its .proto file
+	$(PY) -m tools.proto
+
+check: lint types arch pins reference generated ## run all static checks
 
 format: $(READY) ## apply ruff's fixes and formatting
 	$(PY) -m ruff check --fix-only $(CODE)

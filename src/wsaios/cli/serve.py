@@ -31,6 +31,9 @@ def serve(  # one argument for each option
     ] = None,
     host: Annotated[str, typer.Option("--host", help="Address to listen on; 0.0.0.0 for all.")] = "127.0.0.1",
     port: Annotated[int, typer.Option("--port", min=0, max=65535, help="HTTP port; 0 picks a free one.")] = 8420,
+    grpc_port: Annotated[
+        int | None, typer.Option("--grpc-port", min=0, max=65535, help="Also serve gRPC, on this port.")
+    ] = None,
     tls_cert: Annotated[
         str | None, typer.Option("--tls-cert", metavar="FILE", help="Serve TLS with this PEM certificate chain.")
     ] = None,
@@ -75,6 +78,10 @@ def serve(  # one argument for each option
                 scheduler.add_handler(name, import_function(name, origin))
             server = Server(scheduler)
             listeners: list[run.Listener] = [HttpListener(server, host, port, tls)]
+            if grpc_port is not None:
+                from wsaios.server.grpc import GrpcListener
+
+                listeners.append(GrpcListener(server, host, grpc_port, tls))
 
             async def started() -> None:
                 if watch is not None:

@@ -1,0 +1,63 @@
+"""Authenticate each call, and then limit its rate, before any message is decoded."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from contextvars import ContextVar
+from typing import Any, Final
+
+import grpc
+
+from wsaios.access.gate import Access
+from wsaios.access.identity import Identity
+from wsaios.rpc.statuses import abort
+from wsaios.scheduler.runtime.log import Log
+
+PUBLIC: Final = ("/grpc.health.", "/grpc.reflection.")
+"""The methods that need no credential. Clients probe for newer versions of these, and must get UNIMPLEMENTED."""
+IDENTITY: Final[ContextVar[Identity]] = ContextVar("identity")
+Metadata = Mapping[str, str]
+
+
+def bearer_of(metadata: Metadata) -> str | None:
+    """Return the bearer credential of a call, if it has one."""
+    scheme, _, credential = metadata.get("authorization", "").partition(" ")
+    return credential.strip() if scheme.lower() == "bearer" else None
+
+
+class _Check(grpc.aio.ServerInterceptor):  # type: ignore[misc]  # grpcio has no type information
+    def __init__(self, access: Access, log: Log) -> None:
+        self._access = access
+        self._log = log
+
+    async def check(self, metadata: Metadata) -> None:
+        raise NotImplementedError
+
+    async def intercept_service(self, continuation: Callable[[Any], Awaitable[Any]], details: Any) -> Any:
+        try:
+            if not details.method.startswith(PUBLIC):
+                await self.check(dict(details.invocation_metadata))
+        except Exception as error:  # noqa: BLE001  # every failure gets a status
+            return self._refusal(error)
+        return await continuation(details)
+
+    def _refusal(self, error: Exception) -> Any:
+        async def refuse(_requests: object, context: Any) -> None:
+            await abort(context, error, self._log)
+
+        # On the wire every call is a pair of streams, so this handler fits all methods.
+        return grpc.stream_stream_rpc_method_handler(refuse)
+
+
+class Authentication(_Check):
+    """Refuses a call without a valid credential."""
+
+    async def check(self, metadata: Metadata) -> None:
+        """Set `IDENTITY` for the rest of the call."""
+        IDENTITY.set(await self._access.authenticate(bearer_of(metadata)))
+
+
+class RateLimit(_Check):
+    """Refuses a call over its credential's request limit. It must follow `Authentication`."""
+
+    async def check(self, metadata: Metadata) -> None:  # noqa: ARG002  # the base class passes it
+        """Count the call."""
+        await self._access.throttle(IDENTITY.get())

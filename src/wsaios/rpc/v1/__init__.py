@@ -1,0 +1,1 @@
+"""The service definition, and the code that `make proto` generates from it."""

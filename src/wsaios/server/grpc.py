@@ -1,0 +1,66 @@
+"""Listen for gRPC calls with grpcio."""
+
+import socket
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any, Final
+
+from wsaios.kernel.errors import InvalidInput, MissingExtra
+from wsaios.server.app import Server
+from wsaios.server.http import Tls
+
+try:
+    import grpc
+
+    from wsaios.rpc.calls import Backend
+    from wsaios.rpc.service import RpcServer
+except ModuleNotFoundError as error:
+    raise MissingExtra(f"{error.name}, which --grpc-port needs,", "grpc") from error
+
+_FINISH_S: Final = 10
+"""How long a shutdown waits for the calls in progress."""
+
+
+class GrpcListener:
+    """Binds its port at once, so that a wrong address is reported before the scheduler starts.
+
+    Raises:
+        InvalidInput: the address cannot be bound, or a TLS file cannot be used.
+    """
+
+    def __init__(self, server: Server, host: str, port: int, tls: Tls | None) -> None:
+        gateway = server.gateway
+        backend = Backend(gateway.access, gateway.catalog, gateway.feed, gateway.waits.at_most, gateway.log)
+        self._rpc = RpcServer(backend)
+        shown = f"[{host}]" if ":" in host else host or "0.0.0.0"  # noqa: S104  # what an empty host means to sockets
+        try:
+            # grpcio does not say why it cannot bind, and succeeds if only one of a name's addresses is free.
+            socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET).close()
+            if tls is None:
+                port = self._rpc.grpc.add_insecure_port(f"{shown}:{port}")
+            else:
+                port = self._rpc.grpc.add_secure_port(f"{shown}:{port}", _credentials(tls))
+        except (OSError, RuntimeError) as error:
+            reason = getattr(error, "strerror", None) or str(error)
+            raise InvalidInput("--grpc-port", f"cannot listen on {shown}:{port}: {reason}") from error
+        self.address = f"{'grpcs' if tls else 'grpc'}://{shown}:{port}"
+
+    @asynccontextmanager
+    async def listening(self) -> AsyncIterator[None]:
+        """Serve during the block; then refuse new calls, and finish those in progress."""
+        await self._rpc.start()
+        try:
+            yield
+        finally:
+            await self._rpc.stop(_FINISH_S)
+
+    def close(self) -> None:
+        """Release the port of a server that never started, which grpcio does only when the server is collected."""
+        self._rpc.grpc = None
+
+
+def _credentials(tls: Tls) -> Any:
+    key, chain = Path(tls.key or tls.cert).read_bytes(), Path(tls.cert).read_bytes()
+    authority = None if tls.client_ca is None else Path(tls.client_ca).read_bytes()
+    return grpc.ssl_server_credentials([(key, chain)], authority, require_client_auth=authority is not None)
