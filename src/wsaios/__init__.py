@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from wsaios.kernel.limit import Learn, Limit, LimitView, Rate
     from wsaios.kernel.policy import FairShare
     from wsaios.kernel.stage import Stage
+    from wsaios.kernel.state_value import StateChange, StateValue
     from wsaios.kernel.task import LaneSpec, Processes
     from wsaios.kernel.trigger import TriggerView
     from wsaios.kernel.usage import Usage, UsageRow
@@ -54,7 +55,9 @@ __all__ = [
     "Scheduler",
     "Settings",
     "Stage",
+    "StateChange",
     "StateStore",
+    "StateValue",
     "Status",
     "StepView",
     "Task",
@@ -100,7 +103,9 @@ _EXPORTS = {
     "Scheduler": "wsaios.sdk.embedded.scheduler",
     "Settings": "wsaios.bootstrap.settings",
     "Stage": "wsaios.kernel.stage",
+    "StateChange": "wsaios.kernel.state_value",
     "StateStore": "wsaios.sdk.embedded.components",
+    "StateValue": "wsaios.kernel.state_value",
     "Status": "wsaios.kernel.views",
     "StepView": "wsaios.kernel.views",
     "Task": "wsaios.sdk.handles",

@@ -60,7 +60,7 @@ class DefaultComponents:
         self.goals = GoalQueue(sink=changes)
         self.state = StateStore(sink=changes, notify=state_watchers)
         self.relations = RelationStore(sink=changes)
-        self.rules = RuleEngine()
+        self.rules = RuleEngine(expressions=Cel(CEL_STEPS), changed=changes.touch)
         self.optimizer = ParamOptimizer(sink=changes)
 
 

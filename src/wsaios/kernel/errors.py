@@ -11,6 +11,7 @@ WsaiosError
 │   ├── UnknownTask · UnknownBatch · UnknownRun · UnknownWorkflow · UnknownHandler · UnknownLane
 │   ├── UnknownModel · UnknownGoal · UnknownTrigger
 │   ├── IdempotencyConflict
+│   ├── VersionConflict    a state key does not have the expected version
 │   ├── NotPossible        the operation is not allowed in the current state
 │   ├── QueueFull          try again after `retry_after_s`
 │   ├── Unauthenticated    a network request has no valid credential
@@ -208,6 +209,16 @@ class IdempotencyConflict(CallerError):
         )
         self.key = key
         self.task_id = task_id
+
+
+class VersionConflict(CallerError):
+    """A state key has the version `actual`, not `expected`. Version 0 means that it has no value."""
+
+    def __init__(self, key: str, expected: int, actual: int) -> None:
+        super().__init__(f"state {key!r} has version {actual}, not the expected {expected}; read it again and retry")
+        self.key = key
+        self.expected = expected
+        self.actual = actual
 
 
 class NotPossible(CallerError):

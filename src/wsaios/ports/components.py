@@ -6,6 +6,7 @@ from typing import Any, NamedTuple, Protocol
 
 from wsaios.kernel.trigger import TriggerParsers
 from wsaios.ports.change import Change
+from wsaios.ports.rules import RelationReader, StateReader, Verdict
 
 
 class OpenGoal(Protocol):
@@ -42,8 +43,15 @@ class Goals(Protocol):
         """Load the stored goals from (key, value) pairs."""
 
 
-class States(Protocol):
+class States(StateReader, Protocol):
     """The store of state values under dotted keys."""
+
+    @property
+    def revision(self) -> int:
+        """The version of the whole state, which grows with every change."""
+
+    def version(self, key: str) -> int:
+        """Return the version of a key, or 0 if it has no value."""
 
     def get(self, key: str, default: Any = None) -> Any:
         """Return the value at a dotted key, or `default`."""
@@ -58,11 +66,8 @@ class States(Protocol):
         """Load the stored state from (key, value) pairs."""
 
 
-class Relations(Protocol):
+class Relations(RelationReader, Protocol):
     """The graph of entities and links."""
-
-    def query(self, eid: str | None = None, ltype: str | None = None) -> Any:
-        """Return the entities and links, optionally filtered by entity id and link type."""
 
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
         """Load the stored entities and links from (key, value) pairs."""
@@ -73,6 +78,24 @@ class Rules(Protocol):
 
     def run(self, goal: Any, state: Any, relations: Any) -> Any:
         """Evaluate the rules and return their matches, proposed actions and score."""
+
+    @property
+    def revision(self) -> int:
+        """A number that changes whenever the set of rules does."""
+
+    def advise(
+        self,
+        goal: Mapping[str, Any],
+        outcomes: Sequence[Mapping[str, Any]],
+        state: StateReader,
+        relations: RelationReader,
+        *,
+        fired_before: Iterable[str] = (),
+    ) -> Verdict:
+        """Return the verdict of all rules on a goal, given its last outcomes, newest first."""
+
+    def forget(self, goal: str) -> None:
+        """Drop the results that are cached for the goal with this id."""
 
 
 class Optimizer(Protocol):
@@ -133,6 +156,10 @@ class Changes:
     def __call__(self, change: Change) -> None:
         """Record a change. May be called from any thread."""
         self._fresh.append((change, self._now_us()))
+        self.touch()
+
+    def touch(self) -> None:
+        """Count a change and wake the scheduler. Called directly for a change that is not stored."""
         self.count += 1
         self._wake()
 

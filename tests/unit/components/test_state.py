@@ -248,8 +248,8 @@ def test_a_write_inside_a_dict_stores_that_dict_again_and_leaves_the_old_change_
     store.set("a", {"b": 1})
     store.set("a.c", 2)
     assert [(change.key, change.value) for change in changes] == [
-        ("a", {"value": {"b": 1}}),
-        ("a", {"value": {"b": 1, "c": 2}}),
+        ("a", {"value": {"b": 1}, "version": 1, "revision": 1}),
+        ("a", {"value": {"b": 1, "c": 2}, "version": 2, "revision": 2}),
     ]
 
 
@@ -259,7 +259,7 @@ def test_a_dict_set_above_facts_replaces_them() -> None:
     store.set("a.b", 1)
     store.set("a.c.d", 2)
     store.set("a", {"e": 3})
-    assert facts_of(changes) == [("a", {"value": {"e": 3}})]
+    assert facts_of(changes) == [("a", {"value": {"e": 3}, "version": 3, "revision": 3})]
 
 
 def test_loading_tells_no_watcher_and_emits_nothing_of_its_own() -> None:

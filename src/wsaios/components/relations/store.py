@@ -1,16 +1,21 @@
 """A store of entities and directed links. A link is identified by its source, destination and type."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from functools import partial
 from typing import Any, Final, TypedDict
 
 import msgspec
 
+from wsaios.components.relations.search import hops_from, simple_paths
 from wsaios.kernel.codec.json_value import bounded, checked, copied, same
 from wsaios.kernel.errors import InvalidInput
 from wsaios.ports.change import Change, Sink
 
 _ENTITY: Final = "entity:"
 _LINK: Final = "link:"
+_DIRECTIONS: Final = ("out", "in", "both")
+_MAX_PATH_LINKS: Final = 100
+_MAX_PATHS: Final = 10_000
 _LinkKey = tuple[str, str, str]
 
 
@@ -54,7 +59,8 @@ class _Link(msgspec.Struct, frozen=True):
 class RelationStore:
     """A graph of entities and directed, typed links. Queries return them in insertion order.
 
-    If `sink` is given, it receives every change, as one fact per entity or link.
+    If `sink` is given, it receives every change, as one fact per entity or link. `revision` changes whenever the
+    graph does.
     """
 
     component: Final = "relations"
@@ -62,6 +68,8 @@ class RelationStore:
     def __init__(self, *, sink: Sink | None = None) -> None:
         self._sink = sink
         self._loaded = False
+        self._remove_on_load: dict[str | _LinkKey, None] = {}
+        self.revision = 0
         self._clear()
 
     def _clear(self) -> None:
@@ -80,6 +88,45 @@ class RelationStore:
         _check_string(eid, "entity id")
         _check_string(etype, "entity type")
         self._put_entity(eid, etype, _object(attrs, f"attributes of entity {eid!r}"))
+
+    def update_entity(self, eid: str, /, **attrs: object) -> bool:
+        """Set these attributes of an entity, keep its others, and return True. If it is unknown, return False.
+
+        Raises:
+            InvalidInput: the id is not a non-empty string, or an attribute is not JSON.
+        """
+        _check_string(eid, "entity id")
+        known = self._entities.get(eid)
+        merged = _object({**(known.attrs if known else {}), **attrs}, f"attributes of entity {eid!r}")
+        if known is not None:
+            self._put_entity(eid, known.type, merged)
+        return known is not None
+
+    def remove_entity(self, eid: str) -> bool:
+        """Remove an entity with all its links, and return whether it existed."""
+        _check_string(eid, "entity id")
+        self._remember_removal(eid)
+        for key in list(self._by_entity.get(eid, ())):
+            self.remove_link(*key)
+        if self._entities.pop(eid, None) is None:
+            return False
+        self._emit(_ENTITY + eid, None)
+        return True
+
+    def remove_link(self, src: str, dst: str, ltype: str) -> bool:
+        """Remove a link, and return whether it existed."""
+        key = (src, dst, ltype)
+        for value, what in zip(key, ("entity id", "entity id", "link type"), strict=True):
+            _check_string(value, what)
+        self._remember_removal(key)
+        if self._links.pop(key, None) is None:
+            return False
+        for index, name in [*((self._by_entity, end) for end in {src, dst}), (self._by_type, ltype)]:
+            del index[name][key]
+            if not index[name]:
+                del index[name]
+        self._emit(_link_fact(key), None)
+        return True
 
     def add_link(self, src: str, dst: str, ltype: str, props: dict[str, object] | None = None) -> bool:
         """Link two entities and return True. If either is unknown, change nothing and return False.
@@ -115,6 +162,46 @@ class RelationStore:
             "links": [_link_view(link) for link in links],
         }
 
+    def entity(self, eid: str) -> EntityView | None:
+        """Return an entity as ``{"type", "attrs"}``, or None if it is unknown."""
+        known = self._entities.get(eid)
+        return None if known is None else _entity_view(known)
+
+    def neighbors(
+        self, eid: str, depth: int = 1, *, ltype: str | None = None, direction: str = "both"
+    ) -> dict[str, int]:
+        """Return the other entities within `depth` links of `eid`, nearest first, each with its number of hops.
+
+        `direction` is ``"out"`` to follow links, ``"in"`` to go against them, or ``"both"``. With `ltype`, only links
+        of that type count.
+
+        Raises:
+            InvalidInput: the depth or direction is invalid.
+        """
+        _check_count(depth, "depth")
+        if direction not in _DIRECTIONS:
+            raise InvalidInput("direction", f"must be one of {', '.join(_DIRECTIONS)}, not {direction!r:.80}")
+        return hops_from(eid, partial(self._adjacent, ltype, direction), depth)
+
+    def closure(self, eid: str, *, ltype: str | None = None, direction: str = "out") -> dict[str, int]:
+        """Return the transitive closure of an entity: its `neighbors` at any depth, by default along the links."""
+        return self.neighbors(eid, len(self._entities) + 1, ltype=ltype, direction=direction)
+
+    def paths(
+        self, src: str, dst: str, *, ltype: str | None = None, max_depth: int = 10, limit: int = 100
+    ) -> list[list[str]]:
+        """Return the `limit` shortest paths from `src` to `dst` with at most `max_depth` links, as lists of ids.
+
+        A path follows the direction of its links and visits no entity twice.
+
+        Raises:
+            InvalidInput: `max_depth` is not from 1 to 100, `limit` is not from 1 to 10,000, or the search is too large.
+        """
+        _check_count(max_depth, "max_depth", _MAX_PATH_LINKS)
+        _check_count(limit, "limit", _MAX_PATHS)
+        remaining = {dst: 0} | self.neighbors(dst, max_depth, ltype=ltype, direction="in")
+        return simple_paths(src, partial(self._adjacent, ltype, "out"), remaining, max_depth, limit)
+
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
         """Load stored entities and links from (key, value) pairs.
 
@@ -125,6 +212,13 @@ class RelationStore:
         self._loaded = True
         self._clear()
         self._restore(facts)
+        self.revision += 1
+        removed, self._remove_on_load = self._remove_on_load, {}
+        for each in removed:
+            if isinstance(each, str):
+                self.remove_entity(each)
+            else:
+                self.remove_link(*each)
         for eid, entity in entities.items():
             self._put_entity(eid, entity.type, entity.attrs, emit=True)
         for link in links.values():
@@ -143,8 +237,19 @@ class RelationStore:
         for _, eid, entity in sorted(entities, key=lambda row: row[0]):
             self._entities[eid] = entity
         for _, link in sorted(links, key=lambda row: row[0]):
-            self._index(link)
+            # A standby may have linked an entity that the owner removed.
+            if link.src in self._entities and link.dst in self._entities:
+                self._index(link)
         self._next_seq = max([seq + 1 for seq, *_ in entities] + [seq + 1 for seq, _ in links], default=0)
+
+    def _remember_removal(self, removed: str | _LinkKey) -> None:
+        if self._sink is not None and not self._loaded:
+            self._remove_on_load[removed] = None
+
+    def _adjacent(self, ltype: str | None, direction: str, eid: str) -> Iterator[str]:
+        for src, dst, kind in self._by_entity.get(eid, ()):
+            if ltype in {None, kind} and direction != ("in" if src == eid else "out"):
+                yield dst if src == eid else src
 
     def _candidates(self, eid: str | None, ltype: str | None) -> Iterable[_LinkKey]:
         if eid is not None:
@@ -165,7 +270,7 @@ class RelationStore:
             return
         link = _Link(src, dst, ltype, props, known.seq if known else self._take_seq())
         self._index(link)
-        self._emit(_LINK + msgspec.json.encode([src, dst, ltype]).decode(), link)
+        self._emit(_link_fact((src, dst, ltype)), link)
 
     def _index(self, link: _Link) -> None:
         key = (link.src, link.dst, link.type)
@@ -178,9 +283,19 @@ class RelationStore:
         self._next_seq += 1
         return self._next_seq - 1
 
-    def _emit(self, key: str, value: msgspec.Struct) -> None:
+    def _emit(self, key: str, value: msgspec.Struct | None) -> None:
+        self.revision += 1
         if self._sink is not None:
             self._sink(Change(self.component, key, msgspec.to_builtins(value)))
+
+
+def _link_fact(key: _LinkKey) -> str:
+    return _LINK + msgspec.json.encode(key).decode()
+
+
+def _check_count(value: object, what: str, most: int | None = None) -> None:
+    if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= (most or value):
+        raise InvalidInput(what, f"must be an integer from 1{f' to {most:,}' if most else ''}, not {value!r:.80}")
 
 
 def _check_string(value: object, what: str) -> None:

@@ -1,20 +1,26 @@
 """The state store: a tree of JSON values that notifies watchers of changes."""
 
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import islice, pairwise
+from types import UnionType
 from typing import Final
 
 import msgspec
 
-from wsaios.components.state.tree import ABSENT, Absent, FactTree, parts_of
-from wsaios.components.state.watch import Callback, StateWrite, Watch
-from wsaios.kernel.codec.json_value import JsonValue, bounded, checked, copied, same
+from wsaios.components.state.tree import ABSENT, Absent, Fact, FactChanges, FactTree, parts_of
+from wsaios.components.state.watch import Callback, StateWrite, Watch, equal
+from wsaios.kernel.codec.json_value import JsonValue, bounded, checked, copied
+from wsaios.kernel.errors import InvalidInput, VersionConflict
+from wsaios.kernel.state_value import LAST_DELETION, STATE, StateValue, StoredValue
 from wsaios.ports.change import Change, Sink
 
 Notify = Callable[[Callback, str, JsonValue, JsonValue], None]
+_Edit = tuple[list[str], JsonValue | Absent]
 
 FAILURES_KEPT: Final = 100
 MAX_CHAIN: Final = 16
+_RECENT_KEYS: Final = 4096
 
 
 class WatchFailure(msgspec.Struct, frozen=True):
@@ -31,6 +37,9 @@ class StateStore:
     After ``set("a.b", 1)``, ``get("a")`` returns ``{"b": 1}``; after ``set("a", {"b": 1})``, ``get("a.b")`` returns 1.
     Values are copied on the way in and out.
 
+    Every key has a version, which grows whenever its value changes and never repeats. The keys inside a dict that was
+    set as one value share that value's version.
+
     Args:
         sink: Receives one change per stored fact. A value set at one key is stored as one fact, so a write into a
             large dict stores the whole dict again.
@@ -38,7 +47,7 @@ class StateStore:
             and the last 100 exceptions that they raise are kept in `watch_failures`.
     """
 
-    component: Final = "state"
+    component: Final = STATE
 
     def __init__(self, *, sink: Sink | None = None, notify: Notify | None = None) -> None:
         self._sink = sink
@@ -47,6 +56,9 @@ class StateStore:
         self._watches: list[Watch] = []
         self._loaded = False
         self._chain = 0
+        self._delete_on_load: dict[str, None] = {}
+        self._recent: deque[str] = deque(maxlen=_RECENT_KEYS)
+        self._mark = 0
         self.watch_failures: deque[WatchFailure] = deque(maxlen=FAILURES_KEPT)
 
     def get(self, key: str, default: JsonValue = None) -> JsonValue:
@@ -54,7 +66,20 @@ class StateStore:
         found = self._tree.read(parts_of(key))
         return default if isinstance(found, Absent) else found
 
-    def set(self, key: str, value: object) -> None:
+    def read(self, key: str) -> StateValue:
+        """Return the value at `key` together with its version. Without a value, that is None and version 0."""
+        return StateValue(self.get(key), self.version(key))
+
+    def version(self, key: str) -> int:
+        """Return the version of `key`, or 0 if it has no value."""
+        return self._tree.version(parts_of(key))
+
+    @property
+    def revision(self) -> int:
+        """The version of the whole state, which grows with every change."""
+        return self._tree.revision
+
+    def set(self, key: str, value: object, *, expected_version: int | None = None) -> None:
         """Set the value at `key`, replacing everything at or below it.
 
         The last write wins: setting a key below a number or a string replaces that value with a dict. Setting an equal
@@ -62,19 +87,63 @@ class StateStore:
 
         Raises:
             InvalidInput: the key is invalid, or `value` is not JSON; the message names the offending part.
+            VersionConflict: `expected_version` is given (0: the key must have no value), and the key has another.
         """
-        parts = parts_of(key)
-        # The key's segments count towards the depth limit, because a value set below a fact becomes part of it.
-        new = bounded(checked(value, f"state {key!r}", len(parts) - 1), f"state {key!r}")
-        old = self._tree.read(parts)
-        unchanged = not isinstance(old, Absent) and same(old, new)
-        if unchanged and not self._tree.is_branch(parts):
-            return
-        above = {watch.stem for watch in self._watches if watch.is_above(key)}
-        before = {stem: self._tree.read(parts_of(stem)) for stem in above}
-        self._emit(self._tree.place(parts, new, bound=True))
-        if not unchanged:
-            self._notify_all(StateWrite(key, old, new), before)
+        edit = _edit(key, value)
+        if expected_version is not None:
+            self._expect(key, expected_version)
+        self._apply([edit])
+
+    def delete(self, key: str, *, expected_version: int | None = None) -> bool:
+        """Delete everything at or below `key`, and return whether there was anything.
+
+        Raises:
+            VersionConflict: `expected_version` is given, and the key has another.
+        """
+        existed = self.version(key) > 0
+        self.update(delete=[key], expected_versions=None if expected_version is None else {key: expected_version})
+        return existed
+
+    def update(
+        self,
+        values: Mapping[str, object] | None = None,
+        *,
+        delete: Sequence[str] = (),
+        expected_versions: Mapping[str, int] | None = None,
+    ) -> dict[str, int]:
+        """Set and delete several keys atomically, and return the versions that the keys of `values` have then.
+
+        `expected_versions` may also name keys that are only read.
+
+        Raises:
+            InvalidInput: a key or value is invalid, or a key is at or below another one. Nothing is changed.
+            VersionConflict: a key does not have its expected version. Nothing is changed.
+        """
+        for name, given in (("values", values), ("expected_versions", expected_versions)):
+            _check_type(name, given, Mapping | None, "a dict by state key")
+        _check_type("delete", delete, list | tuple, "a list of state keys")
+        edits = [_edit(key, value) for key, value in (values or {}).items()]
+        edits += [(parts_of(key), ABSENT) for key in delete]
+        for one, other in pairwise(sorted(parts for parts, _ in edits)):
+            if other[: len(one)] == one:
+                reason = f"{'.'.join(one)!r} and {'.'.join(other)!r} overlap; write only one of them"
+                raise InvalidInput("state keys", reason)
+        for key, version in (expected_versions or {}).items():
+            self._expect(key, version)
+        if self._sink is not None and not self._loaded:
+            self._delete_on_load |= dict.fromkeys(delete)
+        self._apply(edits)
+        return {key: self.version(key) for key in values or ()}
+
+    def view(self, paths: Iterable[Sequence[str]]) -> dict[str, JsonValue]:
+        """Return the part of `snapshot` that is at these paths, such as ``("site", "rank")``."""
+        return self._tree.view(paths)
+
+    def changes_since(self, mark: int | None) -> tuple[int, list[str] | None]:
+        """Return a new mark, and the keys written since an earlier one (None: any key may have changed)."""
+        if mark is None or not 0 <= self._mark - mark <= len(self._recent):
+            return self._mark, None
+        return self._mark, list(islice(reversed(self._recent), self._mark - mark))
 
     def snapshot(self) -> dict[str, JsonValue]:
         """Return a deep copy of the whole state."""
@@ -108,27 +177,64 @@ class StateStore:
         """
         pending = [] if self._loaded else self._tree.facts()
         self._loaded = True
-        self._tree = FactTree()
-        for key, stored in facts:
-            self._tree.place(key.split("."), checked(msgspec.convert(stored, _Stored).value, f"stored state {key!r}"))
+        stored = {key: msgspec.convert(value, StoredValue) for key, value in facts}
+        self._tree = tree = FactTree(stored.pop(LAST_DELETION, StoredValue(0)).value)
+        for key, each in stored.items():
+            tree.restore(
+                key.split("."), Fact(checked(each.value, f"stored state {key!r}"), each.version, each.revision)
+            )
+        self._recent.clear()
+        self._mark += 1
+        deleted, self._delete_on_load = self._delete_on_load, {}
+        for key in deleted:
+            if self.version(key):
+                self._emit(tree.write([(key.split("."), ABSENT)]))
         for key, value in pending:
-            self._emit(self._tree.place(key.split("."), value))
+            self._emit(tree.write([(key.split("."), value)], bound=False))
 
-    def _emit(self, changes: Iterable[tuple[str, JsonValue | Absent]]) -> None:
+    def _expect(self, key: str, version: object) -> None:
+        if isinstance(version, bool) or not isinstance(version, int) or version < 0:
+            raise InvalidInput(f"expected version of {key!r}", f"must be an integer from 0, not {version!r:.80}")
+        actual = self.version(key)
+        if actual != version:
+            raise VersionConflict(key, version, actual)
+
+    def _apply(self, edits: Iterable[_Edit]) -> None:
+        tree = self._tree
+        needed: list[_Edit] = []
+        writes: list[StateWrite] = []
+        for parts, new in edits:
+            old = tree.read(parts)
+            changed = not equal(old, new)
+            if changed:
+                writes.append(StateWrite(".".join(parts), old, new))
+            if changed or tree.is_branch(parts):
+                needed.append((parts, new))
+        if not needed:
+            return
+        above = {watch.stem for watch in self._watches for write in writes if watch.is_above(write.key)}
+        before = {stem: tree.read(parts_of(stem)) for stem in above}
+        self._emit(tree.write(needed))
+        self._recent.extend(write.key for write in writes)
+        self._mark += len(writes)
+        self._notify_all(writes, before)
+
+    def _emit(self, changes: FactChanges) -> None:
         if self._sink is None:
             return
-        for key, value in changes:
+        for key, fact in changes:
             # Wrap the value: None is a valid state value, but in a Change it means that the fact was deleted.
-            stored = None if isinstance(value, Absent) else {"value": value}
-            self._sink(Change(self.component, key, stored))
+            self._sink(Change(self.component, key, None if fact is None else msgspec.structs.asdict(fact)))
+        if self._tree.deleted_at == self._tree.revision:
+            self._sink(Change(self.component, LAST_DELETION, {"value": self._tree.deleted_at}))
 
-    def _notify_all(self, write: StateWrite, before: dict[str, JsonValue | Absent]) -> None:
+    def _notify_all(self, writes: list[StateWrite], before: dict[str, JsonValue | Absent]) -> None:
         for watch in tuple(self._watches):
-            if watch.is_above(write.key):
+            if any(watch.is_above(write.key) for write in writes):
                 found = self._tree.read(parts_of(watch.stem))
-                events = iter([StateWrite(watch.stem, before.get(watch.stem, ABSENT), found)])
+                events = [StateWrite(watch.stem, before.get(watch.stem, ABSENT), found)]
             else:
-                events = watch.matches(write)
+                events = [event for write in writes for event in watch.matches(write)]
             for key, old, new in events:
                 self._notify(watch.callback, key, _shown(old), _shown(new))
 
@@ -149,8 +255,15 @@ class StateStore:
             self._chain -= 1
 
 
-class _Stored(msgspec.Struct):
-    value: object
+def _edit(key: str, value: object) -> _Edit:
+    parts = parts_of(key)
+    # The key's segments count towards the depth limit, because a value set below a fact becomes part of it.
+    return parts, bounded(checked(value, f"state {key!r}", len(parts) - 1), f"state {key!r}")
+
+
+def _check_type(name: str, value: object, kind: UnionType, wanted: str) -> None:
+    if not isinstance(value, kind):
+        raise InvalidInput(name, f"must be {wanted}, not {type(value).__name__}")
 
 
 def _shown(value: JsonValue | Absent) -> JsonValue:

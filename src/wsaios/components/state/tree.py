@@ -1,8 +1,8 @@
 """A tree of facts under dotted keys."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -21,13 +21,23 @@ class Absent(Enum):
 ABSENT: Final = Absent.ABSENT
 
 
-class _Fact(msgspec.Struct):
-    """A value that was set at one key. It is replaced, never mutated, because a pending commit may refer to it."""
+class Fact(msgspec.Struct, frozen=True, gc=False):
+    """A value that was set at one key. The value is never mutated, because a pending commit may refer to it."""
 
     value: JsonValue
+    version: int
+    revision: int
 
 
-_Branch = dict[str, "_Branch | _Fact"]
+class _Branch(dict[str, "_Branch | Fact"]):
+    """The nodes below a key. `version` is the revision of the last write to any of them."""
+
+    __slots__ = ("version",)
+    version: int
+
+
+FactChanges = list[tuple[str, Fact | None]]
+"""Facts by key; None marks one that is gone."""
 
 
 def parts_of(key: object) -> list[str]:
@@ -48,77 +58,153 @@ def parts_of(key: object) -> list[str]:
 class FactTree:
     """A tree whose branches are the segments of dotted keys and whose leaves are facts.
 
-    A fact holds the value that was set at its key. A write below that key updates the same fact.
+    A fact holds the value that was set at its key. The keys inside that value belong to it and share its version.
+
+    Attributes:
+        revision: Counts the updates of the whole tree. No version exceeds it.
+        deleted_at: The revision at which a fact was last deleted. New facts start at this version, so a key that is
+            deleted and set again never repeats a version, and nothing need be stored for each deleted key.
     """
 
-    def __init__(self) -> None:
-        self._root: _Branch = {}
+    def __init__(self, deleted_at: int = 0) -> None:
+        self._root = _Branch()
+        self.revision = self.deleted_at = deleted_at
 
-    def read(self, parts: list[str]) -> JsonValue | Absent:
+    def read(self, parts: Sequence[str]) -> JsonValue | Absent:
         """Return a deep copy of the value at this path, or `ABSENT`. An empty path returns the whole tree."""
-        node: _Branch | _Fact | JsonValue = self._root
-        for part in parts:
-            inside = node.value if isinstance(node, _Fact) else node
-            if not isinstance(inside, dict) or part not in inside:
-                return ABSENT
-            node = inside[part]
-        return _plain(node)
+        depth, node = self._deepest(parts)
+        return _plain(node) if depth == len(parts) else ABSENT
 
-    def place(self, parts: list[str], value: JsonValue, *, bound: bool = False) -> list[tuple[str, JsonValue | Absent]]:
-        """Store `value` at this path and return the changed facts as (key, value or `ABSENT`).
+    def version(self, parts: Sequence[str]) -> int:
+        """Return the version of the value at this path, or 0 if there is none."""
+        return self._holder(parts)[1].version if self._deepest(parts)[0] == len(parts) else 0
+
+    def view(self, paths: Iterable[Sequence[str]]) -> dict[str, JsonValue]:
+        """Return a copy of the values at these paths, nested as in the tree. A missing one keeps its ancestors."""
+        found: dict[str, Any] = {}
+        for path in paths:
+            depth, node = self._deepest(path)
+            inside, above = found, ("", *path[:depth])
+            for part in above[:-1]:
+                inside = inside.setdefault(part, {})
+            if depth < len(path) and isinstance(node, dict):
+                inside.setdefault(above[-1], {})
+            else:
+                inside[above[-1]] = _plain(node)
+        whole: dict[str, JsonValue] = found.get("", {})
+        return whole
+
+    def is_branch(self, parts: Sequence[str]) -> bool:
+        """Return whether the path is a branch: there are facts below it, and none at or above it."""
+        depth, node = self._holder(parts)
+        return depth == len(parts) and isinstance(node, _Branch)
+
+    def write(self, edits: Iterable[tuple[Sequence[str], JsonValue | Absent]], *, bound: bool = True) -> FactChanges:
+        """Set or delete (`ABSENT`) values as one revision. No path may be below another, and deleted ones must exist.
 
         Whatever is in the way is replaced: a scalar where a branch is needed, or a branch where the value goes.
 
         Raises:
-            InvalidInput: `bound` is set and the enclosing fact would become too large. Nothing is changed.
+            InvalidInput: `bound` is set and an enclosing fact would become too large. Nothing is changed.
         """
-        branch = self._root
-        for depth, part in enumerate(parts[:-1], start=1):
-            node = branch.setdefault(part, {})
-            if isinstance(node, _Fact):
-                key = ".".join(parts[:depth])
-                whole = _with(node.value, parts[depth:], value)
-                node.value = bounded(whole, f"state {key!r}") if bound else whole
-                return [(key, node.value)]
-            branch = node
-        key = ".".join(parts)
-        before = branch.get(parts[-1])
-        gone = _facts(before, f"{key}.") if isinstance(before, dict) else ()
-        changes: list[tuple[str, JsonValue | Absent]] = [(below, ABSENT) for below, _ in gone]
-        branch[parts[-1]] = _Fact(value)
-        return [*changes, (key, value)]
+        whole: dict[tuple[str, ...], JsonValue | Absent] = {}
+        enclosing: dict[tuple[str, ...], JsonValue] = {}
+        for parts, value in edits:
+            depth, node = self._holder(parts)
+            if isinstance(node, Fact) and depth < len(parts):
+                path = tuple(parts[:depth])
+                enclosing[path] = _with(enclosing.get(path, node.value), parts[depth:], value)
+            else:
+                whole[tuple(parts)] = value
+        for path, value in enclosing.items():
+            whole[path] = bounded(value, f"state {'.'.join(path)!r}") if bound else value
+        self.revision += 1
+        return [change for path, value in whole.items() for change in self._replace(path, value)]
 
-    def is_branch(self, parts: list[str]) -> bool:
-        """Return whether the path is a branch: there are facts below it, and none at or above it."""
-        node: _Branch | _Fact | None = self._root
-        for part in parts:
-            if not isinstance(node, dict):
-                return False
-            node = node.get(part)
-        return isinstance(node, dict)
+    def restore(self, parts: Sequence[str], fact: Fact) -> None:
+        """Put back a stored fact."""
+        self.revision = max(self.revision, fact.revision)
+        depth, node = self._holder(parts)
+        if isinstance(node, Fact) and depth < len(parts):
+            # A standby's write and the owner's may overlap.
+            parts, fact = parts[:depth], Fact(_with(node.value, parts[depth:], fact.value), *[self.revision] * 2)
+        # Which branch lost the deleted fact is not stored, so every branch counts as changed by it.
+        self._descend(parts, max(fact.revision, self.deleted_at))[-1][parts[-1]] = fact
 
     def facts(self) -> list[tuple[str, JsonValue]]:
         """Return all facts as (key, value). No fact is below another."""
-        return list(_facts(self._root, ""))
+        return [(key, fact.value) for key, fact in _facts(self._root, "")]
+
+    def _replace(self, parts: Sequence[str], value: JsonValue | Absent) -> FactChanges:
+        key, branches = ".".join(parts), self._descend(parts, self.revision)
+        before = branches[-1].get(parts[-1])
+        gone = _facts(before, f"{key}.") if isinstance(before, _Branch) else ()
+        changes: FactChanges = [(below, None) for below, _ in gone]
+        if isinstance(value, Absent):
+            self.deleted_at = self.revision
+            for branch, part in reversed(list(zip(branches, parts, strict=True))):
+                del branch[part]
+                if branch:
+                    break
+            return changes or [(key, None)]
+        version = max(1, self.deleted_at) if before is None else before.version + 1
+        fact = branches[-1][parts[-1]] = Fact(value, version, self.revision)
+        return [*changes, (key, fact)]
+
+    def _descend(self, parts: Sequence[str], revision: int) -> list[_Branch]:
+        """Return the branches above a path, from the root down; create them and mark them as written at `revision`."""
+        branches = [self._root]
+        for part in parts[:-1]:
+            branch = branches[-1].get(part)
+            if isinstance(branch, _Branch):
+                branch.version = max(branch.version, revision)
+            else:
+                branch = branches[-1][part] = _Branch()
+                branch.version = revision
+            branches.append(branch)
+        return branches
+
+    def _holder(self, parts: Sequence[str]) -> tuple[int, _Branch | Fact]:
+        """Return the last branch or fact along a path, and how many segments lead to it."""
+        node: _Branch | Fact = self._root
+        for depth, part in enumerate(parts):
+            if isinstance(node, Fact) or part not in node:
+                return depth, node
+            node = node[part]
+        return len(parts), node
+
+    def _deepest(self, parts: Sequence[str]) -> tuple[int, _Branch | JsonValue]:
+        """Return the last branch or value along a path, also inside a fact, and how many segments lead to it."""
+        depth, node = self._holder(parts)
+        if isinstance(node, _Branch):
+            return depth, node
+        value = node.value
+        while depth < len(parts) and isinstance(value, dict) and parts[depth] in value:
+            value = value[parts[depth]]
+            depth += 1
+        return depth, value
 
 
-def _facts(branch: _Branch, prefix: str) -> Iterator[tuple[str, JsonValue]]:
+def _facts(branch: _Branch, prefix: str) -> Iterator[tuple[str, Fact]]:
     for name, node in branch.items():
-        if isinstance(node, _Fact):
-            yield prefix + name, node.value
+        if isinstance(node, Fact):
+            yield prefix + name, node
         else:
             yield from _facts(node, f"{prefix}{name}.")
 
 
-def _plain(node: "_Branch | _Fact | JsonValue") -> JsonValue:
-    if isinstance(node, _Fact):
-        return copied(node.value)
-    if isinstance(node, dict):
+def _plain(node: _Branch | Fact | JsonValue) -> JsonValue:
+    if isinstance(node, _Branch):
         return {name: _plain(item) for name, item in node.items()}
-    return copied(node)
+    return copied(node.value if isinstance(node, Fact) else node)
 
 
-def _with(value: JsonValue, parts: list[str], new: JsonValue) -> JsonValue:
+def _with(value: JsonValue, parts: Sequence[str], new: JsonValue | Absent) -> JsonValue:
     altered = dict(value) if isinstance(value, dict) else {}
-    altered[parts[0]] = new if len(parts) == 1 else _with(altered.get(parts[0]), parts[1:], new)
+    if len(parts) > 1:
+        altered[parts[0]] = _with(altered.get(parts[0]), parts[1:], new)
+    elif isinstance(new, Absent):
+        del altered[parts[0]]
+    else:
+        altered[parts[0]] = new
     return altered

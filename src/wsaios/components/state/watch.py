@@ -50,18 +50,19 @@ class Watch:
 
     def _found(self, write: StateWrite, rest: str) -> Iterator[StateWrite]:
         old, new = (_dig(value, rest.split(".")) for value in write[1:])
-        if not _equal(old, new):
+        if not equal(old, new):
             yield StateWrite(self.stem, old, new)
 
     def _leaves(self, write: StateWrite) -> Iterator[StateWrite]:
         old, new = (dict(_leaves(value, write.key)) for value in write[1:])
         for key in old | new:
             before, after = old.get(key, ABSENT), new.get(key, ABSENT)
-            if key.startswith(self.stem) and not _equal(before, after):
+            if key.startswith(self.stem) and not equal(before, after):
                 yield StateWrite(key, before, after)
 
 
-def _equal(old: JsonValue | Absent, new: JsonValue | Absent) -> bool:
+def equal(old: JsonValue | Absent, new: JsonValue | Absent) -> bool:
+    """Return whether two values are the same, or both absent."""
     if isinstance(old, Absent) or isinstance(new, Absent):
         return old is new
     return same(old, new)

@@ -8,6 +8,7 @@ from heapq import heappop, heappush
 from typing import Any, Final
 
 from wsaios.kernel.errors import NotPossible, UnknownTrigger
+from wsaios.kernel.state_value import LAST_DELETION
 from wsaios.kernel.trigger import Occurrence, OnCron, OnTime, StartWorkflow, TriggerSpec
 from wsaios.planning.triggers.due import due
 from wsaios.planning.triggers.state_changes import Tree, changed, placed, tree_of
@@ -226,7 +227,7 @@ class TriggerManager:
             return
         old = new = self._state
         for component, key, value in facts:
-            if component == _STATE:
+            if component == _STATE and key != LAST_DELETION:
                 new = placed(new, key, None if value is None else value["value"], gone=value is None)
         self._state = new
         if old is new:

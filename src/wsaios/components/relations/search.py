@@ -1,0 +1,51 @@
+"""Graph searches over a function that yields the entities next to one."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import count, islice
+from typing import Final
+
+from wsaios.kernel.errors import InvalidInput
+
+Adjacent = Callable[[str], Iterable[str]]
+MAX_STEPS: Final = 1_000_000
+"""The number of links that one search for paths may follow. It runs on the scheduler's thread."""
+
+
+def hops_from(start: str, adjacent: Adjacent, depth: int) -> dict[str, int]:
+    """Return the other entities within `depth` hops of `start`, each with its distance, in breadth-first order."""
+    hops, frontier = {start: 0}, [start]
+    for distance in range(1, depth + 1):
+        frontier = list(dict.fromkeys(each for eid in frontier for each in adjacent(eid) if each not in hops))
+        if not frontier:
+            break
+        hops.update(dict.fromkeys(frontier, distance))
+    del hops[start]
+    return hops
+
+
+def simple_paths(
+    start: str, adjacent: Adjacent, remaining: Mapping[str, int], max_depth: int, limit: int
+) -> list[list[str]]:
+    """Return the shortest paths without cycles, by iterative deepening. `remaining` has the distances to their end.
+
+    Raises:
+        InvalidInput: the search exceeds `MAX_STEPS`.
+    """
+    steps = count()
+
+    def extended(path: list[str], links: int) -> Iterator[list[str]]:
+        if remaining[path[-1]] == 0:
+            if links == 0:
+                yield path
+            return
+        following = []
+        for each in adjacent(path[-1]):
+            if next(steps) == MAX_STEPS:
+                raise InvalidInput("paths", f"the search follows over {MAX_STEPS:,} links; lower max_depth or limit")
+            if remaining.get(each, links) < links and each not in path:
+                following.append(each)
+        for each in dict.fromkeys(following):
+            yield from extended([*path, each], links - 1)
+
+    lengths = range(remaining[start], max_depth + 1) if remaining.get(start) else ()
+    return list(islice((path for links in lengths for path in extended([start], links)), limit))
