@@ -36,7 +36,8 @@ async def _input(call: Call, name: str, context: Mapping[str, str]) -> bytes:
     found = set()
     for each in published.versions:
         if published.route.get(each.number):
-            declared = msgspec.json.decode(await call.guard.ask(requests.RunDefinition(each.version))).get("input", {})
+            definition = await call.guard.ask(requests.RunDefinition(each.version))
+            declared = msgspec.json.decode(definition).get("input", {})
             values = {key: _typed(context[key], declared.get(key, {}).get("type")) for key in sorted(context)}
             found.add(msgspec.json.encode(values))
     if len(found) > 1:

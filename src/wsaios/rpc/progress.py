@@ -27,15 +27,17 @@ _VERBS: Final[dict[int, Verb | None]] = {
 async def stream_progress(call: Call, context: Any) -> None:
     """Carry out the requests in order, and send updates until they have ended and all watched work has finished."""
     await context.send_initial_metadata(())
+    finished = False
     async with call.backend.at_most(None):
         try:
             async with asyncio.TaskGroup() as watchers:
                 await _Stream(call, context, watchers).read()
         except ExceptionGroup as failed:
             raise failed.exceptions[0] from None
-        return
-    context.set_code(grpc.StatusCode.UNAVAILABLE)
-    context.set_details("the server is stopping; open a new stream")
+        finished = True
+    if not finished:
+        context.set_code(grpc.StatusCode.UNAVAILABLE)
+        context.set_details("the server is stopping; open a new stream")
 
 
 class _Stream:

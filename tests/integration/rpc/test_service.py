@@ -266,7 +266,7 @@ def test_grpcurl_starts_and_follows_a_run_by_reflection_or_with_the_definition(s
     assert "workflow.v1.WorkflowService" in grpcurl("list").split()
     key = ("-H", f"authorization: Bearer {ADMIN_KEY}")
     request = {"workflow_id": publish(served.http, workflow(unique())), "context": {"a": "41"}}
-    run = json.loads(grpcurl("workflow.v1.WorkflowService/Start", *key, "-d", json.dumps(request)))["instanceId"]
+    run = json.loads(grpcurl("workflow.v1.WorkflowService/Start", *key, "-d", json.dumps(request)))["instance_id"]
     watch = json.dumps({"task_id": run})
     assert '"state": "succeeded"' in grpcurl("workflow.v1.WorkflowService/TaskProgressStream", *key, "-d", watch)
     definition = ("-import-path", str(files("wsaios.rpc.v1")), "-proto", "workflow.proto")
