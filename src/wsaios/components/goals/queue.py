@@ -3,46 +3,20 @@
 import hashlib
 import heapq
 from collections.abc import Iterable
-from typing import Final, TypedDict
+from typing import Any, Final, TypedDict
 
 import msgspec
 
+from wsaios.components.goals.options import options_of
 from wsaios.kernel.codec.json_value import checked
-from wsaios.kernel.errors import InvalidInput, UnknownGoal
+from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownGoal
+from wsaios.kernel.expression import Expressions
+from wsaios.kernel.goals.goal import DEFAULT_PRIORITY, Goal, GoalOptions, GoalState, GoalView, Progress
 from wsaios.kernel.retry import LONGEST_WAIT_S
 from wsaios.kernel.task import NAME_LENGTH, PRIORITY_INPUT_MAX
 from wsaios.ports.change import Change, Sink
 
-DEFAULT_PRIORITY: Final = 5
-DEFAULT_CADENCE_S: Final = 1.0
 _COMPACT_ABOVE: Final = 64
-
-
-class Goal(msgspec.Struct, frozen=True):
-    """A goal that the scheduler pursues until it is finished.
-
-    Attributes:
-        id: The id, derived from the tenant and the description.
-        desc: The description.
-        priority: Larger values go first.
-        cadence_s: The minimum number of seconds between two plans for the goal; None means 1 s.
-        tenant: The tenant that owns the goal and its actions.
-        done: Whether the goal is finished.
-        seq: The goal's position in the order of arrival.
-    """
-
-    id: str
-    desc: str
-    priority: int
-    cadence_s: float | None
-    tenant: str
-    done: bool
-    seq: int
-
-    @property
-    def interval_s(self) -> float:
-        """The minimum number of seconds between two plans for the goal."""
-        return DEFAULT_CADENCE_S if self.cadence_s is None else self.cadence_s
 
 
 class NextGoal(TypedDict):
@@ -63,13 +37,16 @@ def goal_id(desc: str, tenant: str = "default") -> str:
 class GoalQueue:
     """A queue of goals, ordered by descending priority and then by arrival.
 
-    If `sink` is given, it receives the whole goal, keyed by its id, after every change.
+    If `sink` is given, it receives the whole goal, keyed by its id, after every change. `expressions` checks
+    the syntax of metrics.
     """
 
     component: Final = "goals"
 
-    def __init__(self, *, sink: Sink | None = None) -> None:
+    def __init__(self, *, sink: Sink | None = None, expressions: Expressions | None = None) -> None:
         self._sink = sink
+        self._expressions = expressions
+        self._progress: dict[str, Progress] = {}
         self._loaded = False
         self._goals: dict[str, Goal] = {}
         self._order: list[tuple[int, int, str]] = []
@@ -77,12 +54,12 @@ class GoalQueue:
         self._next_seq = 0
 
     def add(
-        self, desc: str, priority: int = DEFAULT_PRIORITY, *, cadence_s: float | None = None, tenant: str = "default"
+        self, desc: str, priority: int = DEFAULT_PRIORITY, *, cadence_s: float | None = None, tenant: str = "default", **options: Any
     ) -> str:
         """Add a goal and return its id. The same description and tenant always give the same id.
 
-        Adding an open goal again updates it and keeps its order of arrival. Adding a finished goal reopens it, behind
-        the other goals of the same priority.
+        Adding an open goal again updates it and keeps its order of arrival, its measurements and a pause. Adding a
+        finished goal reopens it, behind the other goals of the same priority.
 
         Args:
             desc: The description of the goal.
@@ -90,28 +67,37 @@ class GoalQueue:
             cadence_s: The minimum number of seconds between two plans for the goal. None keeps the current value,
                 which is 1 s for a new goal.
             tenant: The tenant that owns the goal and its actions.
+            **options: Any of the following. If any is given, they replace all earlier options of the goal.
+
+        - `metric`: a state key, or a CEL expression over `state`, `result`, `results`, `usage` and `params`.
+        - `direction` (``"up"`` or ``"down"``) and `target`: the goal is reached while the metric is at or past it.
+        - `strategies`: a list of ``{"actions": […], "params": {…}}`` or ``{"workflow": NAME, "params": {…}}``.
+        - `deadline`, and `budget` with `seconds`, `tokens` or `cost`: when the goal expires.
+        - `weight`, `time_weight`, `token_weight`, `cost_weight`, `cumulative`: how the reward is computed.
+        - `sampler` (``"ga"``, ``"tpe"``, ``"bandit"`` or ``"random"``) and `size`: how settings are searched.
+        - `settle_s`, `timeout_s`: how long to wait for a late change of the metric, and for a whole cycle.
 
         Raises:
-            InvalidInput: the description is empty, the cadence is out of range, or the priority or tenant is not valid
-                for a task.
+            InvalidInput: the description is empty, the cadence or an option is invalid, or the priority or tenant is
+                not valid for a task.
         """
         _check(desc, priority, cadence_s, tenant)
-        key = goal_id(desc, tenant)
+        parsed, key = options_of(options, self._expressions), goal_id(desc, tenant)
         self._finish_on_load.pop(key, None)
-        self._upsert(Goal(key, desc, priority, cadence_s, tenant, done=False, seq=0))
+        self._upsert(Goal(key, desc, priority, cadence_s, tenant, done=False, seq=0, options=parsed))
         return key
 
     def get_next(self) -> NextGoal | None:
-        """Return the first open goal without removing it, or None if no goal is open."""
+        """Return the first active goal without removing it, or None if no goal is active."""
         while self._order:
             goal = self._goals.get(self._order[0][2])
-            if goal is not None and not goal.done and _rank(goal) == self._order[0]:
+            if goal is not None and goal.state == "active" and _rank(goal) == self._order[0]:
                 return {"id": goal.id, "desc": goal.desc, "priority": goal.priority, "done": goal.done}
             heapq.heappop(self._order)
         return None
 
     def finish(self, goal: str) -> None:
-        """Mark the goal with this id as done. Finishing it again has no effect.
+        """Abandon the goal with this id. Finishing it again has no effect.
 
         If the queue has a sink and `load` has not been called yet, an unknown id is remembered, and `load` finishes it.
 
@@ -121,14 +107,59 @@ class GoalQueue:
         found = self._goals.get(goal)
         if found is not None:
             if not found.done:
-                self._put(msgspec.structs.replace(found, done=True))
+                self._put(msgspec.structs.replace(found, done=True, status="active", reason=""))
         elif self._sink is not None and not self._loaded:
             self._finish_on_load[goal] = None
         else:
             raise UnknownGoal(goal)
 
+    def pause(self, goal: str) -> None:
+        """Start no more cycles for a goal until `resume`. A cycle in progress completes.
+
+        Raises:
+            UnknownGoal: no goal has this id.
+            NotPossible: the goal has expired or was abandoned.
+        """
+        self.mark(self._unfinished(goal, "pause").id, "paused")
+
+    def resume(self, goal: str) -> None:
+        """End the pause of a goal. This has no effect on an open goal that is not paused.
+
+        Raises:
+            UnknownGoal: no goal has this id.
+            NotPossible: the goal has expired or was abandoned.
+        """
+        if self._unfinished(goal, "resume").state == "paused":
+            self.mark(goal, "active")
+
+    def get(self, goal: str) -> GoalView:
+        """Return a goal as a dict, with its `state`, the `reason` for it, the metric's `value` and the `best` setting.
+
+        Raises:
+            UnknownGoal: no goal has this id.
+        """
+        return _view(self._known(goal), self._progress.get(goal) or Progress())
+
+    def all(self) -> list[GoalView]:
+        """Return every goal as `get` does, in queue order, with the finished ones last."""
+        return [self.get(goal.id) for goal in sorted(self._goals.values(), key=lambda goal: (goal.done, _rank(goal)))]
+
+    def find(self, goal: str) -> Goal | None:
+        """Return the stored form of a goal, or None."""
+        return self._goals.get(goal)
+
+    def mark(self, goal: str, state: GoalState, reason: str = "") -> None:
+        """Set the state of an open goal and its reason. The goal loop calls this."""
+        found = self._known(goal)
+        if not found.done and (found.status, found.reason) != (state, reason):
+            self._put(msgspec.structs.replace(found, done=state in {"expired", "abandoned"}, status=state, reason=reason))
+
+    def report(self, goal: str, progress: Progress) -> None:
+        """Set the progress that `get` shows. The goal loop calls this, and stores the progress itself."""
+        self._progress[goal] = progress
+
     def open(self) -> list[Goal]:
-        """Return all open goals in queue order."""
+        """Return the active, paused and reached goals in queue order."""
         return sorted((goal for goal in self._goals.values() if not goal.done), key=_rank)
 
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
@@ -149,16 +180,34 @@ class GoalQueue:
             self._upsert(goal, emit=True)
             if goal.done:
                 self.finish(goal.id)
+            elif goal.state == "paused":
+                self.pause(goal.id)
         finish, self._finish_on_load = self._finish_on_load, {}
         for key in finish:
             self.finish(key)
+
+    def _known(self, goal: str) -> Goal:
+        found = self._goals.get(goal)
+        if found is None:
+            raise UnknownGoal(goal)
+        return found
+
+    def _unfinished(self, goal: str, verb: str) -> Goal:
+        found = self._known(goal)
+        if found.done:
+            raise NotPossible(verb, goal, found.state, "add it again to reopen it")
+        return found
 
     def _upsert(self, wanted: Goal, *, emit: bool = False) -> None:
         found = self._goals.get(wanted.id)
         cadence_s = found.cadence_s if found and wanted.cadence_s is None else wanted.cadence_s
         seq = found.seq if found and not found.done else self._next_seq
         self._next_seq = max(self._next_seq, seq + 1)
-        goal = msgspec.structs.replace(wanted, cadence_s=cadence_s, done=False, seq=seq)
+        options = found.options if found and wanted.options == GoalOptions() else wanted.options
+        status, reason = (found.status, found.reason) if found and not found.done else ("active", "")
+        goal = msgspec.structs.replace(
+            wanted, cadence_s=cadence_s, done=False, seq=seq, options=options, status=status, reason=reason
+        )
         if emit or goal != found:
             self._put(goal)
 
@@ -175,6 +224,30 @@ class GoalQueue:
         # Stale entries stay in the heap until they reach the top, so goals that change often would fill it.
         self._order = [_rank(goal) for goal in self._goals.values() if not goal.done]
         heapq.heapify(self._order)
+
+
+def _view(goal: Goal, progress: Progress) -> GoalView:
+    options = goal.options
+    current = progress if progress.metric == options.metric else Progress()
+    return {
+        "id": goal.id,
+        "desc": goal.desc,
+        "priority": goal.priority,
+        "tenant": goal.tenant,
+        "cadence_s": goal.interval_s,
+        "done": goal.done,
+        "state": goal.state,
+        "reason": goal.reason,
+        "metric": options.metric,
+        "direction": options.direction,
+        "target": options.target,
+        "weight": options.weight,
+        "value": current.value,
+        "cycles": progress.cycles,
+        "spent": {"seconds": progress.seconds, "tokens": progress.tokens, "cost": progress.cost},
+        "best": msgspec.to_builtins(current.best),
+        "options": msgspec.to_builtins(options),
+    }
 
 
 def _rank(goal: Goal) -> tuple[int, int, str]:

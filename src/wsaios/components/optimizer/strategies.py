@@ -7,9 +7,13 @@ from typing import Any, Final, TypedDict
 
 import msgspec
 
+from wsaios.components.optimizer import fitness
 from wsaios.kernel.codec.json_value import JsonValue, checked, copied
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.goal import GoalOptions
 from wsaios.ports.change import Change, Sink
+from wsaios.ports.search import Estimate
 
 Template = dict[str, JsonValue]
 
@@ -56,11 +60,12 @@ class Measurement(msgspec.Struct):
 class ParamOptimizer:
     """Chooses a strategy: tries each template once, then picks the one with the best reported outcomes.
 
-    Fitness comes only from the outcomes passed to `tell`. Outcomes are keyed by a template's list of actions.
+    `optimize` and `tell` serve goals without a metric; their outcomes are keyed by a template's list of actions. A goal
+    with a metric has its own measurements, which `estimate` evaluates.
 
     Args:
         size: How many former templates keep their outcomes, so that one that is added back need not be tried again.
-            Current templates always keep theirs.
+            Current templates always keep theirs. It is also the default population of the genetic algorithm.
         sink: Receives every change.
     """
 
@@ -120,6 +125,25 @@ class ParamOptimizer:
         names = _actions(actions, "actions")
         self._add(Measurement(names, int(ok), int(not ok), duration_s if ok else 0.0))
         self._forget()
+
+    @property
+    def size(self) -> int:
+        """The default population of the genetic algorithm."""
+        return self._size
+
+    def templates(self) -> list[Template]:
+        """Return a copy of the templates."""
+        return [_copy(template) for _, template in self._templates or ()]
+
+    def retry(self, feasible: Callable[[Template], bool]) -> Template | None:
+        """Return the feasible template with a failure whose latest outcome is the oldest, or None."""
+        templates = dict(self._templates or ())
+        failed = (templates[key] for key, each in self._measured.items() if each.fail and key in templates)
+        return next(filter(feasible, map(_copy, failed)), None)
+
+    def estimate(self, cycles: Sequence[Cycle], options: GoalOptions, baseline: float | None) -> list[Estimate]:
+        """Set the rewards of a goal's cycles, given oldest first, and return an estimate per setting, best first."""
+        return fitness.score(cycles, options, baseline)
 
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
         """Load stored templates and outcomes from (key, value) pairs.

@@ -1,0 +1,1 @@
+"""Goals, their strategies and their recorded cycles."""

@@ -1,0 +1,69 @@
+"""The record of one cycle of a goal: a decision, its tasks and its measured result."""
+
+from typing import Any, Final
+
+import msgspec
+
+CYCLES: Final = "goal.cycles"
+"""The record collection of cycles."""
+CYCLES_KEPT: Final = 10_000
+"""How many of a goal's latest cycles stay in the ledger."""
+WINDOW: Final = 200
+"""How many of a goal's latest cycles stay in memory and inform its decisions."""
+
+
+class Evidence(msgspec.Struct):
+    """The estimated reward of a setting at the time of a decision, and the latest cycles that measured it."""
+
+    strategy: str
+    params: dict[str, Any]
+    reward: float
+    cycles: list[int]
+
+
+class Cycle(msgspec.Struct, kw_only=True):
+    """One cycle of a goal.
+
+    Attributes:
+        number: Counts the goal's cycles from 1.
+        state_version: The revision of the state store when the strategy was chosen.
+        rules: The rules that fired.
+        notes: What the rules did, and why strategies were left out.
+        why: Why this setting was chosen.
+        evidence: The best settings known at that time.
+        strategy: Identifies the strategy among those of the goal.
+        tasks: The ids of its tasks, or of its workflow run.
+        before: The metric when the cycle began.
+        value: The metric when the cycle ended.
+        error: Why the cycle failed or has no measurement; empty if it succeeded.
+        seconds: The run time of its tasks.
+        gain: The weighted change of the metric; positive is better.
+        reward: The gain, minus the weighted time, tokens and cost.
+    """
+
+    number: int = 0
+    begun_us: int = 0
+    ended_us: int = 0
+    state_version: int = 0
+    rules: list[str] = []
+    notes: list[str] = []
+    why: str = ""
+    evidence: list[Evidence] = []
+    strategy: str = ""
+    actions: list[str] = []
+    workflow: str = ""
+    params: dict[str, Any] = {}
+    tasks: list[str] = []
+    before: float | None = None
+    value: float | None = None
+    error: str = ""
+    seconds: float = 0.0
+    tokens: int = 0
+    cost: float = 0.0
+    gain: float = 0.0
+    reward: float = 0.0
+
+
+def cycle_key(goal: str, number: int) -> str:
+    """Return the key of a cycle's record. A goal's keys sort by number."""
+    return f"{goal}/{number:012d}"

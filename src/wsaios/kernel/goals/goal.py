@@ -1,0 +1,179 @@
+"""A goal, its options and its progress."""
+
+import re
+from datetime import datetime
+from typing import Annotated, Any, Final, Literal, TypedDict
+
+import msgspec
+from msgspec import Meta
+
+DEFAULT_PRIORITY: Final = 5
+DEFAULT_CADENCE_S: Final = 1.0
+VARIABLES: Final = ("state", "result", "results", "usage", "params")
+"""What the expression of a metric can read."""
+_KEY: Final = re.compile(r"\w+(\.\w+)*")
+
+GoalState = Literal["active", "paused", "reached", "expired", "abandoned"]
+GoalVerb = Literal["pause", "resume", "finish"]
+SamplerName = Literal["ga", "tpe", "bandit", "random"]
+Positive = Annotated[float, Meta(gt=0, le=1e11)]
+Amount = Annotated[float, Meta(ge=0, le=1e11)]
+
+
+class Budget(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The run time, tokens and cost after which a goal expires. None means no limit."""
+
+    seconds: Positive | None = None
+    tokens: Annotated[int, Meta(gt=0, le=1 << 62)] | None = None
+    cost: Positive | None = None
+
+
+class GoalOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """What a goal measures, what it may try, and when it stops.
+
+    Attributes:
+        metric: A state key, or a CEL expression over `state`, `result`, `results`, `usage` and `params`.
+        direction: Whether larger or smaller values of the metric are better.
+        target: The value at which the goal is reached.
+        weight: Multiplies the change of the metric in the reward, and the goal's share of busy workers.
+        deadline: When the goal expires unless it is reached.
+        strategies: Each has `actions` or a `workflow`, and `params`. Without any, the optimizer's templates apply.
+        sampler: The search algorithm.
+        size: The population of the genetic algorithm. Defaults to the optimizer's.
+        cumulative: Whether a cycle adds to the metric, or replaces its value. None infers it from the measurements.
+        time_weight: Subtracted from the reward per second of run time.
+        token_weight: Subtracted from the reward per token.
+        cost_weight: Subtracted from the reward per unit of cost.
+        settle_s: How long to wait after the actions for a metric in the state to change.
+        timeout_s: How long a cycle may take before it is cancelled. Defaults to an hour for a goal with a metric.
+    """
+
+    metric: Annotated[str, Meta(min_length=1)] | None = None
+    direction: Literal["up", "down"] = "up"
+    target: float | None = None
+    weight: Annotated[float, Meta(ge=1e-6, le=1e6)] = 1.0
+    deadline: Annotated[datetime, Meta(tz=True)] | None = None
+    budget: Budget | None = None
+    strategies: list[dict[str, Any]] = []
+    sampler: SamplerName = "ga"
+    size: Annotated[int, Meta(ge=2, le=100)] | None = None
+    cumulative: bool | None = None
+    time_weight: Amount = 0.001
+    token_weight: Amount = 0.0
+    cost_weight: Amount = 1.0
+    settle_s: Amount = 0.0
+    timeout_s: Positive | None = None
+
+    @property
+    def sign(self) -> int:
+        """1 if larger values are better, else -1."""
+        return 1 if self.direction == "up" else -1
+
+    @property
+    def state_key(self) -> str:
+        """The metric if it is a state key, else an empty string."""
+        metric = self.metric or ""
+        return metric if _KEY.fullmatch(metric) and metric.partition(".")[0] not in VARIABLES else ""
+
+
+class Goal(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A goal that the scheduler pursues until it is finished.
+
+    Attributes:
+        id: The id, derived from the tenant and the description.
+        desc: The description.
+        priority: Larger values go first.
+        cadence_s: The minimum number of seconds between two plans for the goal; None means 1 s.
+        tenant: The tenant that owns the goal and its actions.
+        done: Whether the goal has expired or was abandoned.
+        seq: The goal's position in the order of arrival.
+        status: The stored state. Read `state`, which also covers goals stored without one.
+        reason: Why the goal is in this state, or why it cannot make progress.
+    """
+
+    id: str
+    desc: str
+    priority: int
+    cadence_s: float | None
+    tenant: str
+    done: bool
+    seq: int
+    options: GoalOptions = GoalOptions()
+    status: GoalState = "active"
+    reason: str = ""
+
+    @property
+    def interval_s(self) -> float:
+        """The minimum number of seconds between two plans for the goal."""
+        return DEFAULT_CADENCE_S if self.cadence_s is None else self.cadence_s
+
+    @property
+    def state(self) -> GoalState:
+        """The goal's state."""
+        return "abandoned" if self.done and self.status != "expired" else self.status
+
+
+class Spent(TypedDict):
+    """The run time, tokens and cost of a goal's tasks."""
+
+    seconds: float
+    tokens: int
+    cost: float
+
+
+class Best(TypedDict):
+    """The setting with the best estimated reward, with the means of its recent `trials`."""
+
+    actions: list[str]
+    workflow: str
+    params: dict[str, Any]
+    reward: float
+    value: float | None
+    trials: int
+
+
+class Progress(msgspec.Struct, omit_defaults=True):
+    """What the goal loop has measured for a goal.
+
+    Attributes:
+        metric: The metric that `value` and `best` belong to.
+        since: The number of cycles that ran before that metric was set.
+        baseline: The first value of the metric.
+        inputs: The last cycle's results, if the metric reads both them and the state.
+        fired: The rules that fired in the last decision.
+    """
+
+    cycles: int = 0
+    begun_us: int = 0
+    seconds: float = 0.0
+    tokens: int = 0
+    cost: float = 0.0
+    metric: str | None = None
+    since: int = 0
+    baseline: float | None = None
+    value: float | None = None
+    best: Best | None = None
+    inputs: dict[str, Any] = {}
+    fired: list[str] = []
+
+
+class GoalView(TypedDict):
+    """A goal with its progress. `options` has those that differ from their defaults."""
+
+    id: str
+    desc: str
+    priority: int
+    tenant: str
+    cadence_s: float
+    done: bool
+    state: GoalState
+    reason: str
+    metric: str | None
+    direction: str
+    target: float | None
+    weight: float
+    value: float | None
+    cycles: int
+    spent: Spent
+    best: Best | None
+    options: dict[str, Any]
