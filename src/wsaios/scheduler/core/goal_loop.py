@@ -1,177 +1,279 @@
-"""The goal loop: gives each open goal one plan per interval and runs the plan's actions in sequence."""
+"""The goal loop: for each active goal, choose a setting, run it, measure the metric and record the cycle."""
 
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+import math
+from collections.abc import Callable, Sequence
+from functools import partial
+from heapq import heappop, heappush
 from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.goals.cycle import CYCLES, WINDOW, Cycle, cycle_key
+from wsaios.kernel.goals.goal import Goal, Progress
 from wsaios.kernel.states import State
-from wsaios.kernel.task import NewTask
-from wsaios.ports.components import CoreComponents, OpenGoal
-from wsaios.ports.events import Closed, Submit
+from wsaios.ports.components import PROGRESS, CoreComponents
+from wsaios.ports.events import Emit
+from wsaios.ports.ledger import Answer, RecordsBetween
+from wsaios.ports.search import Suggestion
+from wsaios.scheduler.core.goals.decisions import Decisions
+from wsaios.scheduler.core.goals.metric import Metric
+from wsaios.scheduler.core.goals.plans import GoalPlan, Plans
+from wsaios.scheduler.core.goals.shares import Shares
+from wsaios.scheduler.core.goals.tracked import TrackedGoal
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.core.tasks.admission import Admission
 
-_PLAN: Final = "plan"
-_BOUND: Final = "bindings"
-_MISSING: Final = object()
-
-
-class GoalPlan(msgspec.Struct):
-    """The progress of one strategy for a goal. `at` is the index of the current action and `task` is its task id."""
-
-    goal: str
-    tenant: str
-    priority: int
-    actions: list[str]
-    begun_us: int
-    at: int = 0
-    task: int = 0
-    bound: dict[str, Any] = {}
+_SAMPLER_RETRY_US: Final = 5_000_000
+Fact = tuple[str, str, Any]
 
 
 class GoalLoop:
-    """Plans and runs the actions of open goals, with at most one plan in flight per goal.
+    """Pursues the open goals, with at most one cycle in progress per goal.
 
-    Each plan is stored as a fact, with the id of the task that it waits for, so it survives a restart.
+    A goal is reviewed only when something concerns it: it was changed, its work ended, its metric changed, its timer
+    fired or a sampler answered. A goal without a feasible strategy is reviewed after any change to a component.
     """
 
-    def __init__(self, table: TaskTable, admission: Admission, components: CoreComponents) -> None:
+    def __init__(self, table: TaskTable, plans: Plans, components: CoreComponents, emit: Callable[[Emit], None]) -> None:
         self._table = table
-        self._admission = admission
-        self._component_set = components.component_set
+        self._plans = plans
+        self._components = components
+        self._goals = components.component_set.goals
+        self._optimizer = components.component_set.optimizer
         self._changes = components.changes
-        self._plans: dict[str, GoalPlan] = {}
-        self._by_task: dict[int, GoalPlan] = {}
-        self._due: dict[str, int] = {}
+        self._decisions = Decisions(table, plans, components, emit)
+        self._shares = Shares()
+        self._tracked: dict[str, TrackedGoal] = {}
+        self._progress: dict[str, Progress] = {}
+        self._to_review: dict[str, None] = {}
+        self._stalled: dict[str, None] = {}
+        self._readers: dict[str, list[str]] = {}
+        self._timers: list[tuple[int, str]] = []
         self._changes_seen = -1
+        self._options_changed = False
+        plans.ended = self._work_ended
+        plans.workflows.changed = self.replan
 
-    def recover(self, facts: Sequence[tuple[str, str, Any]]) -> None:
-        """Resume the plans that the previous owner stored."""
-        for component, goal, value in facts:
-            if component == _PLAN:
-                plan = msgspec.convert(value, GoalPlan)
-                self._plans[goal] = self._by_task[plan.task] = plan
+    def recover(self, facts: Sequence[Fact]) -> None:
+        """Resume the plans and the progress that the previous owner stored."""
+        self._progress = {key: msgspec.convert(value, Progress) for part, key, value in facts if part == PROGRESS}
+        self._plans.recover(facts)
+        self._to_review.update(dict.fromkeys([*(goal.id for goal in self._goals.open()), *self._plans.of]))
 
-    def run(self) -> list[tuple[str, str, Any]]:
-        """Advance the plans whose action finished in this step, and start those that are due.
+    def run(self) -> list[Fact]:
+        """Advance the plans whose work finished in this step, and start those that are due.
 
         Returns the facts that the components changed.
         """
-        for closed in list(self._table.effects.closed) if self._by_task else ():
-            plan = self._by_task.pop(closed.outcome.id, None)
-            if plan is not None:
-                self._advance(plan, closed)
-        changed = self._changes.count != self._changes_seen
-        if changed or any(due <= self._table.now_us for due in self._due.values()):
-            self._begin()
-        changes = self._changes.take()
-        self._table.commit.facts.extend(changes)
-        self._changes_seen = self._changes.count
+        changes: list[Fact] = []
+        if not (self._tracked or self._to_review) and self._changes.count == self._changes_seen:
+            return changes
+        while self._timers and self._timers[0][0] <= self._table.now_us:
+            self._to_review[heappop(self._timers)[1]] = None
+        answers = self._components.samplers.answers() if self._components.samplers else []
+        busy = True
+        while busy:
+            self._plans.advance()
+            changes += self._take_changes()
+            due, self._to_review = self._to_review, {}
+            for goal in due:
+                self._review(goal)
+            if self._options_changed:
+                self._index()
+            busy = bool(due or answers)
+            while answers:
+                goal, question, suggestion = answers.pop(0)
+                if goal in self._tracked and self._tracked[goal].question is question:
+                    self._decide(self._tracked[goal], suggestion)
+            for goal in self._shares.admit(self._slots, self._holds_slot) if self._shares.waiting else ():
+                self._decide(self._tracked[goal])
+                busy = True
         return changes
 
     def replan(self) -> None:
-        """Force the next step to plan again, because the set of feasible strategies may have changed."""
-        self._changes_seen = -1
+        """Review the goals without a feasible strategy, because a handler, a workflow or a component changed."""
+        self._to_review.update(self._stalled)
 
     def next_us(self) -> int | None:
-        """Return when the next plan is due, or None."""
-        return min(self._due.values(), default=None)
+        """Return when the next timer fires, or None."""
+        timers = self._timers
+        while timers and (timers[0][1] not in self._tracked or self._tracked[timers[0][1]].wake_us != timers[0][0]):
+            heappop(timers)
+        return timers[0][0] if timers else None
 
-    def _begin(self) -> None:
-        now, due = self._table.now_us, {}
-        for goal in self._component_set.goals.open():
-            at = self._due.get(goal.id, now)
-            if goal.id in self._plans:
-                continue
-            if at > now or not self._plan(goal):
-                due[goal.id] = at
-        # A goal without a feasible strategy gets no timer: it is reconsidered only when something changes.
-        self._due = {goal: at for goal, at in due.items() if at > now}
+    def _take_changes(self) -> list[Fact]:
+        """Move the components' changes into the commit, and note the goals that they concern."""
+        if self._changes.count == self._changes_seen:
+            return []
+        self._changes_seen = self._changes.count
+        changes = self._changes.take()
+        self._table.commit.facts.extend(changes)
+        self.replan()
+        for component, key, _ in changes:
+            if component == "goals":
+                self._to_review[key] = None
+            elif component == "state" and self._readers:
+                for root in (key.partition(".")[0], ""):
+                    self._to_review.update(dict.fromkeys(self._readers.get(root, ())))
+        return changes
 
-    def _plan(self, goal: OpenGoal) -> bool:
-        component_set = self._component_set
-        facts = {"id": goal.id, "desc": goal.desc, "priority": goal.priority, "done": False}
-        state = component_set.state.snapshot()
-        advice = component_set.rules.run(facts, state, component_set.relations.query())
-        strategy = component_set.optimizer.optimize(facts, state, advice, feasible=self._feasible)
-        if strategy is None:
-            return False
-        plan = GoalPlan(goal.id, goal.tenant, goal.priority, list(strategy["params"]["actions"]), self._table.now_us)
-        self._plans[goal.id] = plan
-        self._submit_action(plan, _MISSING)
-        return True
+    def _index(self) -> None:
+        """Index the goals by the first segment of the state keys that they read, and load their workflows."""
+        self._options_changed, self._readers = False, {}
+        for goal, tracked in self._tracked.items():
+            for root in {path[0] if path else "" for path in tracked.metric.paths}:
+                self._readers.setdefault(root, []).append(goal)
+        names = {each.workflow for tracked in self._tracked.values() for each in tracked.strategies}
+        self._plans.workflows.want(names - {""})
 
-    def _feasible(self, template: Mapping[str, Any]) -> bool:
-        """Return whether every action has a registered handler and all its required arguments can be bound."""
-        for position, action in enumerate(template["actions"]):
-            spec = self._table.executor.handlers.get(action) if isinstance(action, str) else None
-            if spec is None:
-                return False
-            unbound = [name for name in spec.required if self._last(action, name) is _MISSING]
-            if len(unbound) > (1 if position else 0):
-                return False
-        return True
+    def _work_ended(self, goal: str) -> None:
+        self._shares.release(goal)
+        self._to_review[goal] = None
 
-    def _submit_action(self, plan: GoalPlan, before: object) -> None:
-        """Submit the plan's current action. `before` is the result of the previous action."""
-        action = plan.actions[plan.at]
-        spec = self._table.executor.handlers.get(action)
-        arguments: dict[str, Any] = {}
-        for name in spec.required if spec is not None else ():
-            value = self._bind(action, name, before)
-            if value is _MISSING:
-                self._end(plan, ok=False)
-                return
-            arguments[name] = value
-        plan.bound = arguments
-        new = NewTask(action, msgspec.json.encode(arguments), tenant=plan.tenant, priority=plan.priority)
-        self._admission.submit(Submit(None, [new]))
-        plan.task = new.id
-        self._by_task[new.id] = plan
-        self._table.commit.facts.append((_PLAN, plan.goal, msgspec.to_builtins(plan)))
-
-    def _bind(self, action: str, name: str, before: object) -> object:
-        if before is _MISSING:
-            return self._last(action, name)
-        if isinstance(before, dict) and name in before:
-            return before[name]
-        spec = self._table.executor.handlers[action]
-        unbound = [each for each in spec.required if self._last(action, each) is _MISSING]
-        if len(spec.required) == 1 or unbound == [name]:
-            return before
-        return self._last(action, name)
-
-    def _last(self, action: str, name: str) -> object:
-        try:
-            return self._component_set.state.get(f"{_BOUND}.{action}.{name}", _MISSING)
-        except InvalidInput:
-            # Some handler names are not valid in a state key.
-            return _MISSING
-
-    def _advance(self, plan: GoalPlan, closed: Closed) -> None:
-        if closed.outcome.state != State.SUCCEEDED:
-            self._end(plan, ok=False)
+    def _review(self, key: str) -> None:
+        """Bring a goal's plan and state up to date, and queue the goal if its next cycle is due."""
+        goal, now_us = self._goals.find(key), self._table.now_us
+        self._stalled.pop(key, None)
+        if goal is None or (goal.done and key not in self._tracked and key not in self._plans.of):
             return
-        action = plan.actions[plan.at]
-        for name, value in plan.bound.items():
-            # If the state rejects the value, later plans cannot reuse it, but this plan can continue.
-            with suppress(InvalidInput):
-                self._component_set.state.set(f"{_BOUND}.{action}.{name}", value)
-        plan.at += 1
-        if plan.at < len(plan.actions):
-            self._submit_action(plan, msgspec.json.decode(closed.result))
-        else:
-            self._end(plan, ok=True)
+        tracked = self._track(goal)
+        if not tracked.loaded:
+            return
+        tracked.measure()
+        wake_us = self._review_plan(tracked, self._plans.of[key]) if key in self._plans.of else None
+        if not goal.done:
+            # The end of the cycle may have changed the goal's reason.
+            tracked.goal = self._goals.find(key) or goal
+            self._update_state(tracked)
+        state, idle = tracked.goal.state, key not in self._plans.of
+        if idle and state != "active":
+            tracked.question = None
+            self._shares.release(key)
+        elif idle and tracked.due_us > now_us:
+            wake_us = tracked.due_us
+        elif idle and tracked.question is None:
+            self._shares.wait(tracked.goal, tracked.lane)
+        self._set_timer(tracked, wake_us, tracked.deadline_us if state in {"active", "paused"} else None)
+        if idle and tracked.goal.done:
+            del self._tracked[key]
+            self._shares.forget(key)
+            self._components.component_set.rules.forget(key)
+            self._options_changed = True
 
-    def _end(self, plan: GoalPlan, *, ok: bool) -> None:
-        table = self._table
-        duration_s = (table.now_us - plan.begun_us) / 1e6
-        self._component_set.optimizer.tell(plan.actions, ok=ok, duration_s=duration_s)
-        self._plans.pop(plan.goal, None)
-        table.commit.facts.append((_PLAN, plan.goal, None))
-        for goal in self._component_set.goals.open():
-            if goal.id == plan.goal:
-                self._due[goal.id] = max(table.now_us + 1, plan.begun_us + int(goal.interval_s * 1e6))
+    def _update_state(self, tracked: TrackedGoal) -> None:
+        goal = tracked.goal
+        state, reason = tracked.state(self._table.now_us)
+        # A measurement in the middle of a cycle may not last.
+        if state != goal.state and not (state == "reached" and goal.id in self._plans.of):
+            self._goals.mark(goal.id, state, reason)
+            tracked.goal = self._goals.find(goal.id) or goal
+            tracked.store(self._table.commit)
+
+    def _track(self, goal: Goal) -> TrackedGoal:
+        tracked = self._tracked.get(goal.id)
+        if tracked is not None and (tracked.goal.options, tracked.goal.cadence_s) == (goal.options, goal.cadence_s):
+            tracked.goal = goal
+            return tracked
+        self._options_changed = True
+        languages = self._components.languages
+        metric = Metric(goal.options, self._components.component_set.state, languages and languages.expressions)
+        if tracked is None:
+            progress = self._progress.setdefault(goal.id, Progress())
+            tracked = self._tracked[goal.id] = TrackedGoal(goal, progress, metric)
+            self._goals.report(goal.id, progress)
+            if not self._decisions.searches(tracked):
+                return tracked
+            if progress.cycles > progress.since:
+                low, high = cycle_key(goal.id, progress.since + 1), cycle_key(goal.id, progress.cycles + 1)
+                query = RecordsBetween(CYCLES, low, high, WINDOW, descending=True, now_us=self._table.now_us)
+                self._table.ask(query, partial(self._cycles_loaded, tracked))
+                tracked.loaded = False
+        else:
+            tracked.update(goal, metric)
+            tracked.estimate(self._optimizer)
+        tracked.due_us = tracked.progress.begun_us + tracked.interval_us if tracked.progress.cycles else 0
+        return tracked
+
+    def _cycles_loaded(self, tracked: TrackedGoal, answer: Answer) -> None:
+        cycles = [msgspec.json.decode(record.value, type=Cycle) for record in reversed(answer.records)]
+        tracked.cycles.extend(cycle for cycle in cycles if cycle.number > tracked.progress.since)
+        tracked.estimate(self._optimizer)
+        tracked.loaded = True
+        self._to_review[tracked.goal.id] = None
+
+    def _review_plan(self, tracked: TrackedGoal, plan: GoalPlan) -> int | None:
+        """Time out or finish a plan if it is due. Otherwise return when to review it again, if there is such a time."""
+        now_us, timeout_s, cycle = self._table.now_us, tracked.timeout_s, plan.cycle
+        if not plan.ended_us:
+            until_us = None if timeout_s is None else plan.begun_us + int(timeout_s * 1e6)
+            if until_us is None or now_us < until_us:
+                return until_us
+            self._plans.cancel(plan, f"the cycle took longer than its timeout of {timeout_s:g} s")
+        if not cycle.error:
+            usage = {"seconds": cycle.seconds, "tokens": cycle.tokens, "cost": cycle.cost}
+            known = {**plan.inputs, "usage": usage, "params": cycle.params}
+            inputs = {name: known.get(name) for name in tracked.metric.inputs}
+            value, error = tracked.metric.read(inputs)
+            # Until the next cycle could start, waiting for a late change costs nothing.
+            until_us = max(plan.begun_us + tracked.interval_us, plan.ended_us + int(tracked.goal.options.settle_s * 1e6))
+            if tracked.metric.paths and value == cycle.before and now_us < until_us and tracked.goal.state == "active":
+                return until_us
+            cycle.value, cycle.error = value, error
+            tracked.progress.inputs = inputs if tracked.metric.paths else {}
+        self._finish(tracked, plan)
+        return None
+
+    def _finish(self, tracked: TrackedGoal, plan: GoalPlan) -> None:
+        goal, cycle, now_us = tracked.goal, plan.cycle, self._table.now_us
+        cycle.ended_us = now_us
+        self._plans.remove(plan)
+        if not self._decisions.searches(tracked) and plan.actions:
+            self._optimizer.tell(plan.actions, ok=not cycle.error, duration_s=(now_us - plan.begun_us) / 1e6)
+        tracked.record(cycle, self._optimizer, self._table.commit)
+        tracked.due_us = plan.begun_us + tracked.interval_us
+        self._shares.charge(goal, cycle.seconds)
+        if goal.state == "active":
+            self._goals.mark(goal.id, "active", f"its last cycle failed: {cycle.error}" if cycle.error else tracked.mistakes)
+
+    def _decide(self, tracked: TrackedGoal, suggestion: Suggestion | None = None) -> None:
+        key, tracked.question = tracked.goal.id, None
+        if suggestion is not None and not suggestion.strategy:
+            reason, tracked.due_us = suggestion.why, self._table.now_us + _SAMPLER_RETRY_US
+            if reason != tracked.goal.reason:
+                self._table.warn("a goal cannot choose a setting", goal=tracked.goal.desc, reason=reason)
+            self._to_review[key] = None
+        elif all(self._plans.workflows.ready(each.workflow) for each in tracked.strategies if each.workflow):
+            reason = self._decisions.decide(tracked, suggestion)
+        else:
+            reason = "its workflows are being loaded"
+        if reason:
+            self._shares.release(key)
+            self._stalled[key] = None
+            self._goals.mark(key, "active", reason)
+        elif key in self._plans.of:
+            if not tracked.cycles or not tracked.cycles[-1].error:
+                self._goals.mark(key, "active", tracked.mistakes)
+            # This sets the timer of its timeout.
+            self._to_review[key] = None
+
+    def _set_timer(self, tracked: TrackedGoal, *times_us: int | None) -> None:
+        wake_us = min((each for each in times_us if each is not None and each > self._table.now_us), default=None)
+        if wake_us is not None and wake_us != tracked.wake_us:
+            heappush(self._timers, (wake_us, tracked.goal.id))
+        tracked.wake_us = wake_us
+        if len(self._timers) > 4 * len(self._tracked):
+            # Replaced timers leave the heap only when they reach its top.
+            self._timers = sorted((each.wake_us, key) for key, each in self._tracked.items() if each.wake_us is not None)
+
+    def _slots(self, lane: str) -> float:
+        return self._table.executor.slots.size(lane) if lane else math.inf
+
+    def _holds_slot(self, key: str) -> bool:
+        """Return whether a goal that was admitted uses a slot or is about to."""
+        plan = self._plans.of.get(key)
+        if plan is None:
+            return True
+        task = self._table.tasks.get(plan.task)
+        if task is None or task.state != State.READY:
+            return task is not None and task.state == State.RUNNING
+        # A task that is still ready after its first step waits for other work, and must not hold back other goals.
+        return task.body.accepted_us == self._table.now_us

@@ -1,0 +1,65 @@
+"""The arguments of a goal's actions: parameters, the previous action's result, and earlier values."""
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.task import HandlerSpec
+from wsaios.ports.components import States
+
+MISSING: Final = object()
+_BOUND: Final = "bindings"
+
+
+class Binder:
+    """Finds a value for each required argument of an action.
+
+    With `state`, an argument that nothing else provides gets its last successful value. All tenants share the state, so
+    this is only for the optimizer's templates, which the scheduler's own program sets.
+    """
+
+    def __init__(self, state: States | None) -> None:
+        self._state = state
+
+    def unbound(self, spec: HandlerSpec, params: Collection[str]) -> list[str]:
+        """Return the required arguments that only a previous action's result can provide."""
+        return [name for name in spec.required if name not in params and self._last(spec.name, name) is MISSING]
+
+    def lacking(self, spec: HandlerSpec, params: Collection[str], *, first: bool) -> list[str]:
+        """Return the required arguments that make a strategy infeasible."""
+        unbound = self.unbound(spec, params)
+        return unbound if first or (self._state is not None and len(unbound) > 1) else []
+
+    def bind(self, spec: HandlerSpec, params: Mapping[str, Any], before: object) -> dict[str, Any]:
+        """Return the required arguments that are not parameters, given the previous result. A value may be MISSING."""
+        names = [name for name in spec.required if name not in params]
+        found = {}
+        for name in names:
+            if isinstance(before, dict) and name in before:
+                found[name] = before[name]
+            elif before is not MISSING and (len(names) == 1 or self.unbound(spec, params) == [name]):
+                found[name] = before
+            else:
+                found[name] = self._last(spec.name, name)
+        return found
+
+    def remember(self, action: str, bound: Mapping[str, Any]) -> None:
+        """Store the arguments of an action that succeeded."""
+        if self._state is not None:
+            for name, value in bound.items():
+                # If the state rejects the value, later plans cannot reuse it, but this plan can continue.
+                with suppress(InvalidInput):
+                    self._state.set(f"{_BOUND}.{action}.{name}", value)
+
+    def _last(self, action: str, name: str) -> object:
+        try:
+            return MISSING if self._state is None else self._state.get(f"{_BOUND}.{action}.{name}", MISSING)
+        except InvalidInput:
+            # Some handler names are not valid in a state key.
+            return MISSING
+
+
+def takes(spec: HandlerSpec, name: str) -> bool:
+    """Return whether a handler has an argument with this name."""
+    return spec.accepts is None or name in spec.accepts

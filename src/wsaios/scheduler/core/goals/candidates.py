@@ -1,0 +1,139 @@
+"""The strategies that a goal may try now, and why the others are left out."""
+
+from collections.abc import Mapping, Sequence
+from difflib import get_close_matches
+from typing import Any
+
+from msgspec.structs import replace
+
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.goals.space import Choices, Dimension, Strategy, strategy_of
+from wsaios.kernel.task import HandlerSpec
+from wsaios.ports.rules import Narrowing, Verdict
+from wsaios.scheduler.core.goals.arguments import Binder, takes
+from wsaios.scheduler.core.triggers.plans import PlanCache
+
+
+class Candidates:
+    """Checks strategies against the registered handlers, the published workflows and the verdict of the rules.
+
+    Attributes:
+        feasible: The strategies that passed, with narrowed parameters, highest rank first.
+        notes: What the rules did, and why each other strategy was left out.
+        mistakes: Those of the notes that a user must correct, such as an unknown action.
+    """
+
+    def __init__(self, handlers: Mapping[str, HandlerSpec], plans: PlanCache, binder: Binder, verdict: Verdict) -> None:
+        self._handlers = handlers
+        self._plans = plans
+        self._binder = binder
+        self.verdict = verdict
+        self.feasible: list[Strategy] = []
+        self.mistakes = [f"rule {rule} cannot be evaluated: {why}" for rule, why in verdict.errors.items()]
+        self.notes = [*self.mistakes]
+
+    def add(self, strategy: Strategy, *, own: bool) -> None:
+        """Check a strategy. Unless it is the goal's `own`, parameters that no action takes are allowed."""
+        if any(each.key == strategy.key for each in self.feasible):
+            return
+        if mistake := self._mistake(strategy, own=own):
+            self.reject(f"{strategy.name}: {mistake}")
+        elif obstacle := self._obstacle(strategy):
+            self.notes.append(f"{strategy.name}: {obstacle}")
+        else:
+            self._narrow(strategy)
+
+    def reject(self, mistake: str) -> None:
+        """Note a mistake."""
+        self.notes.append(mistake)
+        self.mistakes.append(mistake)
+
+    def add_templates(self, templates: Sequence[Mapping[str, Any]], *, searched: bool) -> dict[str, Mapping[str, Any]]:
+        """Check the optimizer's templates and return them by key. Unless `searched`, every parameter is a constant."""
+        found: dict[str, Mapping[str, Any]] = {}
+        for number, template in enumerate(templates, start=1):
+            params = template["params"] if isinstance(template.get("params"), dict) else {}
+            if not searched:
+                params = {name: [value] for name, value in params.items()}
+            try:
+                strategy = strategy_of({"actions": template["actions"], "params": params}, f"template {number}")
+            except InvalidInput as error:
+                self.reject(str(error))
+            else:
+                found[strategy.key] = template
+                self.add(strategy, own=False)
+        return found
+
+    def add_proposed(self) -> None:
+        """Offer each registered action that the rules propose as a strategy."""
+        for action in self.verdict.proposed:
+            if action in self._handlers:
+                self.notes.append(f"the rules propose {action}")
+                self.add(strategy_of({"actions": [action]}, action), own=False)
+
+    def rank(self) -> None:
+        """Sort the feasible strategies by the sum of the ranks of their actions."""
+        ranks = self.verdict.ranks
+        self.notes += [f"the rules rank {action} at {rank:g}" for action, rank in ranks.items()]
+        self.feasible.sort(key=lambda each: -sum(ranks.get(name, 0) for name in each.actions or [each.workflow]))
+
+    def _mistake(self, strategy: Strategy, *, own: bool) -> str:
+        if strategy.workflow:
+            return self._plans.flaw(strategy.workflow)
+        for action in strategy.actions:
+            if action not in self._handlers:
+                close = get_close_matches(action, self._handlers, 1)
+                return f"no handler {action!r} is registered" + (f"; did you mean {close[0]!r}?" if close else "")
+        specs = [self._handlers[action] for action in strategy.actions]
+        unused = [name for name in strategy.space if own and not any(takes(spec, name) for spec in specs)]
+        if unused:
+            return f"no action takes the parameter {unused[0]!r}"
+        return self._lacking(strategy) if own else ""
+
+    def _obstacle(self, strategy: Strategy) -> str:
+        for name in strategy.actions or [strategy.workflow]:
+            if name in self.verdict.forbidden:
+                return f"rule {self.verdict.forbidden[name]} forbids {name}"
+        return self._lacking(strategy)
+
+    def _lacking(self, strategy: Strategy) -> str:
+        for place, action in enumerate(strategy.actions):
+            if names := self._binder.lacking(self._handlers[action], strategy.space, first=not place):
+                return f"{action} has no value for {', '.join(names)}"
+        return ""
+
+    def _narrow(self, strategy: Strategy) -> None:
+        space = dict(strategy.space)
+        for name in sorted(space.keys() & self.verdict.narrowed.keys()):
+            left = _narrowed(space[name], self.verdict.narrowed[name])
+            if left is None:
+                self.notes.append(f"{strategy.name}: the rules leave no value for {name}")
+                return
+            if left != space[name]:
+                shown = f"{left.choices}" if isinstance(left, Choices) else f"{left.low:g} … {left.high:g}"
+                self.notes.append(f"{strategy.name}: the rules narrow {name} to {shown:.200}")
+            space[name] = left
+        self.feasible.append(replace(strategy, space=space))
+
+
+def has_ranges(template: Mapping[str, Any]) -> bool:
+    """Return whether a template has a parameter that is written as a range or as `choices`."""
+    params = template.get("params")
+    values = params.values() if isinstance(params, dict) else ()
+    return any(isinstance(each, dict) and (each.keys() >= {"low", "high"} or "choices" in each) for each in values)
+
+
+def _narrowed(dimension: Dimension, by: Narrowing) -> Dimension | None:
+    def in_bounds(value: Any) -> bool:
+        if not isinstance(value, int | float):
+            return by.low is None and by.high is None
+        return (by.low is None or value >= by.low) and (by.high is None or value <= by.high)
+
+    if isinstance(dimension, Choices):
+        values = [each for each in dimension.choices if by.choices is None or each in by.choices]
+    elif by.choices is not None:
+        values = [each for each in by.choices if dimension.holds(each)]
+    else:
+        return dimension.within(by.low, by.high)
+    values = [each for each in values if in_bounds(each)]
+    return Choices(values) if values else None

@@ -1,0 +1,150 @@
+"""One decision of a goal: ask the rules, choose a setting, and start its plan."""
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from wsaios.kernel.goals.cycle import Cycle, Evidence
+from wsaios.kernel.goals.space import Strategy
+from wsaios.ports.components import CoreComponents
+from wsaios.ports.events import Emit
+from wsaios.ports.search import Question, Suggestion
+from wsaios.scheduler.core.goals.candidates import Candidates, has_ranges
+from wsaios.scheduler.core.goals.plans import GoalPlan, Plans
+from wsaios.scheduler.core.goals.tracked import TrackedGoal
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+_RETRY_EVERY: Final = 10
+"""A goal without a metric gives every tenth cycle to a template that has failed."""
+_EVIDENCE: Final = 3
+_EVIDENCE_CYCLES: Final = 5
+_MAX_NOTES: Final = 20
+_NO_STRATEGY: Final = "it has no strategies; give it `strategies`, or call optimizer.init"
+
+
+class Decisions:
+    """Turns a goal that is due into a plan. `emit` sends the events of the rules."""
+
+    def __init__(self, table: TaskTable, plans: Plans, components: CoreComponents, emit: Callable[[Emit], None]) -> None:
+        self._table = table
+        self._plans = plans
+        self._components = components.component_set
+        self._samplers = components.samplers
+        self._emit = emit
+
+    def searches(self, tracked: TrackedGoal) -> bool:
+        """Return whether a goal learns from its own cycles. The others share the outcomes of the templates."""
+        options = tracked.goal.options
+        return bool(options.metric or options.strategies) or any(map(has_ranges, self._components.optimizer.templates()))
+
+    def decide(self, tracked: TrackedGoal, suggestion: Suggestion | None = None) -> str:
+        """Start a plan, or ask the samplers for a setting. Return why neither is possible, or an empty string.
+
+        The rules are asked again when the `suggestion` arrives, because the state may have changed in the meantime.
+        """
+        searches, optimizer = self.searches(tracked), self._components.optimizer
+        candidates, templates = self._candidates(tracked, searches=searches)
+        feasible = {strategy.key: strategy for strategy in candidates.feasible}
+        if tracked.metric.fault or not feasible:
+            self._announce(tracked, candidates)
+            reasons = "; ".join(candidates.notes[:_MAX_NOTES])
+            return tracked.metric.fault or (f"no strategy is feasible: {reasons}" if reasons else _NO_STRATEGY)
+        first = candidates.feasible[0]
+        if not searches:
+            self._start(tracked, candidates, *self._template(tracked, feasible, templates))
+        elif len(feasible) == 1 and all(each.count == 1 for each in first.space.values()):
+            self._start(tracked, candidates, first, _constants(first), "it is the only feasible setting")
+        elif suggestion and suggestion.strategy in feasible and feasible[suggestion.strategy].holds(suggestion.params):
+            self._start(tracked, candidates, feasible[suggestion.strategy], suggestion.params, suggestion.why)
+        elif self._samplers is None:
+            return "this scheduler has no samplers"
+        else:
+            options = tracked.goal.options
+            known = [
+                each
+                for each in tracked.estimates
+                if each.strategy in feasible and feasible[each.strategy].holds(each.params)
+            ]
+            size = options.size or max(2, optimizer.size)
+            tracked.question = Question(candidates.feasible, known, options.sampler, size)
+            self._samplers.ask(tracked.goal.id, tracked.question)
+        return ""
+
+    def _candidates(self, tracked: TrackedGoal, *, searches: bool) -> tuple[Candidates, dict[str, Mapping[str, Any]]]:
+        parts = self._components
+        verdict = parts.rules.advise(
+            tracked.facts(), tracked.outcomes(), parts.state, parts.relations, fired_before=tracked.progress.fired
+        )
+        binder = self._plans.binder(own=bool(tracked.strategies))
+        candidates = Candidates(self._table.executor.handlers, self._plans.workflows, binder, verdict)
+        for strategy in tracked.strategies:
+            candidates.add(strategy, own=True)
+        templates = candidates.add_templates([] if tracked.strategies else parts.optimizer.templates(), searched=searches)
+        if tracked.goal.options.metric:
+            candidates.add_proposed()
+        candidates.rank()
+        mistakes = "; ".join(candidates.mistakes[:_MAX_NOTES])
+        if mistakes and mistakes != tracked.mistakes:
+            self._table.warn("a goal cannot use all its strategies", goal=tracked.goal.desc, reason=mistakes)
+        tracked.mistakes = mistakes
+        return candidates, templates
+
+    def _template(
+        self, tracked: TrackedGoal, feasible: Mapping[str, Strategy], templates: Mapping[str, Mapping[str, Any]]
+    ) -> tuple[Strategy, dict[str, Any], str]:
+        optimizer = self._components.optimizer
+
+        def find(template: Any) -> Strategy | None:
+            same = (each for key, each in feasible.items() if templates[key]["actions"] == template["actions"])
+            return next(same, None)
+
+        def usable(template: Any) -> bool:
+            return find(template) is not None
+
+        again = optimizer.retry(usable) if tracked.progress.cycles % _RETRY_EVERY == _RETRY_EVERY - 1 else None
+        strategy = find(again or optimizer.optimize(tracked.facts(), {}, {}, feasible=usable)["params"])
+        assert strategy is not None  # only usable templates are returned
+        why = "it has failed before, and gets another try" if again else "it is the first untried or the fittest template"
+        return strategy, _constants(strategy), why
+
+    def _start(
+        self, tracked: TrackedGoal, candidates: Candidates, strategy: Strategy, params: dict[str, Any], why: str
+    ) -> None:
+        goal, now_us, metric = tracked.goal, self._table.now_us, tracked.metric
+        tracked.measure()
+        cycle = Cycle(
+            number=tracked.progress.cycles + 1,
+            begun_us=now_us,
+            state_version=self._components.state.revision,
+            rules=candidates.verdict.fired,
+            notes=candidates.notes[:_MAX_NOTES],
+            why=why,
+            evidence=[
+                Evidence(each.strategy, each.params, each.reward, each.trials[-_EVIDENCE_CYCLES:])
+                for each in (tracked.estimates[:_EVIDENCE] if self.searches(tracked) else ())
+            ],
+            strategy=strategy.key,
+            actions=strategy.actions,
+            workflow=strategy.workflow,
+            params=params,
+            before=tracked.progress.value,
+        )
+        inputs: dict[str, Any] = {name: {} for name in ("result", "results") if name in metric.inputs}
+        own = bool(tracked.strategies)
+        tracked.lane = self._table.executor.handlers[strategy.actions[0]].lane if strategy.actions else ""
+        self._announce(tracked, candidates)
+        self._plans.start(
+            GoalPlan(goal.id, goal.tenant, goal.priority, strategy.actions, now_us, cycle=cycle, own=own, inputs=inputs)
+        )
+
+    def _announce(self, tracked: TrackedGoal, candidates: Candidates) -> None:
+        """Emit the events of the rules that have begun to fire, and store in the same commit that they did."""
+        verdict = candidates.verdict
+        for event in verdict.events:
+            self._emit(Emit(None, event.name, event.payload, tenant=tracked.goal.tenant))
+        if verdict.fired != tracked.progress.fired:
+            tracked.progress.fired = verdict.fired
+            tracked.store(self._table.commit)
+
+
+def _constants(strategy: Strategy) -> dict[str, Any]:
+    return {name: each.at(0) for name, each in strategy.space.items()}

@@ -1,0 +1,60 @@
+"""Reading a goal's metric from the state and from a cycle's results."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from wsaios.kernel.errors import WsaiosError
+from wsaios.kernel.expression import Expression, Expressions
+from wsaios.kernel.goals.goal import GoalOptions
+from wsaios.ports.components import States
+
+_LARGEST: Final = 1e100
+"""Larger values could overflow in the optimizer's sums of squares."""
+
+
+class Metric:
+    """A state key or a compiled expression.
+
+    Attributes:
+        paths: The parts of the state that it reads.
+        inputs: The other variables that it reads. They are known only at the end of a cycle.
+        fault: Why it cannot be compiled, or an empty string.
+    """
+
+    def __init__(self, options: GoalOptions, state: States, expressions: Expressions | None) -> None:
+        self._state = state
+        self._key = options.state_key
+        self._expression: Expression | None = None
+        self.paths = [tuple(self._key.split("."))] if self._key else []
+        self.inputs: set[str] = set()
+        self.fault = ""
+        if options.metric is None or self._key:
+            return
+        if expressions is None:
+            self.fault = "this scheduler cannot evaluate the expression of its metric"
+            return
+        try:
+            self._expression = expressions.compile(options.metric)
+        except WsaiosError as error:
+            self.fault = f"its metric cannot be compiled: {error}"
+            return
+        read = [reference.path for reference in self._expression.references]
+        self.paths = [path[1:] for path in read if path[0] == "state"]
+        self.inputs = {path[0] for path in read} - {"state"}
+
+    def read(self, inputs: Mapping[str, Any]) -> tuple[float | None, str]:
+        """Return the metric's value, or None and the reason. A goal without a metric has neither."""
+        try:
+            if self._expression is not None:
+                value = self._expression.evaluate({**inputs, "state": self._state.view(self.paths)})
+            elif self._key:
+                value = self._state.get(self._key)
+            else:
+                return None, self.fault
+        except WsaiosError as error:
+            return None, f"the metric has no value: {error}"
+        if value is None:
+            return None, f"the metric has no value: nothing has set {self._key}" if self._key else "the metric is null"
+        if not isinstance(value, int | float) or not abs(value) <= _LARGEST:
+            return None, f"the metric must be a number within ±{_LARGEST:g}, not {value!r:.80}"
+        return float(value), ""

@@ -1,0 +1,230 @@
+"""Plans: the cycles in progress. A plan runs its actions in sequence, or one workflow."""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import pairwise
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.errors import WsaiosError
+from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.ids import encode
+from wsaios.kernel.run import NewRun, Run, RunState
+from wsaios.kernel.states import State
+from wsaios.kernel.task import NewTask, Outcome
+from wsaios.kernel.usage import BILLION
+from wsaios.planning.triggers.targets import check_run
+from wsaios.ports.components import States
+from wsaios.ports.events import Act, Closed, Scope, Submit
+from wsaios.ports.ledger import Answer, ById
+from wsaios.scheduler.core.goals.arguments import MISSING, Binder, takes
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.admission import Admission
+from wsaios.scheduler.core.tasks.control import TaskControl
+from wsaios.scheduler.core.triggers.plans import PlanCache
+from wsaios.scheduler.core.workflows.runs import Runs
+
+_PLAN: Final = "plan"
+_MAX_ERROR: Final = 500
+_UNSEEN: Final = "its work ended while no scheduler pursued goals"
+
+
+class GoalPlan(msgspec.Struct):
+    """The progress of one strategy for a goal.
+
+    Attributes:
+        at: The index of the current action.
+        task: The id of the task that the plan waits for, or 0.
+        bound: The arguments of that task that are not parameters.
+        run: The id of the workflow run that the plan waits for, or 0.
+        own: The goal has its own strategies, so earlier arguments are neither reused nor stored.
+        ended_us: When its work ended, or 0. After that it may still wait for the metric.
+        inputs: The variables `result` and `results`, if the metric reads them.
+    """
+
+    goal: str
+    tenant: str
+    priority: int
+    actions: list[str]
+    begun_us: int
+    at: int = 0
+    task: int = 0
+    bound: dict[str, Any] = {}
+    cycle: Cycle = msgspec.field(default_factory=Cycle)
+    run: int = 0
+    own: bool = False
+    ended_us: int = 0
+    inputs: dict[str, Any] = {}
+
+
+class Plans:
+    """Runs at most one plan per goal. `ended` is called with the id of a goal whose plan has no work left.
+
+    A plan is stored as a fact in the commit that submits its task or run, so a crash neither loses nor repeats it.
+    """
+
+    def __init__(
+        self,
+        table: TaskTable,
+        admission: Admission,
+        control: TaskControl,
+        runs: Runs,
+        workflows: PlanCache,
+        state: States,
+    ) -> None:
+        self._table = table
+        self._admission = admission
+        self._control = control
+        self._runs = runs
+        self._state = state
+        self.workflows = workflows
+        self.ended: Callable[[str], None] = lambda _: None
+        self.of: dict[str, GoalPlan] = {}
+        self._by_work: dict[int, GoalPlan] = {}
+        self._effects: object = None
+        self._tasks_seen = self._runs_seen = 0
+
+    def recover(self, facts: Sequence[tuple[str, str, Any]]) -> None:
+        """Resume the plans that the previous owner stored."""
+        for component, goal, value in facts:
+            if component == _PLAN:
+                plan = self.of[goal] = msgspec.convert(value, GoalPlan)
+                plan.cycle.actions, plan.cycle.begun_us = plan.actions, plan.begun_us
+                if plan.task or plan.run:
+                    self._by_work[plan.task or plan.run] = plan
+                if plan.run and not self._runs.is_unfinished(plan.run):
+                    self._end(plan, _UNSEEN)
+        # A client that owned the ledger for a moment may have cancelled these tasks.
+        if tasks := tuple(sorted(plan.task for plan in self.of.values() if plan.task)):
+            self._table.ask(ById(tasks), partial(self._tasks_found, tasks))
+
+    def binder(self, *, own: bool) -> Binder:
+        """Return the binder for a goal that has, or does not have, its own strategies."""
+        return Binder(None if own else self._state)
+
+    def start(self, plan: GoalPlan) -> None:
+        """Submit the first action or the workflow of a new plan."""
+        self.of[plan.goal] = plan
+        if plan.cycle.workflow:
+            self._start_run(plan)
+        else:
+            self._submit(plan, MISSING)
+
+    def advance(self) -> None:
+        """Continue the plans whose task or run has finished since the last call."""
+        effects = self._table.effects
+        if self._effects is not effects:
+            self._effects, self._tasks_seen, self._runs_seen = effects, 0, 0
+        closed = effects.closed[self._tasks_seen :] if self._by_work else ()
+        runs = effects.runs[self._runs_seen :] if self._by_work else ()
+        self._tasks_seen, self._runs_seen = len(effects.closed), len(effects.runs)
+        for each in closed:
+            step = each.outcome.body.step
+            plan = self._by_work.get(each.outcome.id if step is None else step[0])
+            if plan is not None:
+                _charge(plan.cycle, each.outcome)
+                if step is None:
+                    self._task_ended(plan, each)
+                else:
+                    self._store(plan)
+        for run in runs:
+            if run.id in self._by_work:
+                self._run_ended(self._by_work[run.id], run)
+
+    def cancel(self, plan: GoalPlan, reason: str) -> None:
+        """Cancel the work of a plan, and end the plan as failed."""
+        if plan.run:
+            self._runs.end(plan.run, reason)
+        else:
+            self._control.act(Act(None, "cancel", Scope("task", plan.task), reason))
+        plan.cycle.seconds = (self._table.now_us - plan.begun_us) / 1e6
+        self._end(plan, reason)
+
+    def remove(self, plan: GoalPlan) -> None:
+        """Delete a plan that has ended."""
+        del self.of[plan.goal]
+        self._table.commit.facts.append((_PLAN, plan.goal, None))
+
+    def _tasks_found(self, tasks: Sequence[int], answer: Answer) -> None:
+        for number in sorted(set(tasks) - {task.id for task in answer.tasks}):
+            if number in self._by_work:
+                self._end(self._by_work[number], _UNSEEN)
+
+    def _start_run(self, plan: GoalPlan) -> None:
+        try:
+            compiled = self.workflows.choose(plan.cycle.workflow)
+            new = NewRun(compiled.plan, msgspec.json.encode(plan.cycle.params).decode(), plan.tenant, plan.priority)
+            plan.run = self._runs.begin(check_run(new), f"goal {plan.goal} {plan.cycle.number}", compiled)
+        except WsaiosError as error:
+            self._end(plan, str(error))
+            return
+        plan.cycle.tasks.append(encode(plan.run, "run"))
+        self._by_work[plan.run] = plan
+        self._store(plan)
+
+    def _submit(self, plan: GoalPlan, before: object) -> None:
+        """Submit the plan's current action. `before` is the result of the previous action."""
+        action, params = plan.actions[plan.at], plan.cycle.params
+        spec = self._table.executor.handlers.get(action)
+        bound = {} if spec is None else self.binder(own=plan.own).bind(spec, params, before)
+        if missing := [name for name, value in bound.items() if value is MISSING]:
+            self._end(plan, f"{action} has no value for {', '.join(missing)}")
+            return
+        arguments = {name: value for name, value in params.items() if spec is not None and takes(spec, name)} | bound
+        new = NewTask(action, msgspec.json.encode(arguments), tenant=plan.tenant, priority=plan.priority)
+        self._admission.submit(Submit(None, [new]))
+        plan.task, plan.bound = new.id, bound
+        plan.cycle.tasks.append(encode(new.id))
+        self._by_work[new.id] = plan
+        self._store(plan)
+
+    def _task_ended(self, plan: GoalPlan, closed: Closed) -> None:
+        outcome, action = closed.outcome, plan.actions[plan.at]
+        if outcome.state != State.SUCCEEDED:
+            why = outcome.failure or outcome.body.reason
+            self._end(plan, f"{action} {State(outcome.state).word}" + (f": {why}" if why else ""))
+            return
+        self.binder(own=plan.own).remember(action, plan.bound)
+        plan.at += 1
+        more = plan.at < len(plan.actions)
+        result = msgspec.json.decode(closed.result or b"null") if more or plan.inputs else None
+        _keep(plan, action, result)
+        if more:
+            del self._by_work[plan.task]
+            self._submit(plan, result)
+        else:
+            self._end(plan, "")
+
+    def _run_ended(self, plan: GoalPlan, run: Run) -> None:
+        if run.state == RunState.SUCCEEDED:
+            _keep(plan, run.name, msgspec.json.decode(run.output or "null"))
+            self._end(plan, "")
+        else:
+            self._end(plan, f"{run.name} {RunState(run.state).word}" + (f": {run.failure}" if run.failure else ""))
+
+    def _end(self, plan: GoalPlan, error: str) -> None:
+        self._by_work.pop(plan.task or plan.run, None)
+        plan.task = plan.run = 0
+        plan.bound, plan.ended_us, plan.cycle.error = {}, self._table.now_us, error[:_MAX_ERROR]
+        self._store(plan)
+        self.ended(plan.goal)
+
+    def _store(self, plan: GoalPlan) -> None:
+        self._table.commit.facts.append((_PLAN, plan.goal, msgspec.to_builtins(plan)))
+
+
+def _keep(plan: GoalPlan, name: str, result: object) -> None:
+    if "result" in plan.inputs:
+        plan.inputs["result"] = result
+    if "results" in plan.inputs:
+        plan.inputs["results"][name] = result
+
+
+def _charge(cycle: Cycle, outcome: Outcome) -> None:
+    """Add a task's run time, tokens and cost to its cycle. Time in the queue is not the strategy's doing."""
+    body = outcome.body
+    cycle.seconds += sum(end[1] - start[1] for start, end in pairwise(body.history) if start[0] == State.RUNNING) / 1e6
+    if body.spend is not None:
+        cycle.tokens += body.spend.tokens
+        cycle.cost += body.spend.nanocost / BILLION

@@ -1,0 +1,62 @@
+"""The order in which goals start cycles when their lane has fewer slots than they need."""
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from wsaios.kernel.goals.goal import Goal
+from wsaios.kernel.task import clamp_priority
+
+_MIN_CHARGE_S: Final = 0.001
+
+
+class Shares:
+    """Divides each lane's time between goals in proportion to `share_of`, so that none starves.
+
+    The goal that has used the least time per share goes next. A goal that was idle gains no credit. This is start-time
+    fair queueing (Goyal, Vin and Cheng, 1996).
+    """
+
+    def __init__(self) -> None:
+        self.waiting: dict[str, tuple[Goal, str]] = {}
+        self._holders: dict[str, dict[str, None]] = {}
+        self._used: dict[str, float] = {}
+        self._clock: dict[str, float] = {}
+
+    def wait(self, goal: Goal, lane: str) -> None:
+        """Queue a goal whose next cycle is due."""
+        self._used[goal.id] = max(self._used.get(goal.id, 0.0), self._clock.get(lane, 0.0))
+        self.waiting[goal.id] = goal, lane
+
+    def admit(self, slots: Callable[[str], float], holds: Callable[[str], bool]) -> Iterator[str]:
+        """Yield the goals that may start now. `holds` returns whether an admitted goal still needs its slot."""
+        for goal, lane in sorted(self.waiting.values(), key=self._order):
+            holders, most = self._holders.setdefault(lane, {}), slots(lane)
+            if len(holders) < most or sum(map(holds, holders)) < most:
+                del self.waiting[goal.id]
+                holders[goal.id] = None
+                self._clock[lane] = max(self._clock.get(lane, 0.0), self._used[goal.id])
+                yield goal.id
+
+    def release(self, goal: str) -> None:
+        """Note that a goal neither waits for a slot nor holds one."""
+        self.waiting.pop(goal, None)
+        for holders in self._holders.values():
+            holders.pop(goal, None)
+
+    def charge(self, goal: Goal, seconds: float) -> None:
+        """Add the run time of a cycle to a goal's account."""
+        self._used[goal.id] = self._used.get(goal.id, 0.0) + max(seconds, _MIN_CHARGE_S) / share_of(goal)
+
+    def forget(self, goal: str) -> None:
+        """Drop a finished goal."""
+        self.release(goal)
+        self._used.pop(goal, None)
+
+    def _order(self, entry: tuple[Goal, str]) -> tuple[float, int, int]:
+        return self._used[entry[0].id], -entry[0].priority, entry[0].seq
+
+
+def share_of(goal: Goal) -> float:
+    """Return weight × (1 + priority), or weight ÷ (1 − priority) for a negative priority."""
+    priority = clamp_priority(goal.priority)
+    return goal.options.weight * (1 + priority if priority >= 0 else 1 / (1 - priority))

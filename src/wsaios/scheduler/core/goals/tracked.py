@@ -1,0 +1,143 @@
+"""What the goal loop holds in memory for one goal, and the changes of its state."""
+
+from collections import deque
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.goals.cycle import CYCLES, CYCLES_KEPT, WINDOW, Cycle, cycle_key
+from wsaios.kernel.goals.goal import Goal, GoalState, Progress
+from wsaios.kernel.goals.space import strategy_of
+from wsaios.kernel.record import RecordChange
+from wsaios.ports.components import PROGRESS, Optimizer
+from wsaios.ports.ledger import Commit
+from wsaios.ports.search import Estimate, Question
+from wsaios.scheduler.core.goals.metric import Metric
+
+_OUTCOMES: Final = 10
+"""How many cycles the rules see."""
+_TIMEOUT_S: Final = 3600.0
+
+
+class TrackedGoal:
+    """A goal with its progress and its latest cycles.
+
+    Attributes:
+        loaded: Its latest cycles have been read from the ledger.
+        question: The question that the samplers have yet to answer.
+        lane: The lane of its last cycle's first action, in which it competes with other goals.
+        due_us: The earliest start of its next cycle.
+        wake_us: When its timer fires, or None.
+        mistakes: What the last warning about its strategies said.
+    """
+
+    def __init__(self, goal: Goal, progress: Progress, metric: Metric) -> None:
+        self.progress = progress
+        self.cycles: deque[Cycle] = deque(maxlen=WINDOW)
+        self.estimates: list[Estimate] = []
+        self.loaded = True
+        self.question: Question | None = None
+        self.lane = self.mistakes = ""
+        self.due_us = 0
+        self.wake_us: int | None = None
+        self.update(goal, metric)
+
+    def update(self, goal: Goal, metric: Metric) -> None:
+        """Apply new options. Measurements of another metric no longer count."""
+        self.goal, self.metric, progress = goal, metric, self.progress
+        self.strategies = [strategy_of(each, "strategy") for each in goal.options.strategies]
+        if progress.metric != goal.options.metric:
+            progress.metric, progress.since, progress.inputs = goal.options.metric, progress.cycles, {}
+            progress.baseline = progress.value = progress.best = None
+            self.cycles.clear()
+
+    @property
+    def interval_us(self) -> int:
+        """The minimum time between the starts of two cycles."""
+        return max(1, int(self.goal.interval_s * 1e6))
+
+    @property
+    def deadline_us(self) -> int | None:
+        """When the goal expires, or None."""
+        deadline = self.goal.options.deadline
+        return None if deadline is None else int(deadline.timestamp() * 1e6)
+
+    @property
+    def timeout_s(self) -> float | None:
+        """How long a cycle may take, or None."""
+        return self.goal.options.timeout_s or (_TIMEOUT_S if self.goal.options.metric else None)
+
+    def measure(self) -> None:
+        """Read the metric again, if it depends on the state."""
+        progress, metric = self.progress, self.metric
+        if metric.paths and (progress.inputs or not metric.inputs):
+            progress.value = metric.read(progress.inputs)[0]
+            if progress.baseline is None:
+                progress.baseline = progress.value
+
+    def state(self, now_us: int) -> tuple[GoalState, str]:
+        """Return the state that an open goal should have now, and the reason."""
+        goal, options, value = self.goal, self.goal.options, self.progress.value
+        if value is not None and options.target is not None and options.sign * (value - options.target) >= 0:
+            return ("paused", "") if goal.state == "paused" else ("reached", "")
+        if self.deadline_us is not None and now_us >= self.deadline_us:
+            return "expired", "its deadline has passed"
+        for unit, most in msgspec.structs.asdict(options.budget).items() if options.budget else ():
+            if most is not None and getattr(self.progress, unit) >= most:
+                return "expired", f"its budget is used up: {unit} {getattr(self.progress, unit):g} of {most:g}"
+        return ("paused", "") if goal.state == "paused" else ("active", goal.reason if goal.state == "active" else "")
+
+    def record(self, cycle: Cycle, optimizer: Optimizer, commit: Commit) -> None:
+        """Add a finished cycle to the progress and the estimates, and store it."""
+        progress = self.progress
+        cycle.number = progress.cycles = progress.cycles + 1
+        progress.begun_us = cycle.begun_us
+        progress.seconds += cycle.seconds
+        progress.tokens += cycle.tokens
+        progress.cost += cycle.cost
+        if cycle.value is not None:
+            progress.value = cycle.value
+            progress.baseline = cycle.value if progress.baseline is None else progress.baseline
+        self.cycles.append(cycle)
+        self.estimate(optimizer)
+        commit.records.append(RecordChange(CYCLES, cycle_key(self.goal.id, cycle.number), msgspec.json.encode(cycle)))
+        if cycle.number > CYCLES_KEPT:
+            commit.records.append(RecordChange(CYCLES, cycle_key(self.goal.id, cycle.number - CYCLES_KEPT), None))
+        cycle.evidence, cycle.notes = [], []
+        self.store(commit)
+
+    def estimate(self, optimizer: Optimizer) -> None:
+        """Compute the estimates and the best setting from the cycles in memory."""
+        self.estimates = optimizer.estimate(list(self.cycles), self.goal.options, self.progress.baseline)
+        succeeded = {cycle.number: cycle for cycle in self.cycles if not cycle.error}
+        for each in self.estimates:
+            if cycle := next((succeeded[number] for number in each.trials if number in succeeded), None):
+                self.progress.best = {
+                    "actions": cycle.actions,
+                    "workflow": cycle.workflow,
+                    "params": each.params,
+                    "reward": each.reward,
+                    "value": each.value,
+                    "trials": len(each.trials),
+                }
+                return
+
+    def store(self, commit: Commit) -> None:
+        """Add the progress to a commit."""
+        commit.facts.append((PROGRESS, self.goal.id, msgspec.to_builtins(self.progress)))
+
+    def facts(self) -> dict[str, Any]:
+        """Return the goal as the rules see it."""
+        goal, progress = self.goal, self.progress
+        found = {"id": goal.id, "desc": goal.desc, "priority": goal.priority, "tenant": goal.tenant, "done": goal.done}
+        found |= {name: getattr(goal.options, name) for name in ("metric", "direction", "target", "weight")}
+        spent = {"seconds": progress.seconds, "tokens": progress.tokens, "cost": progress.cost}
+        return found | {"value": progress.value, "cycles": progress.cycles, "spent": spent}
+
+    def outcomes(self) -> list[dict[str, Any]]:
+        """Return the latest cycles as the rules see them, newest first."""
+        names = ("actions", "workflow", "params", "reward", "value", "error", "tokens", "cost")
+        return [
+            {name: getattr(cycle, name) for name in names} | {"ok": not cycle.error, "duration_s": cycle.seconds}
+            for cycle in list(self.cycles)[: -_OUTCOMES - 1 : -1]
+        ]
