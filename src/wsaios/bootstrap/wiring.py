@@ -44,6 +44,7 @@ from wsaios.scheduler.runtime.state_watchers import StateWatchers
 from wsaios.scheduler.service.inspect import Read
 from wsaios.scheduler.service.missing_handlers import MissingHandlerLog
 from wsaios.scheduler.service.service import Service
+from wsaios.search.background import BackgroundSamplers
 
 TRIGGER_PARSERS: Final = TriggerParsers(ZoneInfo, Cel())
 CEL_STEPS: Final = 1_000_000
@@ -57,7 +58,7 @@ class DefaultComponents:
     """The five components that the core uses besides the executor. Those with stored state share one change sink."""
 
     def __init__(self, changes: Changes, state_watchers: StateWatchers) -> None:
-        self.goals = GoalQueue(sink=changes)
+        self.goals = GoalQueue(sink=changes, expressions=TRIGGER_PARSERS.expressions)
         self.state = StateStore(sink=changes, notify=state_watchers)
         self.relations = RelationStore(sink=changes)
         self.rules = RuleEngine(expressions=Cel(CEL_STEPS), changed=changes.touch)
@@ -112,6 +113,7 @@ class Wiring:
         self._missing_handlers = MissingHandlerLog(self.loop, self.log)
         self._language = Cel(CEL_STEPS, CEL_PIECE_STEPS)
         self._rng = random.Random()  # noqa: S311  # used for jitter, not for secrets
+        self._samplers = BackgroundSamplers(self.loop.wake, random.Random())  # noqa: S311  # not for secrets
         self._tuned = False
         self._loaded = False
         self._declared: Sequence[TriggerSpec] = ()
@@ -174,7 +176,9 @@ class Wiring:
             stored,
             self._rng,
             specs=(*self.lanes.values(), *self._specs.values()),
-            components=CoreComponents(self.components, self.changes, TRIGGER_PARSERS) if pursues_goals else None,
+            components=CoreComponents(self.components, self.changes, TRIGGER_PARSERS, self._samplers)
+            if pursues_goals
+            else None,
             died=died,
             recover=self.settings.carries or not self.settings.only_client,
         )

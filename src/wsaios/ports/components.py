@@ -2,42 +2,53 @@
 
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
+import msgspec
+
+from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.goal import Goal, GoalOptions, GoalState, GoalView, Progress
 from wsaios.kernel.trigger import TriggerParsers
 from wsaios.ports.change import Change
 from wsaios.ports.rules import RelationReader, StateReader, Verdict
+from wsaios.ports.search import Estimate, Samplers
 
-
-class OpenGoal(Protocol):
-    """A goal that is not finished."""
-
-    @property
-    def id(self) -> str:
-        """The goal's id."""
-
-    @property
-    def desc(self) -> str:
-        """The goal's description."""
-
-    @property
-    def priority(self) -> int:
-        """The goal's priority; larger values go first."""
-
-    @property
-    def tenant(self) -> str:
-        """The tenant that owns the goal."""
-
-    @property
-    def interval_s(self) -> float:
-        """The minimum number of seconds between two plans for the goal."""
+PROGRESS: Final = "progress"
+"""The fact component under which the goal loop stores each goal's progress."""
 
 
 class Goals(Protocol):
     """The queue of goals."""
 
-    def open(self) -> Sequence[OpenGoal]:
+    def add(self, desc: str, priority: int, *, cadence_s: float | None, tenant: str, **options: Any) -> str:
+        """Add or update a goal, and return its id."""
+
+    def pause(self, goal: str) -> None:
+        """Pause a goal."""
+
+    def resume(self, goal: str) -> None:
+        """Resume a paused goal."""
+
+    def finish(self, goal: str) -> None:
+        """Abandon a goal."""
+
+    def get(self, goal: str) -> GoalView:
+        """Return a goal with its progress."""
+
+    def all(self) -> list[GoalView]:
+        """Return every goal with its progress."""
+
+    def open(self) -> Sequence[Goal]:
         """Return all open goals in queue order."""
+
+    def find(self, goal: str) -> Goal | None:
+        """Return the goal with this id, or None."""
+
+    def mark(self, goal: str, state: GoalState, reason: str = "") -> None:
+        """Set the state of an open goal and its reason."""
+
+    def report(self, goal: str, progress: Progress) -> None:
+        """Set the progress that `get` shows."""
 
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
         """Load the stored goals from (key, value) pairs."""
@@ -108,6 +119,19 @@ class Optimizer(Protocol):
 
     def tell(self, actions: Sequence[Any], *, ok: bool, duration_s: float) -> None:
         """Record the outcome and duration of a strategy's actions."""
+
+    @property
+    def size(self) -> int:
+        """The default population of the genetic algorithm."""
+
+    def templates(self) -> Sequence[Mapping[str, Any]]:
+        """Return the templates."""
+
+    def retry(self, feasible: Callable[[Any], bool]) -> Mapping[str, Any] | None:
+        """Return a feasible template that has failed before, or None."""
+
+    def estimate(self, cycles: Sequence[Cycle], options: GoalOptions, baseline: float | None) -> list[Estimate]:
+        """Set the rewards of a goal's cycles, given oldest first, and return an estimate per setting, best first."""
 
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
         """Load the stored templates and outcomes from (key, value) pairs."""
@@ -220,11 +244,12 @@ class Changes:
 
 
 class CoreComponents(NamedTuple):
-    """The five components, their change buffer, and the parsers for triggers (if None, no trigger fires)."""
+    """The five components, their change buffer, the parsers for triggers (if None, none fires) and the samplers."""
 
     component_set: ComponentSet
     changes: Changes
     languages: TriggerParsers | None = None
+    samplers: Samplers | None = None
 
 
 def by_component(facts: Iterable[tuple[str, str, object]]) -> defaultdict[str, dict[str, object]]:
@@ -238,6 +263,8 @@ def by_component(facts: Iterable[tuple[str, str, object]]) -> defaultdict[str, d
 def load(component_set: ComponentSet, facts: Mapping[str, Mapping[str, object]]) -> None:
     """Load each component's stored facts into it."""
     component_set.goals.load(facts.get("goals", {}).items())
+    for goal, progress in facts.get(PROGRESS, {}).items():
+        component_set.goals.report(goal, msgspec.convert(progress, Progress))
     component_set.state.load(facts.get("state", {}).items())
     component_set.relations.load(facts.get("relations", {}).items())
     component_set.optimizer.load(facts.get("optimizer", {}).items())

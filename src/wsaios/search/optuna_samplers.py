@@ -9,6 +9,7 @@ import optuna
 from optuna.distributions import BaseDistribution, CategoricalDistribution, FloatDistribution, IntDistribution
 from optuna.samplers import BaseSampler, NSGAIISampler, TPESampler
 from optuna.samplers.nsgaii import PolynomialMutation
+from optuna.trial import TrialState
 
 from wsaios.kernel.codec.json_value import same
 from wsaios.kernel.goals.space import Choices, Dimension, Strategy
@@ -44,11 +45,12 @@ def genetic(question: Question, rng: random.Random) -> tuple[str, dict[str, Any]
         drawn = {name: each.at(rng.random()) for name, each in strategy.space.items()}
         best = (each.params for each in question.estimates if each.strategy == strategy.key)
         unused |= _encode(strategy, next(best, drawn))
-    for parent in parents:
+    for number, parent in enumerate(parents):
         genome = unused | _genome(question, parent)
-        study.add_trial(optuna.trial.create_trial(params=genome, distributions=genes, value=parent.reward))
-        # This assigns the trial to the first generation.
-        sampler.get_trial_generation(study, study.get_trials(deepcopy=False)[-1])
+        study.add_trial(optuna.trial.create_trial(state=TrialState.RUNNING, params=genome, distributions=genes))
+        # This assigns the trial to the first generation, which is possible only while it runs.
+        sampler.get_trial_generation(study, study.get_trials(deepcopy=False)[number])
+        study.tell(number, parent.reward)
     return _ask(study, question, genes)
 
 

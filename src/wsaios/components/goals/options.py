@@ -34,7 +34,9 @@ def options_of(given: Mapping[str, Any], expressions: Expressions | None) -> Goa
         raise InvalidInput("goal strategies", f"may be at most {MAX_STRATEGIES}; use parameters for their variants")
     for number, strategy in enumerate(options.strategies, start=1):
         if unknown := strategy.keys() - set(_STRATEGY_KEYS):
-            raise InvalidInput(f"strategy {number}", f"unknown key {min(unknown)!r}; valid: {', '.join(_STRATEGY_KEYS)}")
+            raise InvalidInput(
+                f"strategy {number}", f"unknown key {min(unknown)!r}; valid: {', '.join(_STRATEGY_KEYS)}"
+            )
         strategy_of(strategy, f"strategy {number}")
     if options.metric is not None and not options.state_key and expressions is not None:
         for reference in expressions.compile(options.metric).references:

@@ -54,7 +54,13 @@ class GoalQueue:
         self._next_seq = 0
 
     def add(
-        self, desc: str, priority: int = DEFAULT_PRIORITY, *, cadence_s: float | None = None, tenant: str = "default", **options: Any
+        self,
+        desc: str,
+        priority: int = DEFAULT_PRIORITY,
+        *,
+        cadence_s: float | None = None,
+        tenant: str = "default",
+        **options: Any,
     ) -> str:
         """Add a goal and return its id. The same description and tenant always give the same id.
 
@@ -152,7 +158,9 @@ class GoalQueue:
         """Set the state of an open goal and its reason. The goal loop calls this."""
         found = self._known(goal)
         if not found.done and (found.status, found.reason) != (state, reason):
-            self._put(msgspec.structs.replace(found, done=state in {"expired", "abandoned"}, status=state, reason=reason))
+            self._put(
+                msgspec.structs.replace(found, done=state in {"expired", "abandoned"}, status=state, reason=reason)
+            )
 
     def report(self, goal: str, progress: Progress) -> None:
         """Set the progress that `get` shows. The goal loop calls this, and stores the progress itself."""

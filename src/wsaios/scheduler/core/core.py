@@ -24,6 +24,7 @@ from wsaios.scheduler.core.dispatch.limits import LimitSettings
 from wsaios.scheduler.core.dispatch.reorder import Reordering
 from wsaios.scheduler.core.dispatch.shard_cleanup import ShardCleanup
 from wsaios.scheduler.core.goal_loop import GoalLoop
+from wsaios.scheduler.core.goals.plans import Plans
 from wsaios.scheduler.core.handover import Handover
 from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.tasks.admission import Admission
@@ -90,12 +91,14 @@ class Core:
         self._shard_cleanup = ShardCleanup(table)
         self._catalog = Catalog(table, opening.facts)
         self.runs = Runs(table, self._admission, self._control, serves=recover)
-        self._goal_loop: GoalLoop | None = None
-        if components is not None:
-            self._goal_loop = GoalLoop(table, self._admission, components)
         self._changes = components.changes if components is not None else None
         launcher = Launcher(table, self._admission, self._batches, self.runs, PlanCache(table, self._catalog, rng))
         self.triggers = TriggerManager(table, launcher, self._control, components)
+        self._goal_loop: GoalLoop | None = None
+        if components is not None:
+            workflows, state = PlanCache(table, self._catalog, rng), components.component_set.state
+            plans = Plans(table, self._admission, self._control, self.runs, workflows, state)
+            self._goal_loop = GoalLoop(table, plans, components, self.triggers.events.emit)
         if recover:
             self.triggers.events.listeners.append(self.runs.event_listener)
         else:

@@ -33,7 +33,9 @@ class GoalLoop:
     fired or a sampler answered. A goal without a feasible strategy is reviewed after any change to a component.
     """
 
-    def __init__(self, table: TaskTable, plans: Plans, components: CoreComponents, emit: Callable[[Emit], None]) -> None:
+    def __init__(
+        self, table: TaskTable, plans: Plans, components: CoreComponents, emit: Callable[[Emit], None]
+    ) -> None:
         self._table = table
         self._plans = plans
         self._components = components
@@ -175,7 +177,9 @@ class GoalLoop:
             return tracked
         self._options_changed = True
         languages = self._components.languages
-        metric = Metric(goal.options, self._components.component_set.state, languages and languages.expressions)
+        metric = Metric(
+            goal.options, self._components.component_set.state, languages.expressions if languages else None
+        )
         if tracked is None:
             progress = self._progress.setdefault(goal.id, Progress())
             tracked = self._tracked[goal.id] = TrackedGoal(goal, progress, metric)
@@ -214,7 +218,9 @@ class GoalLoop:
             inputs = {name: known.get(name) for name in tracked.metric.inputs}
             value, error = tracked.metric.read(inputs)
             # Until the next cycle could start, waiting for a late change costs nothing.
-            until_us = max(plan.begun_us + tracked.interval_us, plan.ended_us + int(tracked.goal.options.settle_s * 1e6))
+            until_us = max(
+                plan.begun_us + tracked.interval_us, plan.ended_us + int(tracked.goal.options.settle_s * 1e6)
+            )
             if tracked.metric.paths and value == cycle.before and now_us < until_us and tracked.goal.state == "active":
                 return until_us
             cycle.value, cycle.error = value, error
@@ -232,7 +238,9 @@ class GoalLoop:
         tracked.due_us = plan.begun_us + tracked.interval_us
         self._shares.charge(goal, cycle.seconds)
         if goal.state == "active":
-            self._goals.mark(goal.id, "active", f"its last cycle failed: {cycle.error}" if cycle.error else tracked.mistakes)
+            self._goals.mark(
+                goal.id, "active", f"its last cycle failed: {cycle.error}" if cycle.error else tracked.mistakes
+            )
 
     def _decide(self, tracked: TrackedGoal, suggestion: Suggestion | None = None) -> None:
         key, tracked.question = tracked.goal.id, None
@@ -262,10 +270,12 @@ class GoalLoop:
         tracked.wake_us = wake_us
         if len(self._timers) > 4 * len(self._tracked):
             # Replaced timers leave the heap only when they reach its top.
-            self._timers = sorted((each.wake_us, key) for key, each in self._tracked.items() if each.wake_us is not None)
+            self._timers = sorted(
+                (each.wake_us, key) for key, each in self._tracked.items() if each.wake_us is not None
+            )
 
     def _slots(self, lane: str) -> float:
-        return self._table.executor.slots.size(lane) if lane else math.inf
+        return self._table.executor.slots.slots(lane) if lane in self._table.executor.lanes else math.inf
 
     def _holds_slot(self, key: str) -> bool:
         """Return whether a goal that was admitted uses a slot or is about to."""

@@ -24,7 +24,9 @@ _NO_STRATEGY: Final = "it has no strategies; give it `strategies`, or call optim
 class Decisions:
     """Turns a goal that is due into a plan. `emit` sends the events of the rules."""
 
-    def __init__(self, table: TaskTable, plans: Plans, components: CoreComponents, emit: Callable[[Emit], None]) -> None:
+    def __init__(
+        self, table: TaskTable, plans: Plans, components: CoreComponents, emit: Callable[[Emit], None]
+    ) -> None:
         self._table = table
         self._plans = plans
         self._components = components.component_set
@@ -34,7 +36,9 @@ class Decisions:
     def searches(self, tracked: TrackedGoal) -> bool:
         """Return whether a goal learns from its own cycles. The others share the outcomes of the templates."""
         options = tracked.goal.options
-        return bool(options.metric or options.strategies) or any(map(has_ranges, self._components.optimizer.templates()))
+        return bool(options.metric or options.strategies) or any(
+            map(has_ranges, self._components.optimizer.templates())
+        )
 
     def decide(self, tracked: TrackedGoal, suggestion: Suggestion | None = None) -> str:
         """Start a plan, or ask the samplers for a setting. Return why neither is possible, or an empty string.
@@ -78,7 +82,9 @@ class Decisions:
         candidates = Candidates(self._table.executor.handlers, self._plans.workflows, binder, verdict)
         for strategy in tracked.strategies:
             candidates.add(strategy, own=True)
-        templates = candidates.add_templates([] if tracked.strategies else parts.optimizer.templates(), searched=searches)
+        templates = candidates.add_templates(
+            [] if tracked.strategies else parts.optimizer.templates(), searched=searches
+        )
         if tracked.goal.options.metric:
             candidates.add_proposed()
         candidates.rank()
@@ -103,7 +109,9 @@ class Decisions:
         again = optimizer.retry(usable) if tracked.progress.cycles % _RETRY_EVERY == _RETRY_EVERY - 1 else None
         strategy = find(again or optimizer.optimize(tracked.facts(), {}, {}, feasible=usable)["params"])
         assert strategy is not None  # only usable templates are returned
-        why = "it has failed before, and gets another try" if again else "it is the first untried or the fittest template"
+        why = (
+            "it has failed before, and gets another try" if again else "it is the first untried or the fittest template"
+        )
         return strategy, _constants(strategy), why
 
     def _start(

@@ -1,4 +1,4 @@
-"""A cache of the workflows that triggers start, so that a firing and its run can share one commit."""
+"""A cache of the workflows that triggers or goals start, so that a firing and its run can share one commit."""
 
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -30,7 +30,7 @@ class PlanCache:
         self._compiled_workflows: dict[str, CompiledWorkflow | str] = {}
         self._asked: set[str] = set()
         self.changed: Callable[[], None] = lambda: None
-        catalog.changed = self._published
+        catalog.listeners.append(self._published)
 
     def want(self, names: Iterable[str]) -> None:
         """Cache the routed versions of exactly these workflows, fetching the missing ones."""

@@ -18,7 +18,7 @@ ALL: Final = 100
 class Catalog:
     """Publishes workflow versions and sets their routes.
 
-    Its only state is facts, so a temporary owner can change it too. `changed` is called with each name that changes.
+    Its only state is facts, so a temporary owner can change it too. `listeners` get each name that changes.
     """
 
     def __init__(self, table: TaskTable, facts: Sequence[tuple[str, str, Any]]) -> None:
@@ -28,7 +28,7 @@ class Catalog:
             for component, key, value in facts
             if component == WORKFLOW
         }
-        self.changed: Callable[[str], None] = lambda _: None
+        self.listeners: list[Callable[[str], None]] = []
 
     def shares(self, name: str) -> dict[str, int]:
         """Return the percentage of new runs that each version gets. Empty if the name was never published."""
@@ -74,4 +74,5 @@ class Catalog:
 
     def _store(self, known: Published) -> None:
         self._table.commit.facts.append((WORKFLOW, known.name, msgspec.to_builtins(known, str_keys=True)))
-        self.changed(known.name)
+        for listener in self.listeners:
+            listener(known.name)
