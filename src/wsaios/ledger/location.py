@@ -13,6 +13,10 @@ _MEMORY: Final = ":memory:"
 _ENDINGS: Final = ("", "-wal", "-shm", "-journal", ".lock", ".sock")
 _KEYWORDS: Final = re.compile(r"(^|\s)(host|hostaddr|dbname|password|service)\s*=|^postgres(ql)?:")
 _FORMS: Final = "use a path, sqlite:///relative.db, sqlite:////absolute/path.db, sqlite:///:memory: or postgresql://user@host/database"
+_NEEDS_LEDGER: Final = (
+    "this needs the ledger itself, not the URL of a service: give its path or postgresql:// URL. To send work to a "
+    "service, use wsaios.Client, `wsaios workflow run`, or POST /api/v1/batches/upload for a file"
+)
 
 
 class Location(NamedTuple):
@@ -44,6 +48,11 @@ class Location(NamedTuple):
         return self.path.with_name(f"{self.path.name}.lock")
 
 
+def is_service(url: str) -> bool:
+    """Return whether this is the URL of `wsaios serve`, which only a client can use."""
+    return url.lower().startswith(("http://", "https://"))
+
+
 def locate(path_or_url: str | os.PathLike[str]) -> Location:
     """Parse a ledger path or URL.
 
@@ -53,7 +62,9 @@ def locate(path_or_url: str | os.PathLike[str]) -> Location:
     text = given = os.fspath(path_or_url)
     if is_postgres(text):
         return Location(address_of(text).name, None, remote=True)
-    # The next two errors do not quote the input, because it may contain a password.
+    # The next three errors do not quote the input, because it may contain a password.
+    if is_service(text):
+        raise InvalidInput("ledger", _NEEDS_LEDGER)
     if _KEYWORDS.search(text):
         raise InvalidInput("ledger", f"this looks like a PostgreSQL connection string but is not a URL; {_FORMS}")
     if "://" in text:

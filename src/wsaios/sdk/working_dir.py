@@ -9,7 +9,7 @@ from wsaios.bootstrap.lanes import lanes_of
 from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.task import LaneSpec, Processes
-from wsaios.ledger.location import locate
+from wsaios.ledger.location import is_service, locate
 
 
 def ledger_from(folder: Path, given: str | None) -> str:
@@ -19,6 +19,8 @@ def ledger_from(folder: Path, given: str | None) -> str:
         InvalidInput: `given` is not a valid ledger address.
     """
     url = ledger_url(given)
+    if is_service(url):
+        return url
     location = locate(url)
     if location.path is None or location.path == Path(os.path.realpath(folder / location.name)):
         return url

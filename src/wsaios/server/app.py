@@ -18,6 +18,7 @@ from wsaios.server.tables import UploadedRows, write_table
 
 try:
     from wsaios.api.catalog import Catalog, HandlerView
+    from wsaios.rest import client_protocol
     from wsaios.rest.app import ROUTES, build_app
     from wsaios.rest.gateway import Gateway
     from wsaios.rest.openai.batching.runner import BatchRunner
@@ -53,6 +54,7 @@ class Server:
             openai=BatchRunner(responder, access, wiring.log, wiring.settings.limits.payload_bytes),
         )
         self.app = build_app(self.gateway, ROUTES, self.lifespan)
+        self.app.router.routes.extend(client_protocol.routes.bind(self.gateway))
 
     @asynccontextmanager
     async def lifespan(self, _app: object = None) -> AsyncIterator[None]:

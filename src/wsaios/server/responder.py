@@ -3,29 +3,48 @@
 # ruff: noqa: SLF001  # this package composes a Scheduler with the gateways, through what is not its public API
 
 import asyncio
+from collections.abc import AsyncGenerator
 from itertools import count
 from typing import Any, Final
 from uuid import uuid4
 
 import msgspec
 
-from wsaios.api.requests import A, BatchAbort, BatchFind, BatchOpen, BatchRows, BatchSeal, Request, TriggerAct
+from wsaios.api.requests import (
+    A,
+    BatchAbort,
+    BatchFind,
+    BatchOpen,
+    BatchRows,
+    BatchSeal,
+    FollowEnd,
+    FollowNext,
+    FollowOpen,
+    Ranges,
+    Request,
+    TriggerAct,
+)
+from wsaios.api.streams import CompletionStream
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.task import Batch as BatchRow
 from wsaios.sdk.embedded.scheduler import Scheduler
+from wsaios.sdk.handles import Batch
 from wsaios.transport.connect import OpenUpload, open_upload
 
 _ADMISSION_POLLS: Final = 500
+_MAX_FOLLOWED: Final = 100_000_000
 _POLL_S: Final = 0.02
 _FIRST_FORWARDED: Final = 1 << 62
 """Handles of forwarded uploads start here, far above those of the scheduler's own dispatcher."""
 
 
 class GatewayResponder:
-    """Adds batch uploads on a standby to what a scheduler forwards by itself."""
+    """Adds completion streams, and batch uploads on a standby, to what a scheduler answers or forwards by itself."""
 
     def __init__(self, scheduler: Scheduler) -> None:
         self._scheduler = scheduler
         self._uploads: dict[int, tuple[OpenUpload, str]] = {}
+        self._streams: dict[int, CompletionStream] = {}
         self._handles = count(_FIRST_FORWARDED)
 
     async def ask(self, request: Request[A]) -> A:
@@ -41,10 +60,30 @@ class GatewayResponder:
             self._uploads[answer] = await open_upload(scheduler.standby.client._transport, keyed), request.key
         elif isinstance(request, BatchRows | BatchSeal | BatchAbort) and request.handle >= _FIRST_FORWARDED:
             answer = await self._forward(request)
+        elif isinstance(request, FollowOpen | FollowNext | FollowEnd):
+            answer = await self._follow(request)
         else:
             answer = await scheduler._send(request)
         found: A = answer
         return found
+
+    async def _follow(self, request: FollowOpen | FollowNext | FollowEnd) -> Any:
+        """Answer a request of a completion stream. The guard passes only handles that are open."""
+        if isinstance(request, FollowNext):
+            return await self._streams[request.handle].next(request.most)
+        if isinstance(request, FollowEnd):
+            return self._streams.pop(request.handle).stop()
+        if sum(length for _, length in request.ranges) > _MAX_FOLLOWED:
+            raise InvalidInput("ranges", f"at most {_MAX_FOLLOWED} tasks can be followed at once")
+        handle = next(self._handles)
+        self._streams[handle] = CompletionStream(self._finished(request.ranges))
+        return handle
+
+    async def _finished(self, ranges: Ranges) -> AsyncGenerator[tuple[int, int], None]:
+        """Yield each task as it finishes, with 0 for its state, which clients do not read."""
+        tasks = Batch(self._scheduler, BatchRow(0, 0, "", "", 0, ranges=ranges))
+        async for task in self._scheduler.as_completed(tasks):
+            yield task.number, 0
 
     async def _forward(self, request: BatchRows | BatchSeal | BatchAbort) -> Any:
         if request.handle not in self._uploads:

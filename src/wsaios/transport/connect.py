@@ -7,12 +7,13 @@ from wsaios.api.requests import A, BatchOpen, Ranges, Request
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import Batch
-from wsaios.ledger.location import locate
+from wsaios.ledger.location import is_service, locate
 from wsaios.transport.unix.batch_upload import SocketBatchUpload
 from wsaios.transport.unix.client import SocketClient
 from wsaios.transport.unix.server import NullServer, SocketServer
 
 if TYPE_CHECKING:
+    from wsaios.transport.http.client import HttpClient
     from wsaios.transport.postgres.client import PostgresClient
 
 
@@ -60,13 +61,17 @@ class Server(Protocol):
         """Close every connection. Call it after the scheduler has stopped."""
 
 
-def transport_for(url: str, retry_s: float) -> Transport:
-    """Return the client transport for a ledger: a Unix socket for SQLite, the intake for PostgreSQL.
+def transport_for(url: str, retry_s: float, api_key: str | None = None) -> Transport:
+    """Return the client transport for a ledger: a Unix socket for SQLite, the intake for PostgreSQL, or HTTP.
 
     Raises:
         InvalidInput: the ledger cannot be reached from another process.
         MissingExtra: the database driver is not installed.
     """
+    if is_service(url):
+        from wsaios.transport.http.client import HttpClient  # noqa: PLC0415  # aiohttp is slow to import
+
+        return HttpClient(url, retry_s, api_key)
     if not locate(url).remote:
         return SocketClient(url, retry_s)
     try:
@@ -84,7 +89,7 @@ async def open_upload(transport: Transport, request: BatchOpen) -> OpenUpload:
         InvalidInput: an option is not allowed for a batch.
     """
     if not isinstance(transport, SocketClient):
-        return await cast("PostgresClient", transport).upload(request)
+        return await cast("PostgresClient | HttpClient", transport).upload(request)
     upload = SocketBatchUpload(transport, request)
     await upload.start()
     return upload

@@ -104,16 +104,21 @@ async def _submit(call: Call, handler: str, given: BatchOptions, rows: Iterable[
     key = token_of(call, "batch")
     if key:
         meta[_DIGEST] = await asyncio.to_thread(_digest, handler, rows)
-    async with _KEY_LOCKS.setdefault(key, asyncio.Lock()) if key else asyncio.Lock():
-        batch = await call.guard.ask(requests.BatchFind(key)) if key else None
-        if batch is None:
-            batch = await _upload(call, requests.BatchOpen(handler, options, given.keep, meta, key), _chunks(rows))
+    batch = await upload_once(call, requests.BatchOpen(handler, options, given.keep, meta, key), _chunks(rows))
     batch_id = encode(batch.id, "batch")
     if batch.meta.get(_DIGEST) != meta.get(_DIGEST):
         raise IdempotencyConflict(idempotency_key(call) or "", batch_id)
     if batch.state == BatchState.STAGING:
         raise NotPossible("repeat", batch_id, "still being uploaded", "try again")
     return AcceptedBatch(batch_id, call.locate(f"/batches/{batch_id}"), batch.rows)
+
+
+async def upload_once(call: Call, opening: requests.BatchOpen, chunks: Iterator[list[bytes]]) -> Batch:
+    """Upload a batch, or return the one that has the same key. The chunks are read in a thread."""
+    if not opening.key:
+        return await _upload(call, opening, chunks)
+    async with _KEY_LOCKS.setdefault(call.guard.token(opening.key), asyncio.Lock()):
+        return await call.guard.ask(requests.BatchFind(opening.key)) or await _upload(call, opening, chunks)
 
 
 async def _upload(call: Call, opening: requests.BatchOpen, chunks: Iterator[list[bytes]]) -> Batch:

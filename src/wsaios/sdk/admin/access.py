@@ -8,7 +8,10 @@ from typing import TypeVar
 
 from wsaios.access.identity import Identity, Role
 from wsaios.api.requests import Responder
+from wsaios.bootstrap.ledgers import ledger_url
+from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.ledger.location import is_service
 from wsaios.sdk.embedded.responder import SchedulerResponder
 from wsaios.sdk.remote.client import AsyncClient
 
@@ -17,6 +20,8 @@ T = TypeVar("T")
 
 def on_ledger(ledger: str | None, operation: Callable[[Responder], Awaitable[T]]) -> T:
     """Connect to the ledger, and return the result of an operation on it."""
+    if is_service(ledger_url(ledger)):
+        raise InvalidInput("ledger", "this needs the ledger itself; a service has /api/v1/keys and /api/v1/audit")
 
     async def run() -> T:
         async with AsyncClient(ledger) as client:

@@ -15,6 +15,7 @@ from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.kernel.errors import InvalidInput, NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.views import UNOWNED, Why
+from wsaios.ledger.location import is_service
 from wsaios.planning.calls import TaskBuilder, check_name
 from wsaios.scheduler.service.timeouts import wait_with_timeout
 from wsaios.sdk.definitions import Definition, name_in, plan_from
@@ -42,17 +43,19 @@ class AsyncClient(Operations):
     directly, and writes own it for one commit. On PostgreSQL, requests go through the database.
 
     Args:
-        ledger: the ledger address, as for `Scheduler`.
+        ledger: the ledger address, as for `Scheduler`, or the ``http://`` or ``https://`` URL of `wsaios serve`.
         retry_s: how long a request waits for a scheduler that has gone away to come back.
+        api_key: the key or JWT for a service. Default: ``WSAIOS_API_KEY``.
 
     Raises:
         InvalidInput: another process cannot reach a ledger at this address.
+        Unauthenticated: there is no key for a service.
     """
 
-    def __init__(self, ledger: str | None = None, *, retry_s: float = RETRY_S) -> None:
+    def __init__(self, ledger: str | None = None, *, retry_s: float = RETRY_S, api_key: str | None = None) -> None:
         self.url = ledger_url(ledger)
-        self._retry_s = retry_s
-        self._transports = {os.getpid(): transport_for(self.url, retry_s)}
+        self._connect = lambda: transport_for(self.url, retry_s, api_key)
+        self._transports = {os.getpid(): self._connect()}
         self._loops: dict[int, asyncio.AbstractEventLoop] = {}
         self._tokens = count(1)
         self._calls = TaskBuilder(MAX_FRAME_BYTES - _MARGIN_BYTES)
@@ -78,9 +81,7 @@ class AsyncClient(Operations):
         # Two processes that share a connection or a session name would receive each other's answers. The parent's
         # transport is left untouched, because closing it here would break it in the parent.
         found = self._transports.get(process)
-        return (
-            found if found is not None else self._transports.setdefault(process, transport_for(self.url, self._retry_s))
-        )
+        return found if found is not None else self._transports.setdefault(process, self._connect())
 
     def _expect_owner(self) -> None:
         """Keep waiting when no scheduler is running, because one will take over."""
@@ -93,7 +94,7 @@ class AsyncClient(Operations):
         loop = self._loops.get(process)
         if loop is not None and loop.is_closed():
             # The old transport belongs to the closed loop and cannot be closed from here.
-            self._transports[process] = transport_for(self.url, self._retry_s)
+            self._transports[process] = self._connect()
             del self._loops[process]
         await self._transport.close()
         self._loops.pop(process, None)
@@ -216,7 +217,7 @@ class AsyncClient(Operations):
 
     def _with_silent_owner(self, why: Why) -> Why:
         """Correct an explanation that says there is no owner, if there is one that did not answer."""
-        holder = live_owner(self.url) if UNOWNED in why.detail else None
+        holder = live_owner(self.url) if UNOWNED in why.detail and not is_service(self.url) else None
         if holder is None:
             return why
         owned = f"{holder.described()} owns this ledger but is not responding"
@@ -261,8 +262,8 @@ class Client(Blocking[AsyncClient]):
     can share one client.
     """
 
-    def __init__(self, ledger: str | None = None, *, retry_s: float = RETRY_S) -> None:
-        super().__init__(AsyncClient(ledger, retry_s=retry_s))
+    def __init__(self, ledger: str | None = None, *, retry_s: float = RETRY_S, api_key: str | None = None) -> None:
+        super().__init__(AsyncClient(ledger, retry_s=retry_s, api_key=api_key))
         self.triggers = BlockingTriggers(self._inner.triggers, self._loop_thread)
 
     def __enter__(self) -> Self:

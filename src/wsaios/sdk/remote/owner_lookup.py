@@ -9,7 +9,7 @@ import msgspec
 from wsaios.bootstrap.ledgers import ledger_of, ledger_url
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import LedgerOwned
-from wsaios.ledger.location import locate
+from wsaios.ledger.location import is_service, locate
 from wsaios.ledger.ownership import Holder
 
 
@@ -32,8 +32,13 @@ def remote_holder(url: str) -> Holder | None:
 
 
 def live_owner(ledger: str | None) -> Holder | None:
-    """Return the running scheduler that owns a ledger, whether or not it accepts clients, or None."""
+    """Return the running scheduler that owns a ledger, whether or not it accepts clients, or None.
+
+    A service is its own scheduler, so it always has one.
+    """
     url = ledger_url(ledger)
+    if is_service(url):
+        return Holder("owner", "wsaios serve", "", 0, "", "", 0)
     location = locate(url)
     holder = remote_holder(url) if location.remote else holder_of(location.lock) if location.path is not None else None
     return holder if holder is not None and holder.kind == "owner" else None

@@ -1,0 +1,1 @@
+"""The client transport for the URL of `wsaios serve`."""
