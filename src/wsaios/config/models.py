@@ -74,6 +74,8 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
         schema: The default JSON Schema of the answers, or the name of a file that holds it.
         schema_retries: How often to ask again for an answer that does not fit the schema.
         cache, cache_ttl_s: Whether to answer identical requests from the ledger, and how long to keep an answer.
+        online_reserved: How many of the `running` calls a server keeps free for online calls.
+        online_wait_s: How long an online call may wait to start.
     """
 
     backend: str = OPENAI
@@ -101,6 +103,8 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     schema_retries: Annotated[int, msgspec.Meta(ge=0, le=10)] = 2
     cache: bool = False
     cache_ttl_s: Annotated[float, msgspec.Meta(gt=0, le=1e10)] = 30 * 86_400.0
+    online_reserved: Annotated[int, msgspec.Meta(ge=0, le=100_000)] | None = None
+    online_wait_s: Annotated[float, msgspec.Meta(gt=0, le=86_400)] = 300.0
 
 
 class PoolConfig(msgspec.Struct, frozen=True):

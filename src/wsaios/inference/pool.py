@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import aclosing, asynccontextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, nullcontext
 from functools import partial
 
 from wsaios.config.models import ModelConfig
@@ -66,6 +66,10 @@ class Pool:
     async def embed(self, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
         """Compute a vector for each input."""
         return await self._call(inputs, embeds=True)
+
+    def use(self) -> AbstractAsyncContextManager[Model]:
+        """Lend the least busy instance for a block, after loading it if necessary."""
+        return self._least_busy().use()
 
     def check_fit(self) -> None:
         """Raise `ModelUnavailable` if the instances do not fit into the budget together."""

@@ -10,6 +10,9 @@ import msgspec
 MAX_KEY_BYTES: Final = 1000
 MAX_WRITE_BYTES: Final = 8 << 20
 """The most bytes of keys and values in one write, so that it fits into one message between processes."""
+TRANSIENT_RESULTS: Final = "transient_results"
+"""The collection that holds the result of an online call, by task number, until a standby has read it."""
+TRANSIENT_RESULT_US: Final = 60_000_000
 
 
 class Record(msgspec.Struct, frozen=True, array_like=True):

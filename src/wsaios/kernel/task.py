@@ -55,6 +55,7 @@ class Flag:
     REPLAYED: Final = 4
     ONCE: Final = 8
     GROUPED: Final = 16
+    TRANSIENT: Final = 32
 
 
 class CallOptions(msgspec.Struct, frozen=True):
@@ -113,6 +114,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
         preemptible: Whether its calls may lose their slot to work of a higher priority class.
         limit: The limit on its calls.
         implicit: Whether it is registered only because a workflow or trigger names it.
+        reserved_share: The share of its concurrency limit that is kept free for the interactive class.
     """
 
     name: str
@@ -127,6 +129,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
     preemptible: bool = False
     limit: Limit | None = None
     implicit: bool = False
+    reserved_share: float = 0.0
 
 
 class Processes(msgspec.Struct, frozen=True):
@@ -272,7 +275,8 @@ class Outcome(msgspec.Struct, array_like=True, gc=False):
 class NewTask(msgspec.Struct, array_like=True):
     """A submitted task, validated and encoded. If `id` is 0, the core assigns one.
 
-    `depth` is the length of the longest chain of predecessors, for a task whose `depends_on` does not list them.
+    `depth` is the length of the longest chain of predecessors, for a task whose `depends_on` does not list them. A
+    `transient` task is an online call: its arguments are erased when it finishes, and its result is not kept.
     """
 
     handler: str
@@ -297,6 +301,7 @@ class NewTask(msgspec.Struct, array_like=True):
     callback: str = ""
     elapsed_us: int = 0
     depth: int = 0
+    transient: bool = False
 
 
 class Shard(msgspec.Struct, frozen=True, array_like=True):

@@ -385,6 +385,10 @@ def _set_callback(new: NewTask, value: object, _: int) -> None:
     new.callback = str.__str__(address("callback", value))
 
 
+def _set_transient(new: NewTask, value: object, _: int) -> None:
+    new.transient = value is True
+
+
 def _set_depends_on(new: NewTask, value: object, _: int) -> None:
     if isinstance(value, str) or not hasattr(value, "__iter__"):
         value = [value]
@@ -422,6 +426,8 @@ _SETTERS: Final[dict[str, Callable[[NewTask, object, int], None]]] = {
     "traceparent": _set_traceparent,
     "then": _set_then,
     "callback": _set_callback,
+    # Only for online calls, so it is not in CALL_OPTIONS.
+    "transient": _set_transient,
 }
 _CHECKS: Final[dict[str, Callable[[str, object], object]]] = {
     "max_attempts": lambda field, value: check_integer(field, value, 1, 1_000_000),

@@ -215,6 +215,19 @@ class ProgressReport(msgspec.Struct):
     used: dict[str, float] | None = None
 
 
+class Chunk(msgspec.Struct):
+    """A piece of an attempt's answer for the caller who waits at `address`. It bypasses the core and the ledger.
+
+    `number` counts from 0, so that the reader notices a lost or repeated chunk. All chunks precede `Ended`.
+    """
+
+    task: int
+    fence: int
+    address: str
+    number: int
+    data: bytes
+
+
 class Prefetch(msgspec.Struct):
     """A report that up to `rows` rows of a handler with short calls may queue in a lane beyond its slots.
 
@@ -253,6 +266,7 @@ Report = (
     | ProgressReport
     | Prefetch
     | Returned
+    | Chunk
 )
 
 

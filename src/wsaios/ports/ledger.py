@@ -265,6 +265,7 @@ class Commit(msgspec.Struct):
             with their payloads.
         questions: The queries to answer.
         fetch: The ids of the tasks whose payloads and checkpoints to return.
+        erased: Replacements for the arguments of tasks in `ended`, written with them.
     """
 
     epoch: int
@@ -297,6 +298,7 @@ class Commit(msgspec.Struct):
     purge_rows: int = 10_000
     questions: list[Query] = []
     fetch: list[int] = []
+    erased: list[Payload] = []
 
     def writes(self) -> bool:
         """Return whether the commit has anything to write."""

@@ -18,7 +18,7 @@ MEDIA_TYPE: Final = "text/event-stream"
 PRODUCES: Final = {MEDIA_TYPE: str}
 _KEEP_ALIVE_S: Final = 15.0
 # X-Accel-Buffering stops nginx from holding events back.
-_HEADERS: Final = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
+HEADERS: Final = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
 
 
 async def follow(call: Call, kind: Kind, number: int) -> Response:
@@ -31,7 +31,7 @@ class _EventStream(Response):
     media_type = MEDIA_TYPE
 
     def __init__(self, call: Call, first: Update | None, rest: AsyncGenerator[Update | None, None]) -> None:
-        self.init_headers(_HEADERS)
+        self.init_headers(HEADERS)
         self._call = call
         self._first = first
         self._rest = rest
@@ -40,7 +40,7 @@ class _EventStream(Response):
         async with aclosing(self._rest):
             await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
             async with self._call.gateway.waits.at_most(None) as end:
-                watcher = asyncio.ensure_future(_on_disconnect(receive, end))
+                watcher = asyncio.ensure_future(on_disconnect(receive, end))
                 try:
                     await self._send_updates(send)
                 finally:
@@ -66,7 +66,8 @@ def _event(name: str, data: object) -> bytes:
     return b"event: %s\ndata: %s\n\n" % (name.encode(), msgspec.json.encode(data))
 
 
-async def _on_disconnect(receive: Receive, then: Callable[[], None]) -> None:
+async def on_disconnect(receive: Receive, then: Callable[[], None]) -> None:
+    """Call `then` when the client disconnects."""
     while (await receive())["type"] != "http.disconnect":
         pass
     then()

@@ -9,6 +9,7 @@ from typing import IO, Any
 
 from wsaios.access.gate import Access
 from wsaios.api.catalog import Catalog
+from wsaios.api.online import OnlineCalls
 from wsaios.api.updates import FeedSource
 from wsaios.planning.inputs.mapping import ColumnMapping
 from wsaios.rest.openai.batching.runner import BatchRunner
@@ -58,6 +59,7 @@ class Gateway:
 
     Attributes:
         role: Returns ``"owner"`` or ``"standby"``, or None while the scheduler does not accept work.
+        online_wait_s: Returns how long an online call of a model's handler may wait to start.
         openai: The files and batches of the OpenAI API. Routes must pass it the caller's tenant.
     """
 
@@ -68,5 +70,7 @@ class Gateway:
     read_table: ReadTable
     write_table: WriteTable
     log: Log
+    online: OnlineCalls
+    online_wait_s: Callable[[str], float]
     openai: BatchRunner
     waits: Waits = field(default_factory=Waits)

@@ -8,11 +8,14 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 from wsaios.access.gate import Access
+from wsaios.api.online import OnlineCalls
 from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import HandlerSpec
 from wsaios.scheduler.runtime.change_feed import ChangeFeed
+from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
 from wsaios.sdk.embedded.scheduler import Scheduler
+from wsaios.server.models import online_wait_s, prepare_models
 from wsaios.server.responder import GatewayResponder
 from wsaios.server.tables import UploadedRows, write_table
 
@@ -37,6 +40,7 @@ class Server:
 
     def __init__(self, scheduler: Scheduler) -> None:
         self.scheduler = scheduler
+        prepare_models(scheduler)
         self._views: dict[str, tuple[HandlerSpec, HandlerView]] = {}
         catalog = Catalog(scheduler._specs.keys, self._handler_view)
         for name in scheduler._specs:
@@ -51,6 +55,8 @@ class Server:
             read_table=partial(UploadedRows, scheduler._handlers),
             write_table=write_table,
             log=wiring.log,
+            online=OnlineCalls(self._chunk_queues, responder),
+            online_wait_s=partial(online_wait_s, scheduler),
             openai=BatchRunner(responder, access, wiring.log, wiring.settings.limits.payload_bytes),
         )
         self.app = build_app(self.gateway, ROUTES, self.lifespan)
@@ -84,6 +90,9 @@ class Server:
         # The feed is not thread-safe, so an app on another event loop polls.
         usable = self._role() == "owner" and self.scheduler.home.is_current()
         return self.scheduler._wiring.loop.waiters.changes if usable else None
+
+    def _chunk_queues(self) -> ChunkQueues | None:
+        return None if self._feed() is None else self.scheduler._wiring.loop.chunks
 
     def _handler_view(self, name: str) -> HandlerView | None:
         """Describe a handler, once for each time that it is registered. One that `access` hides has no view."""

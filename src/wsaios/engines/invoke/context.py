@@ -15,7 +15,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import MAX_AMOUNT, REQUESTS
 from wsaios.kernel.task import Failure
 from wsaios.kernel.usage import INPUT_TOKENS, OUTPUT_TOKENS, TOKENS
-from wsaios.ports.engine import Attempt, ProgressReport
+from wsaios.ports.engine import Attempt, Chunk, ProgressReport
 
 MAX_NOTE_CHARS: Final = 500
 
@@ -50,6 +50,7 @@ class Context:
     __slots__ = (
         "_attempts",
         "_call",
+        "_chunks",
         "_dirty",
         "_handler",
         "_logger",
@@ -81,6 +82,7 @@ class Context:
         self._sent = (self._note, self._saved, None)
         self._dirty = False
         self._logger: Any = None
+        self._chunks: list[Chunk] = []
 
     def progress(self, fraction: float | None = None, note: str = "") -> None:
         """Report the progress of this call.
@@ -222,6 +224,21 @@ class Context:
         notes = [ProgressReport(each.task, each.fence, fraction, text, new_checkpoint) for each in self._attempts]
         notes[0].used = used
         return notes
+
+    def _emit(self, row: int, address: str, number: int, data: bytes) -> None:
+        """Send a `Chunk` of a row's answer. Only for coroutine handlers, on the event loop."""
+        attempt = self._attempts[row]
+        self._chunks.append(Chunk(attempt.task, attempt.fence, address, number, data))
+        self._mark()
+
+    def _take_chunks(self) -> list[Chunk]:
+        chunks, self._chunks = self._chunks, []
+        return chunks
+
+    def _is_cancelled(self, row: int) -> bool:
+        """Return whether one row was cancelled. Its call goes on for the other rows."""
+        attempt = self._attempts[row]
+        return (attempt.task, attempt.fence) in (getattr(self._call, "cancel_requests", None) or ())
 
     def _mark(self) -> None:
         # Callers write their data before this reads the flag, and `unsent` clears the flag before it reads the data, so

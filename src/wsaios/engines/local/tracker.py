@@ -240,6 +240,7 @@ class Tracker:
 
     def _note(self, context: Context) -> None:
         self.report_progress(context.unsent())
+        self.report(context._take_chunks())  # noqa: SLF001  # not part of its public API
 
 
 def _overdue(run: Execution) -> None:

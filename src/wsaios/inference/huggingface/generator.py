@@ -24,6 +24,7 @@ _SHARED_OPTIONS: Final = ("revision", "cache_dir", "trust_remote_code")
 
 
 class _Row(NamedTuple):
+    at: int
     prompt: list[int]
     answer: Answer
     sampler: Sampler
@@ -61,7 +62,7 @@ class Generator:
 
     def run(self, call: Call) -> list[ModelOutput | Exception]:
         """Generate the texts in batches of similar length."""
-        prepared = [self._prepare(each) for each in call.inputs]
+        prepared = [self._prepare(at, each) for at, each in enumerate(call.inputs)]
         rows = [each for each in prepared if isinstance(each, _Row)]
         lengths, added = [len(row.prompt) for row in rows], [row.answer.max_tokens for row in rows]
         for batch in padded_batches(lengths, self._batch_tokens, self._max_padding, added, self._context):
@@ -69,7 +70,7 @@ class Generator:
                 self._generate([rows[index] for index in batch], call)
         return [each.answer.output(len(each.prompt)) if isinstance(each, _Row) else each for each in prepared]
 
-    def _prepare(self, given: ModelInput) -> _Row | InvalidRequest:
+    def _prepare(self, at: int, given: ModelInput) -> _Row | InvalidRequest:
         try:
             params = parse(given.params, GenerationParams)
             prompt = self._encode(given, params)
@@ -88,7 +89,7 @@ class Generator:
             limit = min(limit, self._context - len(prompt))
         stops = [params.stop] if isinstance(params.stop, str) else params.stop
         answer = Answer(self._decode, self._end_tokens, stops, limit)
-        return _Row(prompt, answer, Sampler(params, self._model.generation_config))
+        return _Row(at, prompt, answer, Sampler(params, self._model.generation_config))
 
     def _encode(self, given: ModelInput, params: GenerationParams) -> list[int]:
         messages = [{**message, "content": _text_of(message)} for message in given.messages]
@@ -114,7 +115,9 @@ class Generator:
             for row, token in zip(rows, tokens[:, -1].tolist(), strict=True):
                 row.answer.add(token)
                 if call.method == "stream" and (piece := row.answer.take_piece()):
-                    call.emit(piece)
+                    call.emit(row.at, piece)
+                if row.at in call.dropped:
+                    row.answer.finish_reason = "stop"
             done = [call.cancelled() or row.answer.finish_reason is not None for row in rows]
             return torch.tensor(done, device=tokens.device)
 

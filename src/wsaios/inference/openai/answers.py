@@ -67,9 +67,15 @@ def whole_response(document: dict[str, Any]) -> ModelOutput:
     Raises:
         UnusableAnswer: the response has another format.
     """
-    completion = _convert(document, _Completion)
-    if not (completion.choices or document.get("data")):
+    output = summary_of(document)
+    if not (document.get("choices") or document.get("data")):
         raise UnusableAnswer("the response is not in the OpenAI format: it has neither choices nor data")
+    return output
+
+
+def summary_of(document: dict[str, Any]) -> ModelOutput:
+    """Return a response or a chunk as an output, with its finish reason and token counts. Raises `UnusableAnswer`."""
+    completion = _convert(document, _Completion)
     reasons, usage = [each.finish_reason for each in completion.choices or ()], completion.usage or _Usage()
     reason = "length" if "length" in reasons else next(iter(reasons), None)
     return ModelOutput(document, reason, usage.prompt_tokens, usage.completion_tokens)

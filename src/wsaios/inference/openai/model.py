@@ -13,6 +13,7 @@ from wsaios.inference.openai.allowance import OnAllowance
 from wsaios.inference.openai.answers import check_answer, piece_of, vectors_of, whole_response
 from wsaios.inference.openai.errors import ConnectionDropped
 from wsaios.inference.openai.failover import Failover, Warn
+from wsaios.inference.openai.relay import OnChunk, relay
 from wsaios.inference.openai.server import Server, endpoints_of, server_of
 from wsaios.ports.model import ApiRequest, ModelInput, ModelOutput, UnusableAnswer
 
@@ -79,6 +80,16 @@ class OpenAiModel:
             yield first
             async for piece in rest:
                 yield piece
+
+    async def relay(self, given: ModelInput, on_chunk: OnChunk) -> ModelOutput | Exception:
+        """Stream a whole request, and pass on the server's own chunks. Failover is possible only before the first."""
+        path, body = self._request(given)
+        body = {**body, "stream": True, "stream_options": {"include_usage": True}}
+
+        def send(server: Server) -> Awaitable[ModelOutput]:
+            return relay(self._client.events(server, path, body), server, on_chunk)
+
+        return await _or_error(self._failover.call(send, at_most_once=True))
 
     async def embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
         """Request the vectors together, if the inputs have the same parameters, and otherwise one by one."""

@@ -5,7 +5,7 @@ import pkgutil
 import socket
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from queue import SimpleQueue
 from typing import Final, NamedTuple, Protocol
 
@@ -18,12 +18,13 @@ _PARENT_POLL_S: Final = 0.5
 
 
 class Call(NamedTuple):
-    """One call of a model. `emit` sends a piece of a streamed text."""
+    """One call of a model. `emit` sends a piece of an input's streamed text; `dropped` has unwanted inputs."""
 
     method: Method
     inputs: list[ModelInput]
     cancelled: Callable[[], bool]
-    emit: Callable[[str], None]
+    emit: Callable[[int, str], None]
+    dropped: Container[int] = ()
 
 
 class Runner(Protocol):
@@ -42,6 +43,7 @@ class Child:
         self._connection = connection
         self._requests: SimpleQueue[Load | Run] = SimpleQueue()
         self._cancelled: dict[int, bool] = {}
+        self._dropped: dict[int, set[int]] = {}
         self._runner: Runner
 
     def serve(self) -> None:
@@ -52,7 +54,7 @@ class Child:
                 reply = framed(self._answer(request))
             except Exception as error:  # noqa: BLE001  # reported to the caller
                 reply = framed(Reply(request.number, failure=_failure(error)))
-            del self._cancelled[request.number]
+            del self._cancelled[request.number], self._dropped[request.number]
             self._send(reply)
 
     def receive(self) -> None:
@@ -63,7 +65,10 @@ class Child:
                 message = decoder.decode(stream.read(int.from_bytes(header)))
                 if not isinstance(message, Cancel):
                     self._cancelled[message.number] = False
+                    self._dropped[message.number] = set()
                     self._requests.put(message)
+                elif message.index is not None:
+                    self._dropped.get(message.number, set()).add(message.index)
                 elif message.number in self._cancelled:
                     self._cancelled[message.number] = True
         finally:
@@ -78,7 +83,8 @@ class Child:
             request.method,
             request.inputs,
             lambda: self._cancelled[number],
-            lambda piece: self._send(framed(Reply(number, piece))),
+            lambda index, piece: self._send(framed(Reply(number, piece, index=index))),
+            self._dropped[number],
         )
         results = [] if call.cancelled() else self._runner.run(call)
         return Reply(number, results=[_failure(x) if isinstance(x, Exception) else Output(x) for x in results])

@@ -8,7 +8,7 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing, suppress
 from typing import Any, Final
 
@@ -92,6 +92,25 @@ class WorkerModel:
                 if isinstance(output, Exception):
                     raise output
                 yield output
+
+    async def generate_pieces(
+        self, inputs: Sequence[ModelInput], on_piece: Callable[[int, str], bool]
+    ) -> list[ModelOutput | Exception]:
+        """Generate all texts together, and pass each piece with its input's index to `on_piece` as it comes.
+
+        If that returns False, the input's text ends there.
+        """
+        number, texts = next(self._numbers), [""] * len(inputs)
+        async with aclosing(self._ask(Run(number, "stream", list(inputs)))) as replies:
+            async for reply in replies:
+                if reply.piece is not None:
+                    texts[reply.index] += reply.piece
+                    if not on_piece(reply.index, reply.piece):
+                        self._writer.write(framed(Cancel(number, reply.index)))
+        return [
+            msgspec.structs.replace(each, value=text + each.value) if text and isinstance(each, ModelOutput) else each
+            for text, each in zip(texts, _outputs_of(reply), strict=True)
+        ]
 
     async def embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
         """Compute a vector for each input."""

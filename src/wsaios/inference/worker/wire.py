@@ -28,9 +28,10 @@ class Run(msgspec.Struct, tag=True):
 
 
 class Cancel(msgspec.Struct, tag=True):
-    """Stop a request early. It still gets a final reply."""
+    """Stop a request early. It still gets a final reply. With `index`, stop only that input."""
 
     number: int
+    index: int | None = None
 
 
 class Failure(msgspec.Struct, tag=True):
@@ -54,13 +55,14 @@ class Output(msgspec.Struct, tag=True):
 
 
 class Reply(msgspec.Struct):
-    """A piece of a streamed text, or else the final reply to request `number`."""
+    """A piece of the streamed text of input `index`, or else the final reply to request `number`."""
 
     number: int
     piece: str | None = None
     results: list[Output | Failure] = []
     failure: Failure | None = None
     memory_mib: int = 0
+    index: int = 0
 
 
 def framed(message: object) -> bytes:

@@ -154,6 +154,7 @@ def _ended(batch: Commit) -> list[Write]:
     }
     return [
         Write("outcomes_add", columns, len(outcomes), "the stored fence of a finished task"),
+        *(_bytes("payloads_change", batch.erased) if batch.erased else ()),
         Write("tasks_remove", {"ids": ids}),
         Write(CHECKPOINTS_REMOVE, {"ids": ids}),
     ]

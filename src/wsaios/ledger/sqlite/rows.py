@@ -57,6 +57,7 @@ def _ended(batch: Commit) -> list[Write]:
     ids = {"ids": as_json([outcome.id for outcome in outcomes])}
     return [
         Write("outcomes_add", _outcomes(outcomes, batch.results), len(outcomes), "the stored fence of a finished task"),
+        *(_bytes("payloads_change", batch.erased) if batch.erased else ()),
         Write("tasks_remove", ids),
         Write(CHECKPOINTS_REMOVE, ids),
     ]

@@ -26,6 +26,19 @@ def is_request(row: object) -> TypeGuard[dict[str, Any]]:
     return isinstance(row, dict) and row.keys() == {"url", "body"}
 
 
+def online_arguments(url: str, body: dict[str, Any], address: str | None, *, streamed: bool) -> dict[str, Any]:
+    """Return the arguments of an online call, whose handler sends the response to `address` if there is one."""
+    return {"url": url, "body": body} | ({} if address is None else {"reply_to": address, "streamed": streamed})
+
+
+def online_call(row: object) -> tuple[dict[str, Any], str, bool] | None:
+    """Return the whole request, the address and `streamed` of `online_arguments`; None for any other row."""
+    if not (isinstance(row, dict) and row.keys() == {"url", "body", "reply_to", "streamed"}):
+        return None
+    request = {"url": row["url"], "body": row["body"]}
+    return (request, str(row["reply_to"]), bool(row["streamed"])) if isinstance(row["body"], dict) else None
+
+
 def check_request(url: object, body: object) -> ApiRequest:
     """Check what WSAIOS itself reads of a request. Other fields are left to the model.
 

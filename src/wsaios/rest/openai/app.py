@@ -4,13 +4,13 @@ from typing import Final
 
 from starlette.requests import Request
 
-from wsaios.rest.openai import batches, files, models
+from wsaios.rest.openai import batches, files, models, online
 from wsaios.rest.openai.errors import error_response
 from wsaios.rest.openai.routing import PREFIX
 
 __all__ = ["ROUTES", "error_response", "serves"]
 
-ROUTES: Final = (models.routes, files.routes, batches.routes)
+ROUTES: Final = (models.routes, online.routes, files.routes, batches.routes)
 
 
 def serves(request: Request) -> bool:

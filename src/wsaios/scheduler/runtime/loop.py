@@ -20,6 +20,7 @@ from wsaios.ports.failpoints import Failpoint, nothing
 from wsaios.ports.ledger import Committed, Ledger, RecoveryState
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.call_thread import CallThread
+from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
 from wsaios.scheduler.runtime.commit_pipeline import CommitPipeline, PendingCommit, reports_in
 from wsaios.scheduler.runtime.inbox import Inbox
 from wsaios.scheduler.runtime.lease import Lease
@@ -75,6 +76,7 @@ class Loop:
         self._room: list[asyncio.Future[None]] = []
         self.core: Core | None = None
         self.waiters = Waiters()
+        self.chunks = ChunkQueues()
         self.pending_rows = 0
         self.pending_bytes = 0
         self._ignore_posts = False
@@ -218,7 +220,11 @@ class Loop:
         self._failpoint("driver.on_report")
         done: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         done.add_done_callback(lambda future: future.cancelled() or future.exception())
-        self.post(Reported(done, list(reports)))
+        for_core = self.chunks.divert(reports)
+        if reports and not for_core:
+            done.set_result(None)
+        else:
+            self.post(Reported(done, for_core))
         return done
 
     async def _still_owns(self) -> bool:

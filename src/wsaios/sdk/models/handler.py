@@ -22,6 +22,7 @@ from wsaios.ports.model import ModelInput, ModelOutput, UnusableAnswer
 from wsaios.sdk.models.cache import AnswerCache
 from wsaios.sdk.models.calls import Answer, Call
 from wsaios.sdk.models.meter import Meter
+from wsaios.sdk.models.online import OnlineRows
 from wsaios.sdk.models.rate_limits import RateLimits
 from wsaios.sdk.models.structured import ResponseFormats, Structured
 from wsaios.sdk.models.whole_requests import answer_requests
@@ -79,16 +80,18 @@ class ServedModel:
                 await asyncio.to_thread(self.backend.find)
             except OperatorError as error:
                 return [error] * len(rows)
-        checked = [self._checked(row, at, once=context.at_most_once) for at, row in enumerate(rows)]
+        online = OnlineRows(rows, context, self.name)
+        checked = [self._checked(row, at, once=context.at_most_once) for at, row in enumerate(online.rows)]
         inputs = [each for each in checked if isinstance(each, ModelInput)]
         if not inputs:
             return checked
         meter = Meter(len(rows), self.config.price)
         results: list[Any] = [*checked]
-        ask = partial(self._answer, partial(self._call, meter))
-        outputs = await (ask(inputs) if self.cache is None else self.cache.answer(ask, inputs, context.tenants))
+        ask = partial(self._answer, partial(self._call, meter, online))
+        cache = None if online.streamed else self.cache
+        outputs = await (ask(inputs) if cache is None else cache.answer(ask, inputs, context.tenants))
         for given, output in zip(inputs, outputs, strict=True):
-            results[given.row] = meter.metered(given.row, output, _result(output))
+            results[given.row] = meter.metered(given.row, output, online.result(given.row, _result(output)))
         return results
 
     async def _answer(self, call: Call, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
@@ -101,10 +104,13 @@ class ServedModel:
             call = partial(answer_requests, call=call, model=self.name, embeds=self.embeds)
         return await Structured(call, self.config.schema_retries)(inputs)
 
-    async def _call(self, meter: Meter, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
+    async def _call(
+        self, meter: Meter, online: OnlineRows, inputs: Sequence[ModelInput]
+    ) -> Sequence[ModelOutput | Exception]:
         """Send inputs to the model, and count what its answers used."""
+        generate: Call = partial(online.generate, self.pool, self.backend, meter) if online else self.pool.generate
         try:
-            outputs = await (self.pool.embed if self.embeds else self.pool.generate)(inputs)
+            outputs = await (self.pool.embed if self.embeds else generate)(inputs)
         except UnusableAnswer as error:
             # Its token counts cover the whole request, so only the first row is charged.
             meter.count(inputs, [error])

@@ -34,6 +34,11 @@ class Meter:
             spend += Spend(truncated=int(output.finish_reason == LENGTH), finish_reason=_reason(output))
         return result if spend is NOTHING else Metered(result, spend)
 
+    def amounts(self, input_tokens: int, output_tokens: int) -> dict[str, float]:
+        """Return token counts and their cost as keywords for `Context.used`."""
+        cost = {} if self._price is None else {"cost": self._price.nanocost(input_tokens, output_tokens) / 1e9}
+        return {"input_tokens": input_tokens, "output_tokens": output_tokens, **cost}
+
     def _spend(self, answer: ModelOutput) -> Spend:
         read, written = _count(answer.input_tokens), _count(answer.output_tokens)
         known = answer.input_tokens is not None or answer.output_tokens is not None

@@ -46,6 +46,12 @@ class RateLimits:
         self._spec = spec
         return self._limited(spec)
 
+    def reserve(self, share: float) -> None:
+        """Keep this share of the concurrent calls free for the interactive class."""
+        if self._spec is not None:
+            self._spec = replace(self._spec, reserved_share=share)
+            self._changed()
+
     def announce(self, per_minute: Mapping[str, float]) -> None:
         """Take note of the limits that the server sent with a response, by unit."""
         found = {**self._per_minute, **per_minute, **self._given}

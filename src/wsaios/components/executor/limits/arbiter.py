@@ -16,7 +16,7 @@ from wsaios.components.executor.ordering.fair_share import passes
 from wsaios.components.executor.ordering.window import ShardWindow
 from wsaios.components.executor.reservation import Reservation
 from wsaios.kernel.limit import MANY, NEVER, REQUESTS, TASKS, LimitBlock
-from wsaios.kernel.task import Effective, HandlerSpec, Shard, Task
+from wsaios.kernel.task import GRADES, Effective, HandlerSpec, Shard, Task
 
 _UNKNOWN_US: Final = 60_000_000
 """The assumed run time of a handler that has no finished call yet."""
@@ -98,6 +98,9 @@ class LimitArbiter:
             rows = limiter.rows(options, now_us, single=spec.batch_size == 1)
             if 0 < rows < together and limiter.lacks(gathered(limiter, options, together), now_us):
                 rows = 0
+            if spec.reserved_share and window.shard.grade < len(GRADES) - 1:
+                calls = limiter.most - limiter.running - self.limiters.reserved(limiter)
+                rows = min(rows, calls) if spec.batch_size == 1 or calls <= 0 else rows
             if rows > 0 and limiter.queue:
                 rows = self._rows_beside_waiters(limiter, window, head, rows, now_us, single=spec.batch_size == 1)
             if rows <= 0:
@@ -251,9 +254,10 @@ class LimitArbiter:
             return None
         options = self._needs(limiter, window, head)
         refs = [ref for reservation in limiter.reservations for ref in reservation.refs]
-        detail = blocked_reason(limiter, options, now_us) or behind_reason(
-            limiter, self._lack_of_better(limiter, window, head, now_us)
-        )
+        detail = blocked_reason(limiter, options, now_us)
+        if not detail and limiter.most - limiter.running <= self.limiters.reserved(limiter):
+            detail = f"the rest of limit {limiter.name!r} is reserved for online calls"
+        detail = detail or behind_reason(limiter, self._lack_of_better(limiter, window, head, now_us))
         return LimitBlock(limiter.name, detail, tuple(dict.fromkeys(task for task, _ in refs)))
 
     def _lack_of_better(self, limiter: Limiter, window: ShardWindow, head: Task, now_us: int) -> str:

@@ -11,6 +11,7 @@ from wsaios.kernel.limit import EACH, MILLION, TASKS, Limit, LimitView
 from wsaios.kernel.task import CALLBACK_HANDLER, Shard
 
 _KEPT: Final = 4096
+_ROUNDING: Final = 1e-6
 Under = tuple[str, str, str, str]
 
 
@@ -25,6 +26,7 @@ class Limiters:
         limiters: The limiters by name, created on first use.
         dirty: The names of the limits whose waiters must be checked because capacity may be free.
         usage: The rate usage to store in the ledger.
+        reserved_shares: The share of its calls that a limit keeps free for the interactive class, by name.
     """
 
     def __init__(self, reservations: Mapping[Ref, Reservation], run_us: Callable[[str], int]) -> None:
@@ -40,6 +42,7 @@ class Limiters:
         self._former: dict[str, Limiter] = {}
         self._of: dict[Under, tuple[Limiter, ...]] = {}
         self.usage = Usage(self.limiters)
+        self.reserved_shares: dict[str, float] = {}
 
     def set(self, limits: Iterable[Limit]) -> None:
         """Add or replace limits. An empty limit removes the one with the same name."""
@@ -81,6 +84,11 @@ class Limiters:
             limiters = [self._limiter(name) for name in names]
             found = self._of[under] = tuple(limiter for limiter in limiters if limiter is not None)
         return found
+
+    def reserved(self, limiter: Limiter) -> int:
+        """Return how many calls the limit keeps free for the interactive class; never all of them."""
+        share = self.reserved_shares.get(limiter.name)
+        return min(int(limiter.most * share + _ROUNDING), limiter.most - 1) if share else 0
 
     def timed(self, shard: Shard, lane: str) -> bool:
         """Return whether a rate or an adaptive limit applies to the shard, so that the start time of a call matters."""
@@ -140,7 +148,7 @@ class Limiters:
             if limiter.adaptive is None:
                 continue
             if wait_us is None:
-                limiter.adaptive.succeeded(limiter.running)
+                limiter.adaptive.succeeded(limiter.running + self.reserved(limiter))
             else:
                 limiter.adaptive.refused(reservation.since_us, now_us, wait_us)
             if limiter.queue:

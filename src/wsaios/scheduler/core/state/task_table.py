@@ -10,6 +10,7 @@ from wsaios.components.executor.reservation import Reservation
 from wsaios.components.executor.values import Ref
 from wsaios.kernel.errors import IllegalTransition
 from wsaios.kernel.ids import encode
+from wsaios.kernel.record import TRANSIENT_RESULT_US, TRANSIENT_RESULTS, RecordChange
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import ALLOWED, State
 from wsaios.kernel.task import CALLBACK_HANDLER, HISTORY_KEPT, Batch, Codec, Failure, Flag, Outcome, Shard, Task, keyed
@@ -25,6 +26,7 @@ _READY: Final = int(State.READY)
 _PAUSED: Final = int(State.PAUSED)
 _RUNNING: Final = int(State.RUNNING)
 _STARTED: Final = Flag.STARTED
+_TRANSIENT: Final = Flag.TRANSIENT
 
 
 class TaskTable(WorkingSet):
@@ -177,6 +179,7 @@ class TaskTable(WorkingSet):
         body = task.body
         body.reason = reason
         body.history.append((state, self.now_us, task.fence, reason))
+        result = self._erase(task, result) if body.flags & _TRANSIENT else result
         outcome = Outcome(
             task.id,
             stored,
@@ -208,6 +211,16 @@ class TaskTable(WorkingSet):
                 self.commit.releases_done.remove(task.id)
         if shard.batch:
             self._count(shard, state, ran=was == _RUNNING)
+
+    def _erase(self, task: Task, result: bytes) -> bytes:
+        """Erase the arguments of an online call, and return the result to keep: at most its number of chunks."""
+        self.commit.erased.append(Payload(task.id, Codec.JSON, b"{}"))
+        if not result or result.isdigit():
+            return result
+        self.commit.records.append(
+            RecordChange(TRANSIENT_RESULTS, str(task.id), result, self.now_us + TRANSIENT_RESULT_US)
+        )
+        return b"null"
 
     def queue_batch_callback(self, batch: Batch) -> None:
         """Queue the callback of a batch, if it has one and all its rows have finished."""

@@ -273,6 +273,8 @@ def make(table: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = Non
     options = None if new.options is None or new.options == _PLAIN else new.options
     body = Body(arrived_us, priority, 0, 0, 0, 0, 0, 0, 0, new.deadline_us, options, new.traceparent, reason, 0, [])
     body.depth, body.callback = depth or new.depth, new.callback
+    if new.transient and not batch:
+        body.flags = Flag.TRANSIENT
     if new.path_us:
         body.path_us, body.elapsed_us = new.path_us, new.elapsed_us
     if new.then:

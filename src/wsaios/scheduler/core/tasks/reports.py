@@ -223,6 +223,9 @@ class Reports:
 
         If so, the task moves to the back of the queue.
         """
+        if task.body.flags & Flag.TRANSIENT:
+            # A caller who is waiting needs the error at once; an open circuit would hold the next call.
+            return False
         if report.cause not in _FOR_ALL_ROWS:
             if report.verdict not in {Verdict.TIMED_OUT, Verdict.CANCELLED}:
                 overload = failure if report.cause == Cause.OVERLOAD else None

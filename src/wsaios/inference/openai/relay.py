@@ -1,0 +1,48 @@
+"""Pass on the chunks of a provider's streamed response unchanged, apart from the API key."""
+
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from typing import Any
+
+from wsaios.inference.openai.answers import summary_of
+from wsaios.inference.openai.errors import ConnectionDropped
+from wsaios.inference.openai.server import Server
+from wsaios.ports.model import ModelOutput
+
+OnChunk = Callable[[dict[str, Any]], None]
+
+
+async def relay(events: AsyncGenerator[Any, None], server: Server, on_chunk: OnChunk) -> ModelOutput:
+    """Call `on_chunk` for each event, and return the finish reason and the token counts, with an empty response.
+
+    Raises:
+        ConnectionDropped: the stream ended too early.
+        UnusableAnswer: an event has another format.
+    """
+    counted, reason, complete = ModelOutput(None), None, False
+    held: dict[str, str] = {}
+    async with aclosing(events):
+        async for event in events:
+            complete = event is None
+            if complete:
+                continue
+            chunk = server.key.redact_response(event)
+            summary = summary_of(chunk)
+            reason = reason if reason == "length" else summary.finish_reason or reason
+            counted = counted if summary.input_tokens is None else summary
+            for choice in chunk.get("choices") or ():
+                _hold_back_key(choice, held, server)
+            on_chunk(chunk)
+    if not (complete or reason):
+        raise ConnectionDropped(f"the stream from {server.label} ended before the answer was complete")
+    return ModelOutput({}, reason, counted.input_tokens, counted.output_tokens)
+
+
+def _hold_back_key(choice: dict[str, Any], held: dict[str, str], server: Server) -> None:
+    """Move an ending that may be the start of the API key into the choice's next chunk."""
+    owner, field = (choice["delta"], "content") if choice.get("delta") is not None else (choice, "text")
+    index, text = str(choice.get("index")), owner.get(field) or ""
+    if isinstance(text, str) and (text := held.pop(index, "") + text):
+        owner[field], held[index] = (
+            (server.key.redact(text), "") if choice.get("finish_reason") else server.key.split(text)
+        )

@@ -1,0 +1,85 @@
+"""Carries what running handlers emit to the callers in this process, without the core or the ledger."""
+
+import asyncio
+import secrets
+from collections import deque
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Final
+
+from wsaios.ports.engine import Chunk, Report
+
+MAX_BYTES: Final = 4 << 20
+
+
+class ChunkQueue:
+    """The unread chunks of one attempt. The handler never waits for the reader, who fails by falling too far behind.
+
+    Attributes:
+        address: What the handler needs to reach this queue. It cannot be guessed.
+        received: The number of chunks accepted so far.
+        broken: Completes with the reason if chunks were lost. None are accepted after that.
+    """
+
+    def __init__(self) -> None:
+        self.address = secrets.token_hex(16)
+        self.received = 0
+        self.broken: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        self._unread: deque[bytes] = deque()
+        self._size_bytes = 0
+        self._changed = asyncio.Event()
+        self._closed = False
+
+    def put(self, chunk: Chunk) -> None:
+        """Accept the next chunk, of any size if there is room for one more. A repeated chunk is ignored."""
+        if self.broken.done() or chunk.number < self.received:
+            return
+        if chunk.number > self.received:
+            self.broken.set_result("a part of the answer was lost")
+        elif self._size_bytes >= MAX_BYTES:
+            self.broken.set_result(f"the caller read too slowly: {MAX_BYTES >> 20} MiB of the answer were waiting")
+        else:
+            self.received += 1
+            self._size_bytes += len(chunk.data)
+            self._unread.append(chunk.data)
+            self._changed.set()
+
+    def close(self) -> None:
+        """Let `take` return, because no more chunks will come."""
+        self._closed = True
+        self._changed.set()
+
+    async def take(self) -> list[bytes]:
+        """Wait for chunks and return all that are unread; none after the last."""
+        while not (self._unread or self._closed):
+            self._changed.clear()
+            await self._changed.wait()
+        taken = list(self._unread)
+        self._unread.clear()
+        self._size_bytes = 0
+        return taken
+
+
+class ChunkQueues:
+    """The open queues of one scheduler. Use it only on the scheduler's event loop."""
+
+    def __init__(self) -> None:
+        self._open: dict[str, ChunkQueue] = {}
+
+    @contextmanager
+    def open(self) -> Iterator[ChunkQueue]:
+        """Receive chunks during the block."""
+        queue = ChunkQueue()
+        self._open[queue.address] = queue
+        try:
+            yield queue
+        finally:
+            del self._open[queue.address]
+
+    def divert(self, reports: Sequence[Report]) -> list[Report]:
+        """Deliver the chunks among an engine's reports, and return the others. Chunks that nobody reads are dropped."""
+        others: list[Report] = [report for report in reports if type(report) is not Chunk]
+        for report in reports if len(others) < len(reports) else ():
+            if type(report) is Chunk and report.address in self._open:
+                self._open[report.address].put(report)
+        return others
