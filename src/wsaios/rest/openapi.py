@@ -99,7 +99,9 @@ def _operation(operation: Operation, schemas: _Schemas) -> dict[str, Any]:
     if operation.body is not None:
         consumes["application/json"] = schemas.of(operation.body.kind)
     if consumes:
-        required = operation.body is None or any(each.required for each in msgspec.structs.fields(operation.body.kind))
+        kind = None if operation.body is None else operation.body.kind
+        is_struct = isinstance(kind, type) and issubclass(kind, msgspec.Struct)
+        required = kind is None or not is_struct or any(each.required for each in msgspec.structs.fields(kind))
         content = {media: {"schema": schema} for media, schema in consumes.items()}
         found["requestBody"] = {"required": required, "content": content}
     answer: dict[str, Any] = {"description": HTTPStatus(operation.status).phrase}

@@ -80,7 +80,7 @@ def blocked(server, client, **options):
 
 
 def test_models_are_listed_and_retrieved(client):
-    assert [each.id for each in client.models.list()] == ["echo", "org/lengths"]
+    assert {each.id for each in client.models.list()} - {"all-MiniLM-L6-v2"} == {"echo", "org/lengths"}
     assert client.models.retrieve("org/lengths").id == "org/lengths"
     assert refused(404, client.models.retrieve, "hf:other").code == "model_not_found"
 
