@@ -5,15 +5,16 @@ import time
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import Any, Final
+from typing import Final, TypeVar
 
 from wsaios.api.records import Records
-from wsaios.api.requests import A, GetUsage, OverviewOf, Request, Responder
+from wsaios.api.requests import A, GetUsage, OverviewOf, Responder
 from wsaios.config.access import Quota
 from wsaios.kernel.errors import Forbidden, QuotaExceeded
 from wsaios.kernel.limit import EACH
 from wsaios.kernel.states import State
 
+R = TypeVar("R")
 Measurement = tuple[float, float]
 """The amount in use, and the seconds after which a refused caller should try again."""
 STORED: Final = "stored_bytes"
@@ -86,9 +87,7 @@ class Quotas:
         if most is not None and rows > most:
             raise Forbidden(f"the batch has more than {most:,} rows, the most that may wait for the tenant {tenant!r}")
 
-    async def charge(
-        self, tenant: str, tasks: int, size_bytes: int, ask: Callable[[Any], Awaitable[Any]], request: Request[A]
-    ) -> A:
+    async def charge(self, tenant: str, tasks: int, size_bytes: int, ask: Callable[[R], Awaitable[A]], request: R) -> A:
         """Forward a request that adds this many tasks and bytes, if the tenant's quotas have room for them.
 
         Raises:
@@ -100,7 +99,7 @@ class Quotas:
                 amount = {"waiting": tasks, "stored_bytes": size_bytes}.get(meter.name, 0)
                 await meter.reserve(tenant, amount)
                 reserved.append((meter, amount))
-            answer: A = await ask(request)
+            answer = await ask(request)
             for meter, amount in reserved:
                 meter.added += amount
             return answer

@@ -12,7 +12,7 @@ from wsaios.api.catalog import Catalog
 from wsaios.api.online import OnlineCalls
 from wsaios.api.updates import FeedSource
 from wsaios.planning.inputs.mapping import ColumnMapping
-from wsaios.rest.openai.batching.runner import BatchRunner
+from wsaios.rest.openai_jobs.runner import BatchRunner
 from wsaios.scheduler.runtime.log import Log
 
 ReadTable = Callable[[IO[bytes], str, str, ColumnMapping], Iterable[dict[str, Any]]]

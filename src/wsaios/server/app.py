@@ -24,7 +24,7 @@ try:
     from wsaios.rest import client_protocol
     from wsaios.rest.app import ROUTES, build_app
     from wsaios.rest.gateway import Gateway
-    from wsaios.rest.openai.batching.runner import BatchRunner
+    from wsaios.rest.openai_jobs.runner import BatchRunner
 except ModuleNotFoundError as error:
     raise MissingExtra(f"{error.name}, which the server needs,", "server") from error
 

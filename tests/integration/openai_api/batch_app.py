@@ -6,7 +6,7 @@ from pathlib import Path
 from wsaios import ModelOutput, Scheduler
 from wsaios.ports.model import UnusableAnswer
 
-scheduler = Scheduler(grace_s=0.1)
+scheduler = Scheduler(grace_s=0.1, standby=True)
 
 
 class Echo:

@@ -9,13 +9,13 @@ import msgspec
 
 from wsaios.access.identity import Role
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput
-from wsaios.rest.openai.batching.file_store import KEPT_S
-from wsaios.rest.openai.batching.ids import BATCH, new_id
-from wsaios.rest.openai.batching.jobs import ENDED, BatchObject, Job
 from wsaios.rest.openai.errors import Refusal
 from wsaios.rest.openai.files import ExpiresAfter, file_of
 from wsaios.rest.openai.lists import ListPage, check_after, list_page
 from wsaios.rest.openai.routing import openai_routes
+from wsaios.rest.openai_jobs.file_store import KEPT_S
+from wsaios.rest.openai_jobs.ids import BATCH, new_id
+from wsaios.rest.openai_jobs.jobs import ENDED, BatchObject, Job
 from wsaios.rest.parameters import idempotency_key, token_of
 from wsaios.rest.routing import Call
 

@@ -11,11 +11,11 @@ from starlette.responses import Response, StreamingResponse
 from wsaios.access.identity import Role
 from wsaios.kernel.errors import InvalidInput
 from wsaios.rest import bodies
-from wsaios.rest.openai.batching.file_store import CHUNK_BYTES, KEPT_S, FileObject
-from wsaios.rest.openai.batching.ids import FILE, new_id
 from wsaios.rest.openai.errors import Refusal, missing
 from wsaios.rest.openai.lists import ListPage, check_after, list_page
 from wsaios.rest.openai.routing import openai_routes
+from wsaios.rest.openai_jobs.file_store import CHUNK_BYTES, KEPT_S, FileObject
+from wsaios.rest.openai_jobs.ids import FILE, new_id
 from wsaios.rest.routing import Call
 
 routes: Final = openai_routes()

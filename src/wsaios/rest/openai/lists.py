@@ -5,7 +5,7 @@ from typing import Generic, Literal, Protocol, TypeVar
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.rest.openai.batching.ids import is_id
+from wsaios.rest.openai_jobs.ids import is_id
 
 
 class _Identified(Protocol):

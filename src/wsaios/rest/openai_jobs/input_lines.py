@@ -12,7 +12,7 @@ from wsaios.planning.openai.batch_lines import BatchLine, parse_line
 from wsaios.planning.openai.requests import CHAT, EMBEDDINGS, outputs_of
 from wsaios.ports.model import ApiRequest
 from wsaios.rest.bodies import check_depth
-from wsaios.rest.openai.batching.jobs import LineError
+from wsaios.rest.openai_jobs.jobs import LineError
 
 MAX_LINES: Final = 50_000
 MAX_ERRORS: Final = 100

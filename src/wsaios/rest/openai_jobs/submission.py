@@ -10,10 +10,10 @@ from wsaios.access.guard import Guard
 from wsaios.api import requests
 from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, QuotaExceeded, WsaiosError
 from wsaios.kernel.task import BULK_TO, MODEL, Batch
-from wsaios.rest.openai.batching.file_store import FileStore
-from wsaios.rest.openai.batching.input_lines import InputLines
-from wsaios.rest.openai.batching.jobs import Job, Jobs, LineError
-from wsaios.rest.openai.batching.lease import Lease
+from wsaios.rest.openai_jobs.file_store import FileStore
+from wsaios.rest.openai_jobs.input_lines import InputLines
+from wsaios.rest.openai_jobs.jobs import Job, Jobs, LineError
+from wsaios.rest.openai_jobs.lease import Lease
 
 _ROW: Final = re.compile(r"row (\d+), ")
 

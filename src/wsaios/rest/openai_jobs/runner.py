@@ -17,11 +17,11 @@ from wsaios.api.requests import Responder
 from wsaios.kernel.errors import NotPossible, UnknownBatch, WsaiosError
 from wsaios.kernel.task import MODEL, Batch, BatchState
 from wsaios.ports.events import Scope
-from wsaios.rest.openai.batching.file_store import KEPT_S, FileStore
-from wsaios.rest.openai.batching.jobs import ENDED, BatchObject, Job, Jobs, LineErrors, Status
-from wsaios.rest.openai.batching.lease import Lease
-from wsaios.rest.openai.batching.outputs import Outputs, not_run, read_progress
-from wsaios.rest.openai.batching.submission import batch_key, submit
+from wsaios.rest.openai_jobs.file_store import KEPT_S, FileStore
+from wsaios.rest.openai_jobs.jobs import ENDED, BatchObject, Job, Jobs, LineError, LineErrors, Status
+from wsaios.rest.openai_jobs.lease import Lease
+from wsaios.rest.openai_jobs.outputs import Outputs, not_run, read_progress
+from wsaios.rest.openai_jobs.submission import batch_key, submit
 from wsaios.scheduler.runtime.log import Log
 
 _SCAN_S: Final = 5.0
@@ -87,9 +87,10 @@ class BatchRunner:
         """Find the jobs that other servers created or left, and the files that they left unfinished."""
         while True:
             with suppress(WsaiosError):
-                for key in await self.jobs.open_keys():
+                keys = await self.jobs.open_keys()
+                for key in keys:
                     self.start(key)
-                await self.files.delete_abandoned()
+                await self.files.delete_abandoned(keys)
             await asyncio.sleep(_SCAN_S)
 
     async def _run(self, key: str, room: asyncio.Semaphore) -> None:
@@ -126,7 +127,7 @@ class BatchRunner:
         found = await guard.ask(requests.BatchFind(batch_key(job)))
         if found is not None and found.state == BatchState.STAGING:
             raise NotPossible("submit", batch.id, "still being submitted by another server")
-        outcome = found or []
+        outcome: Batch | list[LineError] = found or []
         if found is None and await self.jobs.cancelling_at(job) is None:
             outcome = await submit(job, guard, self.files, self.jobs, lease, self._line_bytes)
         if isinstance(outcome, Batch):
@@ -166,7 +167,7 @@ class BatchRunner:
         await self.jobs.save(job, published)
 
     async def _end(self, job: Job, status: Status) -> None:
-        """Set the final status. A job that was seen as cancelling always ends as cancelled."""
+        """Set the final status, which is cancelled if that was asked for, however far the job had got."""
         job.batch.cancelling_at = await self.jobs.cancelling_at(job)
         job.batch.enter(status if job.batch.cancelling_at is None else "cancelled", time.time())
 

@@ -13,7 +13,7 @@ from wsaios.access.identity import Identity
 from wsaios.api.records import Records
 from wsaios.api.requests import PutRecords, Responder
 from wsaios.kernel.record import RecordChange
-from wsaios.rest.openai.batching.ids import BATCH, is_id, key_of
+from wsaios.rest.openai_jobs.ids import BATCH, is_id, key_of
 
 Status = Literal["validating", "failed", "in_progress", "finalizing", "completed", "expired", "cancelling", "cancelled"]
 IDS_PER_PAGE: Final = 200
@@ -161,10 +161,9 @@ class Jobs:
 
     async def close(self, job: Job, until: float) -> None:
         """Delete what only an unfinished job needs, and keep the job itself `until` that time."""
-        gone = [RecordChange(_OPEN, job.key, None), RecordChange(_CANCELS, job.key, None)]
         while page := await self._custom_ids.scan(f"{job.batch.id}/", limit=20):
             await self._custom_ids.write(delete=[record.key for record in page])
-        await self.save(job, gone, until)
+        await self.save(job, [RecordChange(_OPEN, job.key, None)], until)
 
     async def get(self, tenant: str, batch_id: str) -> Job | None:
         """Return a tenant's job, or None if it has no such job."""
@@ -190,11 +189,11 @@ class Jobs:
                 return keys
 
     async def ask_to_cancel(self, job: Job, now: float, until: float) -> None:
-        """Store a request to cancel. It lasts `until` that time, in case the job has been closed meanwhile."""
+        """Store a request to cancel, which is kept `until` that time."""
         await self._cancels.put(job.key, b"%d" % now, int(until * _US))
 
     async def cancelling_at(self, job: Job) -> int | None:
-        """Return when an open job was asked to cancel, if it was."""
+        """Return when a job was asked to cancel, if it was."""
         found = await self._cancels.get(job.key)
         return None if found is None else int(found)
 

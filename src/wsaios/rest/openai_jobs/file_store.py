@@ -1,7 +1,7 @@
 """Files, stored as chunks in the ledger's records."""
 
 import time
-from collections.abc import AsyncIterable, AsyncIterator, Iterable
+from collections.abc import AsyncIterable, AsyncIterator, Collection, Iterable
 from contextlib import suppress
 from typing import Final, Literal
 
@@ -12,13 +12,13 @@ from wsaios.api.records import Records
 from wsaios.api.requests import PutRecords, Responder
 from wsaios.kernel.errors import NotPossible, WsaiosError
 from wsaios.kernel.record import RecordChange
-from wsaios.rest.openai.batching.ids import FILE, is_id, key_of
+from wsaios.rest.openai_jobs.ids import FILE, is_id, key_of
 
 CHUNK_BYTES: Final = 1 << 20
 KEPT_S: Final = 30 * 86_400
 """How long batches and their files are kept by default."""
 ABANDONED_S: Final = 120
-"""A file that has not been published, and has got no chunk for this long, is deleted."""
+"""A file that has not been published, and has got no chunk for this long, is deleted, unless its job is open."""
 _FILES: Final = "openai.files"
 _CHUNKS: Final = "openai.chunks"
 _UNFINISHED: Final = "openai.unfinished_files"
@@ -43,6 +43,7 @@ class _Unfinished(msgspec.Struct):
     tenant: str
     file: FileObject
     written_at: float
+    job: str
 
 
 class FileStore:
@@ -75,21 +76,26 @@ class FileStore:
                 raise NotPossible("read", file.id, "deleted or expired")
             yield chunk
 
-    async def write(self, tenant: str, file: FileObject, pieces: AsyncIterable[bytes]) -> list[RecordChange]:
+    async def write(
+        self, tenant: str, file: FileObject, pieces: AsyncIterable[bytes], job: str = ""
+    ) -> list[RecordChange]:
         """Write a file's content and set its size. Return the changes that publish it, for the caller to commit.
 
+        `job` is the key of the job whose output it is, which may take any time to produce.
+
         Raises:
-            NotPossible: writing paused for so long that the chunks were deleted.
+            NotPossible: an upload paused for so long that its chunks may have been deleted.
         """
         try:
             written_at = time.time()
             async for chunk in _chunked(pieces):
                 key = _chunk_key(file, file.bytes)
                 file.bytes += len(chunk)
-                marker = msgspec.json.encode(_Unfinished(tenant, file, time.time()))
+                marker = msgspec.json.encode(_Unfinished(tenant, file, time.time(), job))
                 changes = [RecordChange(_CHUNKS, key, chunk, _expires_us(file)), _size(tenant, file)]
                 await self._ask(PutRecords([*changes, RecordChange(_UNFINISHED, file.id, marker)]))
-                written_at = _still_written(file, written_at)
+                if not job:
+                    written_at = _still_written(file, written_at)
         except BaseException:
             with suppress(WsaiosError):
                 await self.delete(tenant, file)
@@ -107,11 +113,11 @@ class FileStore:
         places = [(_FILES, key), (STORED, key), (_UNFINISHED, file.id), *((_CHUNKS, at) for at in _chunk_keys(file))]
         await self._ask(PutRecords([RecordChange(collection, at, None) for collection, at in places]))
 
-    async def delete_abandoned(self) -> None:
+    async def delete_abandoned(self, open_jobs: Collection[str]) -> None:
         """Delete what is left of the files whose server died while it wrote them."""
         for record in await self._unfinished.scan(limit=_PAGE):
             left = msgspec.json.decode(record.value, type=_Unfinished)
-            if time.time() - left.written_at > ABANDONED_S:
+            if time.time() - left.written_at > ABANDONED_S and left.job not in open_jobs:
                 await self.delete(left.tenant, left.file)
 
 

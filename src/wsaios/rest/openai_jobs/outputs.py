@@ -14,9 +14,9 @@ from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.views import BatchView, RowResult
 from wsaios.planning.openai.batch_lines import error_line, output_line
-from wsaios.rest.openai.batching.file_store import FileObject, FileStore
-from wsaios.rest.openai.batching.ids import FILE, new_id
-from wsaios.rest.openai.batching.jobs import (
+from wsaios.rest.openai_jobs.file_store import FileObject, FileStore
+from wsaios.rest.openai_jobs.ids import FILE, new_id
+from wsaios.rest.openai_jobs.jobs import (
     IDS_PER_PAGE,
     BatchUsage,
     InputDetails,
@@ -75,7 +75,7 @@ class Outputs:
     async def _write(self, kind: str, lines: AsyncIterator[bytes]) -> tuple[str, list[RecordChange]]:
         job, now = self._job, int(time.time())
         file = FileObject(new_id(FILE), f"{job.batch.id}_{kind}.jsonl", "batch_output", now, now + job.output_kept_s)
-        return file.id, await self._files.write(job.creator.tenant, file, lines)
+        return file.id, await self._files.write(job.creator.tenant, file, lines, job.key)
 
     async def _output_lines(self) -> AsyncIterator[bytes]:
         usage, decoder = self._job.batch.usage, msgspec.json.Decoder(_Response)
