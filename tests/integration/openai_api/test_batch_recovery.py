@@ -67,6 +67,8 @@ async def test_a_batch_survives_a_kill_at_every_step_and_its_results_survive_pru
         create(client, LINES)
     with serving(tmp_path, CRASH_AT="Lease.confirm:2"):
         pass
+    # Any line may have been running at that kill.
+    (tmp_path / "calls.log").unlink(missing_ok=True)
     with serving(tmp_path) as (server, client):
         (batch,) = client.batches.list()
         poll(client, batch, lambda now: (now.status, now.request_counts.completed) == ("in_progress", 125))
