@@ -62,6 +62,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures.append(_local_model(quick=quick))
     measures += [_rate_limit(*case, 2 if quick else 30) for case in _RATE_LIMITS]
     measures.append(_service(512 if quick else 40_000))
+    measures += [_online(kind, 200 if quick else 10_000) for kind in ("local", "server")]
     measures.append(_simulator(2_000 if quick else 1_000_000))
     return [*measures, _blocked(max(1_000, many // 10), 50 if quick else 300), _waiting(many)]
 
@@ -274,6 +275,18 @@ def _service(n: int) -> Measure:
         Figure("empty_per_s", "GET /healthz, 64 connections", "/s", detail=True),
     )
     return Measure("service.post", "service", figures, {"n": n, "connections": 64})
+
+
+def _online(kind: str, n: int) -> Measure:
+    model = f"simulated {kind} model"
+    allowed, alone = Baseline("idle p99 plus one step", key="allowed_ms"), Baseline("alone", key="alone_per_s")
+    figures = (
+        Figure("p99_ms", f"online p99 beside a batch of {n:,} rows, {model}", "ms", allowed),
+        Figure("per_s", f"batch rows beside light online traffic, {model}", "/s", alone),
+        Figure("allowed_ms", f"idle online p99 plus one batch step, {model}", "ms", detail=True),
+        Figure("alone_per_s", f"batch rows alone, {model}", "/s", detail=True),
+    )
+    return Measure(f"service.online.{kind}", "online", figures, {"n": n, "kind": kind})
 
 
 def _simulator(n: int) -> Measure:
