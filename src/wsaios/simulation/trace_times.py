@@ -1,11 +1,11 @@
 """Parse the times of a trace: seconds, dates in the common spellings, and Excel's day numbers."""
 
-import re
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from typing import Final
 
+from wsaios.planning.inputs.dates import date_parts, parse_datetime
 from wsaios.planning.inputs.rows import Findings
 from wsaios.simulation.clock import START_US
 
@@ -16,20 +16,7 @@ _EXCEL_EPOCH_DAYS: Final = 25_569
 _EXCEL_DAYS: Final = (36_526, 55_153)  # the years 2000 to 2050
 _EXCEL_DIGITS: Final = 6
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-_MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
-_DATES: Final = tuple(
-    re.compile(rf"(?:(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? )?{date}(?:(?:,? +|t)(?P<time>.+))?", re.IGNORECASE)
-    for date in (
-        r"(?P<year>\d{4})[-/.年](?P<month>\d\d?)[-/.月](?P<day>\d\d?)日?",
-        r"(?P<day>\d\d?)\.(?P<month>\d\d?)\.(?P<year>\d{4}|\d\d)",
-        r"(?P<first>\d\d?)[-/](?P<second>\d\d?)[-/](?P<year>\d{4}|\d\d)",
-        r"(?P<day>\d\d?)[- ](?P<month>[a-z]{3,9})\.?[- ](?P<year>\d{4}|\d\d)",
-        r"(?P<month>[a-z]{3,9})\.? (?P<day>\d\d?),? (?P<year>\d{4})",
-    )
-)
-_TIME: Final = re.compile(
-    r"(\d\d?)(:\d\d(?::\d\d(?:[.,]\d+)?)?)\s*([ap]m)?\s*(?:z|utc|gmt)?([-+]\d\d(?::?\d\d)?)?", re.IGNORECASE
-)
+_MONTHS: Final = 12
 
 
 class TraceTimes:
@@ -61,32 +48,18 @@ class TraceTimes:
         return START_US + round(number * unit_s * 1_000_000)
 
     def _datetime(self, text: str) -> datetime:
-        try:
-            return datetime.fromisoformat(text)
-        except ValueError:
-            found = _match(text)
-        wrong = ValueError(f"must be seconds or a date and time such as 2026-03-02 09:00:00, not {text!r:.80}")
-        clock = found and _TIME.fullmatch(found["time"] or "0:00")
-        if not found or not clock:
-            raise wrong
-        if "first" in found:
-            order = ("day", "month") if self._is_day_first else ("month", "day")
-            found |= dict(zip(order, (found["first"], found["second"]), strict=True))
-        hour = int(clock[1]) if clock[3] is None else int(clock[1]) % 12 + 12 * (clock[3].lower() == "pm")
-        try:
-            month = int(found["month"]) if found["month"].isdigit() else _MONTHS.index(found["month"][:3].lower()) + 1
-            day = f"{found['year']:0>4}-{month:02}-{int(found['day']):02}"
-            return datetime.fromisoformat(f"{re.sub('^00', '20', day)}T{hour:02}{clock[2]}{clock[4] or ''}")
-        except ValueError:
-            raise wrong from None
+        found = parse_datetime(text, lambda *_: self._is_day_first)
+        if found is None:
+            raise ValueError(f"must be seconds or a date and time such as 2026-03-02 09:00:00, not {text!r:.80}")
+        return found
 
     @cached_property
     def _is_day_first(self) -> bool:
         if self._style in {"day-first", "month-first"}:
             return self._style == "day-first"
-        dates = (_match(text) for text in self._cells())
+        dates = (date_parts(text) for text in self._cells())
         days = {(int(each["first"]), int(each["second"]), each["year"]) for each in dates if "first" in each}
-        day_first, month_first = (any(day[index] > len(_MONTHS) for day in days) for index in (0, 1))
+        day_first, month_first = (any(day[index] > _MONTHS for day in days) for index in (0, 1))
         # Within a single day, both readings give the same intervals.
         if day_first == month_first and len(days) > 1:
             raise ValueError("the day or the month may come first; add --dates day-first or --dates month-first")
@@ -121,7 +94,3 @@ def is_dated(text: str) -> bool:
 
 def _in_excel_range(number: float) -> bool:
     return _EXCEL_DAYS[0] <= number < _EXCEL_DAYS[1]
-
-
-def _match(text: str) -> dict[str, str]:
-    return next((found.groupdict("") for date in _DATES if (found := date.fullmatch(text))), {})

@@ -103,8 +103,26 @@ def test_rows_of_units_and_totals_are_kept_and_noted():
     assert table.findings.notes.keys() == {"names", "units", "total"}
 
 
-def test_a_single_column_may_have_commas_without_quotes():
-    assert values(opened("prompt\nHello, you\nYes, no\n")) == [{"prompt": "Hello, you"}, {"prompt": "Yes, no"}]
+@pytest.mark.parametrize("wanted", [WANTED, ()])
+def test_a_single_column_may_have_commas_without_quotes(wanted):
+    table = opened("prompt\nHello, you\nYes, no\n", wanted=wanted)
+    assert values(table) == [{"prompt": "Hello, you"}, {"prompt": "Yes, no"}]
+
+
+@pytest.mark.parametrize("rows", ["1,text,hi\n2,image,x\n", "a,image,x\nb,text,hi\nc,text,bye\n"])
+def test_a_value_that_spells_a_wanted_name_does_not_make_its_row_the_header(rows):
+    assert list(values(opened("key,type,body\n" + rows, wanted=("text",)))[0]) == ["key", "type", "body"]
+
+
+def test_a_title_as_wide_as_the_header_is_skipped():
+    assert values(opened("Exported,2030-01-31\n" + CSV)) == ROWS
+
+
+def test_quotes_in_tsv_are_text_if_they_cannot_be_quoting():
+    table = opened('id\tprompt\na\t"To be" is a quote\nb\t"Yes"\n', "in.tsv")
+    assert [row["prompt"] for row in values(table)] == ['"To be" is a quote', '"Yes"']
+    assert "quotes are read as part of the text" in table.notes[0]
+    assert values(opened('id\tprompt\na\t"""To be"" is"\n', "in.tsv"))[0]["prompt"] == '"To be" is'
 
 
 def test_text_has_one_row_a_line_and_a_csv_without_a_header_is_noted():
@@ -153,7 +171,16 @@ def test_nan_is_missing_but_not_inside_text(name, data):
 
 @pytest.mark.parametrize(
     "data, decimal_comma",
-    [("a;b\n1;0,5\n", True), ("a;b\n1;1,250\n", True), ("a;b\n1;0.5\n", False), ('a\n"1,250"\n', False)],
+    [
+        ("a;b\n1;0,5\n", True),
+        ("a;b\n1;1,250\n", True),
+        ("a;b\n1;0.5\n", False),
+        ('a\n"1,250"\n', False),
+        ('labels,weight\n"1,2",1.125\n', False),
+        ('a\n"1,5"\n1.250\n', True),
+        ("a;b\nx;1.000\n", True),
+        ("a;b\nx;1.125\n", False),
+    ],
 )
 def test_the_decimal_mark_is_detected_and_can_be_given(data, decimal_comma):
     assert opened(data).decimal_comma is decimal_comma

@@ -26,6 +26,7 @@ class CsvLayout(NamedTuple):
         spaced: whether spaces follow each separator.
         has_wanted: whether the header has a wanted column.
         is_regular: whether the first rows have as many fields as the header.
+        is_quoted: whether a quote at the start of a field encloses it. Many programs write TSV without quoting.
     """
 
     delimiter: str = ","
@@ -35,6 +36,7 @@ class CsvLayout(NamedTuple):
     width: int = 0
     has_wanted: bool = False
     is_regular: bool = False
+    is_quoted: bool = True
 
 
 class _Candidate(NamedTuple):
@@ -83,9 +85,23 @@ def detect_layout(
     spaced = bool(names) and all(name.startswith(" ") and name not in wanted for name in names)
     if spaced:
         findings.add("spaces", "skipped the spaces after each separator", adjusts=not wanted)
-    cells = (cell for record in best.records[best.header + 1 :] for cell in record.cells)
-    decimal_comma = uses_decimal_comma(cells, best.delimiter, findings)
-    return CsvLayout(best.delimiter, line, spaced, decimal_comma, best.width, best.hits > 0, best.is_regular)
+    is_quoted = best.delimiter != "\t" or not _has_literal_quotes(lines[line - 1 :], best.width)
+    if not is_quoted:
+        findings.add("quotes", "quotes are read as part of the text", adjusts=True)
+    decimal_comma = uses_decimal_comma(
+        (cells for _, cells in best.records[best.header + 1 :]), best.delimiter, findings
+    )
+    return CsvLayout(best.delimiter, line, spaced, decimal_comma, best.width, best.hits > 0, best.is_regular, is_quoted)
+
+
+def _has_literal_quotes(lines: Sequence[str], width: int) -> bool:
+    """Return whether tab-separated lines are invalid with quoting, and a regular table without it."""
+    try:
+        list(csv.reader(lines, delimiter="\t", strict=True))
+    except csv.Error as error:
+        # The end of the sample may be inside a quoted field.
+        return "end of data" not in str(error) and all(line.count("\t") == width - 1 for line in lines if line.strip())
+    return False
 
 
 def _candidate(
@@ -102,11 +118,19 @@ def _candidate(
     if not records:
         return _Candidate(delimiter, [], 0, 0, 0, is_regular=False)
     header = 0 if is_fixed else find_header(records, wanted)
+    if header == 1 and not matches(records[1].cells, wanted) and _is_prose_column(lines, records, delimiter):
+        header = 0
     names = records[header].cells
     width = used_width(names)
     is_regular = all(used_width(cells) <= width <= len(cells) for _, cells in records[header + 1 :])
     # A trailing separator shows that even a single column is separated by it.
     return _Candidate(delimiter, records, header, matches(names, wanted), len(names), is_regular)
+
+
+def _is_prose_column(lines: Sequence[str], records: Sequence[Record], delimiter: str) -> bool:
+    """Return whether the file starts with one column name and a sentence, rather than a title and a header."""
+    name, *others = records[0].cells
+    return not others and name.isidentifier() and f"{delimiter} " in lines[records[1].line - 1]
 
 
 def _score(candidate: _Candidate, usual: str) -> tuple[int, ...]:

@@ -30,7 +30,8 @@ def csv_rows(
     allow_long_fields()
     line = first = layout.header_line
     lines = islice(_lines(chunks, source), first - 1, None)
-    reader = csv.reader(lines, delimiter=layout.delimiter, skipinitialspace=layout.spaced, strict=True)
+    quoting: Final = csv.QUOTE_MINIMAL if layout.is_quoted else csv.QUOTE_NONE
+    reader = csv.reader(lines, delimiter=layout.delimiter, skipinitialspace=layout.spaced, quoting=quoting, strict=True)
     try:
         for fields in reader:
             if fields and (len(fields) > 1 or not fields[0].isspace()):
@@ -104,4 +105,4 @@ def _reason(error: csv.Error, line: int, last_line: int) -> str:
     if "field larger" in message:
         return f"a field is longer than {MAX_ROW_BYTES >> 20} MiB; is a closing quote missing?"
     found = f", found on line {last_line}" if last_line > line else ""
-    return f"invalid quoting{found}: {message}"
+    return f"invalid quoting{found}: {message}; put quotes around the whole value, and double each quote inside it"

@@ -51,7 +51,8 @@ def find_header(records: Sequence[Record], wanted: Collection[str]) -> int:
     if found[0] and used_width(candidates[0]) >= used_width(records[1].cells):
         return 0
     if any(found):
-        return found.index(max(found))
+        index = found.index(max(found))
+        return 0 if _is_data(records, index, wanted) else index
     width = Counter(used_width(record.cells) for record in reversed(records[1:])).most_common(1)[0][0]
     for index, cells in enumerate(candidates):
         filled = [cell for cell in cells if cell.strip()]
@@ -60,6 +61,16 @@ def find_header(records: Sequence[Record], wanted: Collection[str]) -> int:
         if len(filled) * 2 > width + 1 or (len(filled) > 1 and len(filled) * 2 > width):
             break
     return 0
+
+
+def _is_data(records: Sequence[Record], index: int, wanted: Collection[str]) -> bool:
+    """Return whether a record has a wanted name only as a value, such as ``text`` in a column of types."""
+    cells = records[index].cells
+    if sum(bool(cell.strip()) for cell in records[0].cells) < max(used_width(cells), 2):
+        return False
+    names = {(column, cell) for column, cell in enumerate(cells) if matches([cell], wanted)}
+    is_repeated = any(not names.isdisjoint(enumerate(record.cells)) for record in records[index + 1 :])
+    return is_repeated or any(map(is_number, cells))
 
 
 def note_header(records: Sequence[Record], index: int, wanted: Collection[str], findings: Findings) -> None:

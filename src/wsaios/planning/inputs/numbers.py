@@ -30,19 +30,30 @@ def is_number(text: str) -> bool:
     return bool(_WITH_POINT.fullmatch(text.strip()) or _WITH_COMMA.fullmatch(text.strip()))
 
 
-def uses_decimal_comma(cells: Iterable[str], delimiter: str, findings: Findings) -> bool:
-    """Decide from a sample of cells whether the comma is the decimal mark, and note a decision that may be wrong."""
+def uses_decimal_comma(rows: Iterable[Iterable[str]], delimiter: str, findings: Findings) -> bool:
+    """Decide from a sample of rows whether the comma is the decimal mark, and note a decision that may be wrong."""
     commas, points, unclear = [], [], []
-    for cell in filter(is_number, map(str.strip, cells)):
+    with_commas, with_unclear_points = set(), set()
+    for column, cell in (each for row in rows for each in enumerate(map(str.strip, row)) if is_number(each[1])):
         if not _WITH_POINT.fullmatch(cell):
             commas.append(cell)
+            with_commas.add(column)
         elif not _WITH_COMMA.fullmatch(cell):
             points.append(cell)
-        elif "," in cell or "." in cell:
+        elif "," in cell:
             unclear.append(cell)
-    # Spreadsheets separate fields with semicolons where the comma is the decimal mark.
-    found = not points and (bool(commas) or (delimiter == ";" and any("," in cell for cell in unclear)))
-    doubtful = [cell for cell in unclear if found or "," in cell or (delimiter == ";" and not points)]
+        elif "." in cell:
+            unclear.append(cell)
+            with_unclear_points.add(column)
+    if points:
+        found = False
+    elif delimiter == ";":
+        # Spreadsheets write semicolons where the comma is the decimal mark, and fractions rarely end in 0.
+        found = bool(commas) or any("," in cell or cell.endswith("0") for cell in unclear)
+    else:
+        # A cell such as 1,2 may be a list, so it must not turn the 1.125 of another column into 1125.
+        found = bool(commas) and with_unclear_points <= with_commas
+    doubtful = [cell for cell in unclear if found or "," in cell or (not points and (commas or delimiter == ";"))]
     if doubtful:
         value, other = plain_number(doubtful[0], decimal_comma=found), "." if found else ","
         findings.add("decimal", f"as a number, {doubtful[0]} is read as {value}; if not, add --decimal '{other}'")

@@ -20,6 +20,7 @@ from wsaios.kernel.codec.library_values import scalar_type
 from wsaios.kernel.codec.typed import converter_of, members
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.signature import Argument
+from wsaios.planning.inputs.dates import date_parts, parse_datetime
 from wsaios.planning.inputs.numbers import plain_number
 
 _MISSING: Final = frozenset({"", "nan", "nat", "na", "n/a", "#n/a", "<na>", "null", "none"})
@@ -28,7 +29,7 @@ _BOOLEANS: Final = {
     **dict.fromkeys(("false", "f", "no", "n", "off", "0", "0.0", "falsch", "faux", "falso", "否"), False),
 }
 _NUMBER: Final = re.compile(r"[-+]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][-+]?[0-9]{1,3})?")
-_YEAR_FIRST: Final = re.compile(r"([0-9]{4})[-/.]([0-9]{1,2})[-/.]([0-9]{1,2})(?:[ T]([0-9]{1,2})(:.*))?")
+_MONTHS: Final = 12
 _EXACT_FLOAT: Final = 1 << 53
 
 Parse = Callable[[Any, bool], Any]
@@ -173,13 +174,19 @@ def _bool(cell: Any, _: bool) -> bool:
 
 def _moment(cell: Any, what: str) -> datetime:
     text = str(cell)
-    if found := _YEAR_FIRST.fullmatch(text):
-        year, month, day, hour, rest = found.groups()
-        text = f"{year}-{month:0>2}-{day:0>2}" + (f"T{hour:0>2}{rest}" if hour else "")
-    try:
-        return datetime.fromisoformat(text)
-    except ValueError:
-        raise _Unfit(f"is not {what}") from None
+    if len(date_parts(text).get("year", "")) == 2:  # noqa: PLR2004  # 85 may be 1985 or 2085
+        raise _Unfit(f"has a year of two digits; write {what}")
+    found = parse_datetime(text, partial(_is_day_first, what))
+    if found is None:
+        advice = '; in pandas, write JSON with date_format="iso"' if type(cell) is int else ""
+        raise _Unfit(f"is not {what}{advice}")
+    return found
+
+
+def _is_day_first(what: str, first: int, second: int) -> bool:
+    if first != second and max(first, second) <= _MONTHS:
+        raise _Unfit(f"may have the day or the month first; write {what}")
+    return first > _MONTHS
 
 
 def _datetime(cell: Any, _: bool) -> str:

@@ -31,6 +31,14 @@ def converted(annotation, cell, *, required=True, **options):
         (Decimal, "1,10", "1.10"),
         (datetime, "2030/1/2 9:30", "2030-01-02T09:30:00"),
         (date, "2030-01-02 00:00:00", "2030-01-02"),
+        *(
+            (date, cell, "2030-01-31")
+            for cell in ("31.01.2030", "2030年1月31日", "1/31/2030", "31/1/2030", "31 Jan 2030")
+        ),
+        (date, "01.02.2030", "2030-02-01"),
+        (date, "2/2/2030", "2030-02-02"),
+        (datetime, "Jan 2, 2030 9:30 PM UTC", "2030-01-02T21:30:00+00:00"),
+        (time, "9:30 PM", "21:30:00"),
         (time, "9:30", "09:30:00"),
         (Mode, "Fast", "fast"),
         (Literal[1, 2], "2", 2),
@@ -54,7 +62,10 @@ def test_a_cell_gets_the_json_form_of_the_type(annotation, cell, value):
         (float, "inf", "is not a number"),
         (float, "1,2,3", "is not a number"),
         (bool, "maybe", "is not true or false"),
-        (date, "01/02/2030", "is not a date such as"),
+        (date, "01/02/2030", "may have the day or the month first"),
+        (date, "31.01.85", "has a year of two digits"),
+        (date, "31.02.2030", "is not a date such as"),
+        (datetime, 1769817600000, 'date_format="iso"'),
         (Mode, "slow", "is not one of fast"),
         (UUID, "7", "Invalid UUID"),
         (Page, '{"number": "x"}', "Expected `int`"),
