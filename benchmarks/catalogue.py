@@ -63,6 +63,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += [_rate_limit(*case, 2 if quick else 30) for case in _RATE_LIMITS]
     measures.append(_service(512 if quick else 40_000))
     measures += [_online(kind, 200 if quick else 10_000) for kind in ("local", "server")]
+    measures.append(_openai_batch(200 if quick else 50_000))
     measures.append(_simulator(2_000 if quick else 1_000_000))
     return [*measures, _blocked(max(1_000, many // 10), 50 if quick else 300), _waiting(many)]
 
@@ -287,6 +288,14 @@ def _online(kind: str, n: int) -> Measure:
         Figure("alone_per_s", f"batch rows alone, {model}", "/s", detail=True),
     )
     return Measure(f"service.online.{kind}", "online", figures, {"n": n, "kind": kind})
+
+
+def _openai_batch(n: int) -> Measure:
+    figures = (
+        Figure("growth_mib", f"server memory growth, OpenAI batch of {n * 4000 / 1e6:g} MB", "MiB"),
+        Figure("s", f"upload, run and download of {n:,} lines", "s", detail=True),
+    )
+    return Measure("service.openai_batch", "openai_batch", figures, {"n": n})
 
 
 def _simulator(n: int) -> Measure:
