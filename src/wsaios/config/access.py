@@ -39,7 +39,7 @@ class Quota(msgspec.Struct, frozen=True, kw_only=True):
         waiting: Unfinished tasks that are not running.
         running: Calls in progress.
         cpu, memory_mb: The resources of these names that its running calls may hold together.
-        stored_bytes: The size of its tasks' arguments and results.
+        stored_bytes: The size of its files, and of its tasks' arguments and results.
         tokens, cost: What its model calls may use in each `period`, a calendar day or month in UTC.
         max_priority: The highest priority that it may ask for.
         request_limit: Replaces the general request limit for each of its credentials.
