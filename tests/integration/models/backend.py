@@ -5,12 +5,13 @@ from contextlib import asynccontextmanager, contextmanager
 
 from wsaios import ModelInput
 from wsaios.config.models import model_config
+from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.openai.model import OpenAiModel
 
 
 @asynccontextmanager
 async def loaded(warn=lambda *_, **__: None, **options):
-    model = OpenAiModel("small", model_config("", options), warn)
+    model = OpenAiModel("small", model_config("", options), warn, cause_of)
     await model.load()
     try:
         yield model

@@ -104,6 +104,13 @@ async def test_a_wrong_base_url_stops_the_run(service):
     assert "ends in /v1" in summary.stopped.message
 
 
+@pytest.mark.parametrize("status", [500, 520, 524])
+async def test_a_server_error_for_every_row_is_an_outage(service, status):
+    service.script = lambda _: error(status, "The server had an error")
+    summary = await run([{"prompt": "tea"}] * 3, model="small", outage_timeout_s=0.05, max_attempts=1)
+    assert (summary.stopped and summary.stopped.reason, summary.ended) == ("outage", 0)
+
+
 @pytest.mark.parametrize("headers", [{}, {"retry-after": "60"}])
 async def test_an_endless_503_stops_the_run(service, headers):
     service.script = lambda _: error(503, "loading", **headers)

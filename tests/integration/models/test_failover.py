@@ -22,7 +22,10 @@ async def test_requests_are_shared_by_weight_with_each_endpoints_model_and_key(s
     assert sent == [("next", "Bearer another key")] * 2
 
 
-@pytest.mark.parametrize("reply", [error(429, "busy"), error(500, "bug"), error(401, "revoked"), Reply(0)])
+ACCOUNT_ERRORS = [error(401, "revoked"), error(400, "Your credit balance is too low"), error(429, "insufficient_quota")]
+
+
+@pytest.mark.parametrize("reply", [error(429, "busy"), error(500, "bug"), *ACCOUNT_ERRORS, Reply(0)])
 async def test_a_failing_endpoint_is_replaced_and_then_avoided(service, spare, reply, monkeypatch):
     monkeypatch.setattr(balancer, "OPEN_S", 3600.0)
     service.script = lambda _: reply
@@ -34,14 +37,18 @@ async def test_a_failing_endpoint_is_replaced_and_then_avoided(service, spare, r
     assert [service.url in each for each in warnings] == [True]
 
 
-async def test_a_bad_request_is_not_sent_to_another_endpoint(service, spare):
-    service.script = lambda _: error(400, "too long")
-    assert (await ask(endpoints=primary_and_standby(service.url, spare.url))).status_code == 400
+@pytest.mark.parametrize(
+    "status, message", [(400, "too long"), (409, "busy"), (403, "content_policy_violation"), (429, "Request too large")]
+)
+async def test_a_bad_request_is_not_sent_to_another_endpoint(service, spare, status, message):
+    service.script = lambda _: error(status, message)
+    assert (await ask(endpoints=primary_and_standby(service.url, spare.url))).status_code == status
     assert not spare.requests
 
 
-async def test_a_temporary_error_is_preferred_to_an_account_error(service, spare):
-    service.script, spare.script = lambda _: error(401, "revoked"), lambda _: error(503, "loading")
+@pytest.mark.parametrize("reply", ACCOUNT_ERRORS)
+async def test_a_temporary_error_is_preferred_to_an_account_error(service, spare, reply):
+    service.script, spare.script = lambda _: reply, lambda _: error(503, "loading")
     async with loaded(endpoints=primary_and_standby(service.url, spare.url)) as model:
         assert [(await model.generate([question()]))[0].status_code for _ in range(7)] == [503] * 7
         spare.script = lambda _: None

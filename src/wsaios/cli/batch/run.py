@@ -150,6 +150,8 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         yield f"{_BEFORE_RESUMING.get(reason, '')}run the same command again{suffix} to resume"
         if reason in {"account", "outage"}:
             yield "if the error concerns only some rows, add --keep-going to let them fail"
+        elif reason == "cap" and summary.succeeded:
+            yield f"to write the results so far: wsaios batch cancel {summary.id}, then the same command{suffix}"
         return
     yield f"{name}: {amount(summary.rows, 'row')}, {parts}"
     yield from _error_lines(summary)

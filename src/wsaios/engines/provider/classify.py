@@ -34,11 +34,15 @@ _BY_STATUS: Final = {
     502: Cause.OUTAGE,
     503: Cause.OVERLOAD,
     504: Cause.OUTAGE,
+    **dict.fromkeys(range(520, 525), Cause.OUTAGE),  # Cloudflare cannot reach the provider
     529: Cause.RATE_LIMIT,
 }
-_WRONG_URL: Final = (404, 405)
+_BY_MODEL_STATUS: Final = {404: Cause.ACCOUNT, 405: Cause.ACCOUNT, 500: Cause.OUTAGE}
 _MODEL_CLIENTS: Final = ("wsaios.inference.", "openai", "anthropic")
-"""These call one URL for all rows, so a 404 means a wrong base URL. With another client it may concern one row."""
+"""These call one URL for all rows, so a 404 means a wrong base URL, and a 500 a failing provider.
+
+With another client, either may concern one row.
+"""
 _BY_AWS_CODE: Final = {
     "accessdeniedexception": Cause.ACCOUNT,
     "expiredtokenexception": Cause.ACCOUNT,
@@ -126,6 +130,12 @@ def classify(error: BaseException) -> ProviderError | None:
     return None
 
 
+def cause_of(error: BaseException) -> Cause:
+    """Return only the cause that `classify` finds, or `Cause.NONE`."""
+    found = classify(error)
+    return Cause.NONE if found is None else found.cause
+
+
 def _classify_response(error: BaseException, response: Response) -> ProviderError | None:
     cause, wait_s = _cause(error, response), _wait_s(error, response)
     told_to_wait = cause == Cause.RATE_LIMIT or (cause == Cause.OVERLOAD and wait_s is not None)
@@ -144,7 +154,7 @@ def _cause(error: BaseException, response: Response) -> Cause | None:
         next((cause for cause, pattern in patterns if pattern.search(text)), None)
         or _BY_AWS_CODE.get(response.code)
         or _BY_STATUS.get(response.status)
-        or (Cause.ACCOUNT if response.status in _WRONG_URL and _is_from_model_client(error) else None)
+        or (_BY_MODEL_STATUS.get(response.status) if _is_from_model_client(error) else None)
     )
     final = rejected and response.headers.get("x-should-retry", "").lower() == "false"
     return Cause.REQUEST if final and cause != Cause.ACCOUNT else cause

@@ -12,7 +12,7 @@ from wsaios.config.models import Api, ModelConfig
 from wsaios.inference.openai.allowance import OnAllowance
 from wsaios.inference.openai.answers import check_answer, piece_of, vectors_of, whole_response
 from wsaios.inference.openai.errors import ConnectionDropped
-from wsaios.inference.openai.failover import Failover, Warn
+from wsaios.inference.openai.failover import CauseOf, Failover, Warn
 from wsaios.inference.openai.relay import OnChunk, relay
 from wsaios.inference.openai.server import Server, endpoints_of, server_of
 from wsaios.ports.model import ApiRequest, ModelInput, ModelOutput, UnusableAnswer
@@ -35,13 +35,14 @@ class OpenAiModel:
         on_allowance: Receives the rate limits that responses announce. Set it before `load`.
     """
 
-    def __init__(self, name: str, config: ModelConfig, warn: Warn) -> None:
+    def __init__(self, name: str, config: ModelConfig, warn: Warn, cause_of: CauseOf) -> None:
         self.endpoints = endpoints_of(name, config)
         self.api: Api = config.api or ("embeddings" if "embed" in str(self.endpoints[0].model).lower() else "chat")
         self.on_allowance: OnAllowance = lambda _: None
         self._name = name
         self._timeout_s = config.timeout_s or TIMEOUT_S
         self._warn = warn
+        self._cause_of = cause_of
         self._client: HttpClient
         self._failover: Failover
 
@@ -53,7 +54,7 @@ class OpenAiModel:
         """Create the connection pool. Sends nothing."""
         from wsaios.inference.openai.client import HttpClient  # noqa: PLC0415  # aiohttp is slow to import
 
-        self._failover = Failover(self.servers(), [each.weight for each in self.endpoints], self._warn)
+        self._failover = Failover(self.servers(), [each.weight for each in self.endpoints], self._warn, self._cause_of)
         self._client = HttpClient(self._timeout_s, self.on_allowance)
 
     async def unload(self) -> None:

@@ -15,6 +15,7 @@ from wsaios.api.records import Records
 from wsaios.config.file import Config
 from wsaios.config.models import LOCAL_FORM, OPENAI, TRANSFORMERS, ModelConfig, model_config
 from wsaios.config.schema_file import read_schema
+from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.batching import ENDPOINT_TOKENS, TokenLimited
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.huggingface.backend import TransformersBackend
@@ -183,7 +184,7 @@ class Models:
             self._log.warning("a model could not be preloaded", model=model.name, reason=str(error))
 
     def _on_server(self, name: str, config: ModelConfig) -> tuple[OpenAiModel, Create]:
-        backend = OpenAiModel(name.removeprefix(SHORT_FORM), config, self._log.warning)
+        backend = OpenAiModel(name.removeprefix(SHORT_FORM), config, self._log.warning, cause_of)
 
         async def create(_: int) -> Model:
             return TokenLimited(backend, config.batch_tokens or ENDPOINT_TOKENS)
