@@ -7,7 +7,7 @@ from itertools import accumulate
 from pathlib import Path
 from typing import IO, Any, Final
 
-from wsaios.engines.invoke.annotations import arguments_taken
+from wsaios.engines.invoke.annotations import arguments_taken, row_type
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.kernel.errors import InputError, InvalidInput, UnknownHandler
 from wsaios.planning.inputs.mapping import ColumnMapping
@@ -38,7 +38,9 @@ class UploadedRows:
         wanted = wanted_columns(mapping, None, required, found.accepts, None)
         self._table = Table(content, name, wanted=wanted, text_column=text_column(wanted, None))
         self._selection = RowSelection(name, self._table.kind, mapping, required=required, accepted=found.accepts)
-        self._cells = TypedCells(arguments_taken(found.function, found.context, batched=found.batched))
+        taken = arguments_taken(found.function, found.context, batched=found.batched)
+        row = row_type(found.function) if found.batched else Any
+        self._cells = TypedCells(taken, row, spreadsheet=self._table.kind == "xlsx")
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
         name, count = self._table.name, 0
