@@ -59,7 +59,7 @@ class TraceTimes:
             return self._style == "day-first"
         dates = (date_parts(text) for text in self._cells())
         days = {(int(each["first"]), int(each["second"]), each["year"]) for each in dates if "first" in each}
-        day_first, month_first = (any(day[index] > _MONTHS for day in days) for index in (0, 1))
+        day_first, month_first = (any(day[:2][index] > _MONTHS for day in days) for index in (0, 1))
         # Within a single day, both readings give the same intervals.
         if day_first == month_first and len(days) > 1:
             raise ValueError("the day or the month may come first; add --dates day-first or --dates month-first")
