@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from benchmarks.comparison.systems import System
+from benchmarks.component_measures import component_measures
 from benchmarks.harness.figures import FDATASYNC, Baseline, Figure, Measure
 from benchmarks.prompt_measures import prompt_measures
 
@@ -58,6 +59,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     shapes = ((1, False), (100, False), (16, True))
     measures += [_shards(n_shards, mixed=mixed, rounds=2_000 if quick else 50_000) for n_shards, mixed in shapes]
     measures += [_definitions(form, n // 100 if quick else n) for form, n in (("json", 100_000), ("yaml", 10_000))]
+    measures += component_measures(quick=quick)
     measures += prompt_measures(quick=quick)
     measures.append(_local_model(quick=quick))
     measures += [_rate_limit(*case, 2 if quick else 30) for case in _RATE_LIMITS]

@@ -72,6 +72,11 @@ def _ordered(request: requests.OrderBy) -> tuple[str, str] | None:
     return ("set policy", given) if settings.changes_order(request) else None
 
 
+def _called(request: requests.CallComponent) -> tuple[str, str] | None:
+    call = request.call
+    return (f"{call.component}.{call.method}", call.subject()) if call.writes else None
+
+
 def _limited(request: requests.LimitBy) -> tuple[str, str] | None:
     return ("set limit", ", ".join(map(repr, request.limits))) if request.limits else None
 
@@ -118,6 +123,8 @@ RULES: Final[dict[type, Rule]] = {
     requests.LimitBy: Rule(Role.VIEWER, settings.limit, _limited),
     requests.OverviewOf: Rule(Role.VIEWER, of_tenant),
     requests.BatchRelease: NEVER,
+    requests.CallComponent: Rule(Role.ADMIN, only_global, _called),
+    requests.StateHistory: Rule(Role.ADMIN, only_global),
     requests.GetRecords: NEVER,
     requests.ScanRecords: NEVER,
     requests.PutRecords: NEVER,

@@ -20,6 +20,7 @@ from wsaios.api.requests import (
     BatchRows,
     BatchSeal,
     BatchStatusOf,
+    CallComponent,
     DeclareTrigger,
     EmitEvent,
     Flush,
@@ -51,6 +52,7 @@ from wsaios.api.requests import (
     RunSteps,
     ScanRecords,
     SignalOn,
+    StateHistory,
     StatusOf,
     SubmitOne,
     TimedWait,
@@ -141,6 +143,8 @@ class Dispatcher:
             DeclareTrigger: lambda request: service.triggers.put(request.spec),
             TriggerAct: lambda request: service.triggers.act(request.verb, request.name),
             ListTriggers: lambda request: service.triggers.views(request.name),
+            CallComponent: lambda request: service.component_calls.call(request.call),
+            StateHistory: self._state_history,
             PutRecords: lambda request: service.records.write(request.edits),
             GetRecords: lambda request: service.records.get(request.collection, request.keys),
             ScanRecords: lambda request: service.records.scan(
@@ -251,6 +255,9 @@ class Dispatcher:
     async def _publish(self, request: PublishOn) -> int:
         plan = await asyncio.to_thread(self._service.workflows.check, request.definition)
         return await self._service.workflows.versions.publish(plan, request.note, request.who)
+
+    async def _state_history(self, request: StateHistory) -> bytes:
+        return msgspec.json.encode(await self._service.component_calls.history(request.key))
 
     async def _definition(self, request: RunDefinition) -> bytes:
         return (await self._service.workflows.plan(request.version)).content

@@ -16,6 +16,7 @@ from wsaios.kernel.task import Batch
 from wsaios.kernel.trigger import TriggerSpec, TriggerVerb, TriggerView
 from wsaios.kernel.usage import UsageRow
 from wsaios.kernel.views import BatchView, Overview, RowResult, RunView, Status, StepView, Transition, Why
+from wsaios.ports.component_calls import ComponentCall
 from wsaios.ports.events import Scope, Verb
 
 A = TypeVar("A")
@@ -476,6 +477,29 @@ class EmitEvent(Write[int], frozen=True, tag="emit"):
     token: Token
     again: bool = False
     tenant: str = ""
+
+
+class CallComponent(Write[bytes], frozen=True, tag="component"):
+    """Call a method of the state or the relations, and return the JSON of its result.
+
+    A read counts as a write too, because only the owner has the components loaded.
+    """
+
+    call: ComponentCall
+
+    def may_create_ledger(self) -> bool:
+        """Return whether the method changes something."""
+        return self.call.writes
+
+    def may_resend(self) -> bool:
+        """Return whether the method only reads: a repeated write could undo a later one, or conflict with itself."""
+        return not self.call.writes
+
+
+class StateHistory(Read[bytes], frozen=True, tag="state_history"):
+    """Return the JSON of a state key's `StateChange` list, newest first."""
+
+    key: str
 
 
 class PutRecords(Write[None], frozen=True, tag="records_put"):

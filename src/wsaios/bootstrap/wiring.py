@@ -108,6 +108,8 @@ class Wiring:
             # A client needs no secret: the scheduler that runs the work signs its callback.
             signs_callbacks=settings.only_client or bool(self.callback_keys),
         )
+        self.service.component_calls.components = self.components
+        self.engine.call_state = lambda call: call.answer(self.components)
         self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log)
         self.lifecycle = Lifecycle(self.loop, self.engine, reader, self.pruning, settings.grace_s)
         self._missing_handlers = MissingHandlerLog(self.loop, self.log)
@@ -182,6 +184,7 @@ class Wiring:
             died=died,
             recover=self.settings.carries or not self.settings.only_client,
         )
+        core.changes = self.changes
         core.runs.set_language(self._language)
         wanted = ordering_of(stored, self.settings.policy, fair_share=self.settings.fair_share)
         if wanted != stored and not self.settings.only_client:

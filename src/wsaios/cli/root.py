@@ -16,6 +16,7 @@ from wsaios.cli.model import model
 from wsaios.cli.policy import policy
 from wsaios.cli.serve import serve
 from wsaios.cli.simulate.command import simulate
+from wsaios.cli.state import state
 from wsaios.cli.task import task
 from wsaios.cli.terminal.streams import prepare
 from wsaios.cli.trigger.commands import emit, trigger
@@ -38,6 +39,7 @@ workflow.add_typer(runs)
 workflow.add_typer(published)
 app.add_typer(workflow)
 app.add_typer(trigger)
+app.add_typer(state)
 app.add_typer(ledger_app)
 app.command()(work)
 app.command()(serve)

@@ -29,6 +29,10 @@ def serve(  # one argument for each option
         str | None,
         typer.Option("--watch", metavar="FOLDER", help="Publish the workflows in this folder whenever they change."),
     ] = None,
+    rules: Annotated[
+        str | None,
+        typer.Option("--rules", metavar="FOLDER", help="Load the goal rules in this folder whenever they change."),
+    ] = None,
     host: Annotated[str, typer.Option("--host", help="Address to listen on; 0.0.0.0 for all.")] = "127.0.0.1",
     port: Annotated[int, typer.Option("--port", min=0, max=65535, help="HTTP port; 0 picks a free one.")] = 8420,
     grpc_port: Annotated[
@@ -76,6 +80,8 @@ def serve(  # one argument for each option
             scheduler = _scheduler(origin, app, ledger, config, standby=standby)
             for name in handler or ():
                 scheduler.add_handler(name, import_function(name, origin))
+            if rules is not None:
+                await scheduler.watch_rules(origin / rules)
             server = Server(scheduler)
             listeners: list[run.Listener] = [HttpListener(server, host, port, tls)]
             if grpc_port is not None:

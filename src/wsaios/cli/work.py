@@ -30,6 +30,10 @@ def work(
     ] = None,
     ledger: LedgerOption = None,
     config: ConfigOption = None,
+    rules: Annotated[
+        str | None,
+        typer.Option("--rules", metavar="FOLDER", help="Load the goal rules in this folder whenever they change."),
+    ] = None,
 ) -> None:
     """Run a scheduler that executes the ledger's tasks and fires its triggers, until SIGINT or SIGTERM.
 
@@ -44,11 +48,11 @@ def work(
             raise InputError(watch, "", "there is no such folder")
         if lane is not None and not handler:
             raise InvalidInput("--lane", "it applies only to --handler functions; give at least one --handler")
-        run_loop(_work(handler or [], lane, watch, ledger, config))
+        run_loop(_work(handler or [], lane, watch, rules, ledger, config))
 
 
 async def _work(
-    handlers: list[str], lane: str | None, folder: str | None, ledger: str | None, config: str | None
+    handlers: list[str], lane: str | None, folder: str | None, rules: str | None, ledger: str | None, config: str | None
 ) -> None:
     from wsaios.bootstrap.settings import Settings
     from wsaios.ledger.location import locate
@@ -60,6 +64,8 @@ async def _work(
     scheduler = Scheduler(ledger, config=config, settings=Settings(lanes_from(origin), who="wsaios work"))
     for name in handlers:
         scheduler.add_handler(name, import_function(name, origin), lane=lane)
+    if rules is not None:
+        await scheduler.watch_rules(origin / rules)
     await scheduler.start()
     try:
         if folder is not None:

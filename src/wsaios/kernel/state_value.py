@@ -1,10 +1,14 @@
-"""A state value with its version, and the form in which the ledger stores it."""
+"""State keys, values with their versions, and the form in which the ledger stores them."""
 
 from datetime import datetime
 from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.errors import InvalidInput
+
+MAX_PARTS: Final = 64
 STATE: Final = "state"
 """The component under which the state's facts are stored."""
 LAST_DELETION: Final = "."
@@ -32,3 +36,18 @@ class StateChange(msgspec.Struct, frozen=True):
     value: Any
     version: int
     at: datetime
+
+
+def parts_of(key: object) -> list[str]:
+    """Split a dotted key into its segments.
+
+    Raises:
+        InvalidInput: the key is not a string, has an empty segment, or has more than `MAX_PARTS` segments.
+    """
+    if not isinstance(key, str):
+        raise InvalidInput("state key", f"must be a string such as 'site.rank', not {type(key).__name__} {key!r}")
+    parts = key.split(".")
+    if "" in parts or len(parts) > MAX_PARTS:
+        raise InvalidInput("state key", f"{key!r} must be 1 to {MAX_PARTS} names with single dots between them")
+    checked(key, "state key")
+    return parts

@@ -139,6 +139,13 @@ class FactOf(msgspec.Struct, frozen=True, tag=True):
     key: str
 
 
+class FactLog(msgspec.Struct, frozen=True, tag=True):
+    """A query for the logged values of one fact, oldest first, as (value or None if it was removed, time in µs)."""
+
+    component: str
+    key: str
+
+
 class PausedKeys(msgspec.Struct, frozen=True, tag=True):
     """A query for the sorted keys of the paused scopes (batches, lanes or everything), returned in `Answer.facts`."""
 
@@ -179,6 +186,7 @@ Query = (
     | ResultsOf
     | DefinitionOf
     | FactOf
+    | FactLog
     | PausedKeys
     | RecordsByKey
     | RecordsBetween

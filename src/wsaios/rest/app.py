@@ -15,7 +15,18 @@ from wsaios.kernel.version import __version__
 from wsaios.rest import openapi, problems
 from wsaios.rest.gateway import Gateway
 from wsaios.rest.openai import app as openai_api
-from wsaios.rest.routes import accounts, batch_uploads, batches, control, settings, tasks, triggers, workflows
+from wsaios.rest.routes import (
+    accounts,
+    batch_uploads,
+    batches,
+    control,
+    relations,
+    settings,
+    state,
+    tasks,
+    triggers,
+    workflows,
+)
 from wsaios.rest.routing import Routes
 
 ROUTES: Final = (
@@ -26,6 +37,8 @@ ROUTES: Final = (
     control.routes,
     triggers.routes,
     settings.routes,
+    state.routes,
+    relations.routes,
     accounts.routes,
     *openai_api.ROUTES,
 )

@@ -25,6 +25,7 @@ STATUSES: Final[tuple[tuple[type[Exception], int], ...]] = (
     (errors.UnknownLane, 422),
     (errors.UnknownModel, 422),
     (errors.IdempotencyConflict, 409),
+    (errors.VersionConflict, 409),
     (errors.NotPossible, 409),
     (errors.TaskFailed, 409),
     (errors.RunFailed, 409),

@@ -19,6 +19,7 @@ CODES: Final[tuple[tuple[type[Exception], StatusCode], ...]] = (
     (errors.QuotaExceeded, StatusCode.RESOURCE_EXHAUSTED),
     (errors.QueueFull, StatusCode.RESOURCE_EXHAUSTED),
     (errors.IdempotencyConflict, StatusCode.ALREADY_EXISTS),
+    (errors.VersionConflict, StatusCode.ABORTED),
     (errors.NotPossible, StatusCode.FAILED_PRECONDITION),
     (errors.CallerError, StatusCode.INVALID_ARGUMENT),
     (errors.MissingExtra, StatusCode.UNIMPLEMENTED),

@@ -15,6 +15,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import Limit, LimitView
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.run import Published
+from wsaios.kernel.state_value import StateChange, parts_of
 from wsaios.kernel.states import state_by_name
 from wsaios.kernel.usage import UsageRow
 from wsaios.kernel.views import BatchView, Overview, RunView, Status, StepView, Transition, Why
@@ -51,6 +52,12 @@ class Operations(ABC):
     async def history(self, task_id: str) -> list[Transition]:
         """Return every state change of a task, oldest first."""
         return await self._send(requests.HistoryOf(number_of(task_id)))
+
+    async def state_history(self, key: str) -> list[StateChange]:
+        """Return up to 64 last values of a state key, newest first, as far as the ledger's retention keeps them."""
+        parts_of(key)
+        changes = await self._send(requests.StateHistory(key))
+        return msgspec.json.decode(changes, type=list[StateChange])
 
     async def why(self, task_id: str) -> Why:
         """Explain what a task is waiting for, since when, and how many tasks are ahead of it."""

@@ -23,6 +23,7 @@ from wsaios.ports.ledger import (
     EndedAfter,
     Ends,
     ExpiringAfter,
+    FactLog,
     FactOf,
     IdempotencyOf,
     LiveAfter,
@@ -134,6 +135,11 @@ def _fact(tables: Tables, query: FactOf) -> Answer:
     return Answer(facts=[] if found is None else [msgspec.json.decode(found[0])])
 
 
+def _fact_log(tables: Tables, query: FactLog) -> Answer:
+    rows = [row for place, row in sorted(tables.fact_log.items()) if place[:2] == (query.component, query.key)]
+    return Answer(facts=[(msgspec.json.decode(text or "null"), at_us) for text, at_us in rows])
+
+
 def _paused(tables: Tables, _: PausedKeys) -> Answer:
     return Answer(facts=sorted(key for component, key in tables.facts if component == "pause"))
 
@@ -169,6 +175,7 @@ _QUERY_HANDLERS: Final[dict[type, Callable[[Tables, Any], Answer]]] = {
     ResultsOf: _results,
     DefinitionOf: _definition,
     FactOf: _fact,
+    FactLog: _fact_log,
     PausedKeys: _paused,
     RecordsByKey: _records_by_key,
     RecordsBetween: _records_between,

@@ -14,6 +14,13 @@ from tests.servers.wsaios_serve import ADMIN_KEY, Served
 HOOKS = Path(__file__).with_name("fuzz_hooks.py")
 ROLES = ["viewer", "submitter", "operator", "admin"]
 PUBLIC = {"/healthz", "/readyz", "/openapi.json", "/docs", "/docs/static", "/docs/oauth2-redirect"}
+GLOBAL_BODIES = {
+    "update_state": {"values": {"site": 1}},
+    "set_state": {"value": 1},
+    "put_entity": {"type": "site"},
+    "update_entity": {"attrs": {}},
+    "add_link": {"src": "a", "dst": "b", "type": "to"},
+}
 
 
 @pytest.fixture(scope="module")
@@ -97,7 +104,9 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
     before = owners_view()
     for method, template, operation in operations:
         body, statuses = attempts.get(operation["operationId"], (None, {404} if "{" in template else {200}))
-        path = template.format(**secrets, number=1)
+        if operation["tags"][0] in {"state", "relations"}:
+            body, statuses = GLOBAL_BODIES.get(operation["operationId"]), {403}
+        path = template.format(**secrets, number=1, key="site", entity="site")
         if operation["operationId"] == "upload_batch":
             form = {"handler": "echo", "options": f'{{"tenant": "{tenant}"}}'}
             response, statuses = other.post(path, files={"file": ("a.csv", "a\n1\n")}, data=form), {403}

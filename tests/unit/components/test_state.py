@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from wsaios.components.state import StateStore
-from wsaios.components.state.tree import MAX_PARTS
 from wsaios.kernel.codec.json_value import MAX_BYTES, MAX_DEPTH
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.state_value import MAX_PARTS
 from wsaios.ports.change import Change
 
 Told = tuple[str, Any, Any]

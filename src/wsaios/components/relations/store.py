@@ -178,6 +178,7 @@ class RelationStore:
         Raises:
             InvalidInput: the depth or direction is invalid.
         """
+        _check_string(eid, "entity id")
         _check_count(depth, "depth")
         if direction not in _DIRECTIONS:
             raise InvalidInput("direction", f"must be one of {', '.join(_DIRECTIONS)}, not {direction!r:.80}")
@@ -197,6 +198,7 @@ class RelationStore:
         Raises:
             InvalidInput: `max_depth` is not from 1 to 100, `limit` is not from 1 to 10,000, or the search is too large.
         """
+        _check_string(src, "entity id")
         _check_count(max_depth, "max_depth", _MAX_PATH_LINKS)
         _check_count(limit, "limit", _MAX_PATHS)
         remaining = {dst: 0} | self.neighbors(dst, max_depth, ltype=ltype, direction="in")

@@ -3,16 +3,16 @@
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import islice, pairwise
-from types import UnionType
+from types import NoneType
 from typing import Final
 
 import msgspec
 
-from wsaios.components.state.tree import ABSENT, Absent, Fact, FactChanges, FactTree, parts_of
+from wsaios.components.state.tree import ABSENT, Absent, Fact, FactChanges, FactTree
 from wsaios.components.state.watch import Callback, StateWrite, Watch, equal
 from wsaios.kernel.codec.json_value import JsonValue, bounded, checked, copied
 from wsaios.kernel.errors import InvalidInput, VersionConflict
-from wsaios.kernel.state_value import LAST_DELETION, STATE, StateValue, StoredValue
+from wsaios.kernel.state_value import LAST_DELETION, STATE, StateValue, StoredValue, parts_of
 from wsaios.ports.change import Change, Sink
 
 Notify = Callable[[Callback, str, JsonValue, JsonValue], None]
@@ -120,8 +120,8 @@ class StateStore:
             VersionConflict: a key does not have its expected version. Nothing is changed.
         """
         for name, given in (("values", values), ("expected_versions", expected_versions)):
-            _check_type(name, given, Mapping | None, "a dict by state key")
-        _check_type("delete", delete, list | tuple, "a list of state keys")
+            _check_type(name, given, (Mapping, NoneType), "a dict by state key")
+        _check_type("delete", delete, (list, tuple), "a list of state keys")
         edits = [_edit(key, value) for key, value in (values or {}).items()]
         edits += [(parts_of(key), ABSENT) for key in delete]
         for one, other in pairwise(sorted(parts for parts, _ in edits)):
@@ -193,8 +193,10 @@ class StateStore:
             self._emit(tree.write([(key.split("."), value)], bound=False))
 
     def _expect(self, key: str, version: object) -> None:
-        if isinstance(version, bool) or not isinstance(version, int) or version < 0:
-            raise InvalidInput(f"expected version of {key!r}", f"must be an integer from 0, not {version!r:.80}")
+        if isinstance(version, bool) or not isinstance(version, int) or not 0 <= version < 1 << 63:
+            raise InvalidInput(
+                f"expected version of {key!r}", f"must be an integer from 0 to 2^63 - 1, not {version!r:.80}"
+            )
         actual = self.version(key)
         if actual != version:
             raise VersionConflict(key, version, actual)
@@ -214,9 +216,12 @@ class StateStore:
             return
         above = {watch.stem for watch in self._watches for write in writes if watch.is_above(write.key)}
         before = {stem: tree.read(parts_of(stem)) for stem in above}
+        extents = [tree.extent(parts) for parts, _ in needed]
         self._emit(tree.write(needed))
-        self._recent.extend(write.key for write in writes)
-        self._mark += len(writes)
+        for (parts, _), extent in zip(needed, extents, strict=True):
+            # A write that creates or removes the dicts above its key changes those too.
+            self._recent.append(".".join(parts[: min(extent, tree.extent(parts))]))
+        self._mark += len(needed)
         self._notify_all(writes, before)
 
     def _emit(self, changes: FactChanges) -> None:
@@ -261,7 +266,7 @@ def _edit(key: str, value: object) -> _Edit:
     return parts, bounded(checked(value, f"state {key!r}", len(parts) - 1), f"state {key!r}")
 
 
-def _check_type(name: str, value: object, kind: UnionType, wanted: str) -> None:
+def _check_type(name: str, value: object, kind: tuple[type, ...], wanted: str) -> None:
     if not isinstance(value, kind):
         raise InvalidInput(name, f"must be {wanted}, not {type(value).__name__}")
 

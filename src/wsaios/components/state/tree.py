@@ -6,10 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.codec.json_value import JsonValue, bounded, checked, copied
-from wsaios.kernel.errors import InvalidInput
-
-MAX_PARTS: Final = 64
+from wsaios.kernel.codec.json_value import JsonValue, bounded, copied
 
 
 class Absent(Enum):
@@ -38,21 +35,6 @@ class _Branch(dict[str, "_Branch | Fact"]):
 
 FactChanges = list[tuple[str, Fact | None]]
 """Facts by key; None marks one that is gone."""
-
-
-def parts_of(key: object) -> list[str]:
-    """Split a dotted key into its segments.
-
-    Raises:
-        InvalidInput: the key is not a string, has an empty segment, or has more than `MAX_PARTS` segments.
-    """
-    if not isinstance(key, str):
-        raise InvalidInput("state key", f"must be a string such as 'site.rank', not {type(key).__name__} {key!r}")
-    parts = key.split(".")
-    if "" in parts or len(parts) > MAX_PARTS:
-        raise InvalidInput("state key", f"{key!r} must be 1 to {MAX_PARTS} names with single dots between them")
-    checked(key, "state key")
-    return parts
 
 
 class FactTree:
@@ -93,6 +75,11 @@ class FactTree:
                 inside[above[-1]] = _plain(node)
         whole: dict[str, JsonValue] = found.get("", {})
         return whole
+
+    def extent(self, parts: Sequence[str]) -> int:
+        """Return how many segments of a path lead to the first key that is missing or not a dict, at most all."""
+        depth, node = self._deepest(parts)
+        return min(len(parts), depth + isinstance(node, dict))
 
     def is_branch(self, parts: Sequence[str]) -> bool:
         """Return whether the path is a branch: there are facts below it, and none at or above it."""

@@ -3,9 +3,10 @@
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
-from wsaios.components.state.tree import ABSENT, Absent, parts_of
+from wsaios.components.state.tree import ABSENT, Absent
 from wsaios.kernel.codec.json_value import JsonValue, checked, same
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.state_value import parts_of
 
 Callback = Callable[[str, JsonValue, JsonValue], object]
 WILDCARD: Final = "*"

@@ -1,6 +1,6 @@
 """Decode task payloads into the arguments of a handler."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -14,6 +14,7 @@ from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.signature import check_names
 from wsaios.kernel.task import Codec
+from wsaios.ports.component_calls import ComponentCall
 from wsaios.ports.engine import Attempt
 
 _JSON: Final = int(Codec.JSON)
@@ -104,7 +105,10 @@ def _is_one_model(value: dict[str, Any], handler: Handler) -> bool:
 class Arguments:
     """Builds a handler's keyword arguments: those in the payload, plus a `Context` if the handler takes one."""
 
-    def __init__(self, contexts: Mailbox[Context], writer: JsonWriter) -> None:
+    def __init__(
+        self, contexts: Mailbox[Context], writer: JsonWriter, call_state: Callable[[ComponentCall], bytes]
+    ) -> None:
+        self._call_state = call_state
         self._contexts = contexts
         self._writer = writer
 
@@ -127,4 +131,4 @@ class Arguments:
         name = run.handler.context
         if name is None:
             return {}
-        return {name: Context(run, attempts, run.handler.name, self._contexts.post, self._writer)}
+        return {name: Context(run, attempts, run.handler.name, self._contexts.post, self._writer, self._call_state)}

@@ -10,11 +10,12 @@ import msgspec
 from wsaios.engines.invoke.failures import shortened
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.codec.text import storable
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.errors import InvalidInput, NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import MAX_AMOUNT, REQUESTS
 from wsaios.kernel.task import Failure
 from wsaios.kernel.usage import INPUT_TOKENS, OUTPUT_TOKENS, TOKENS
+from wsaios.ports.component_calls import ComponentCall, StateAccess
 from wsaios.ports.engine import Attempt, Chunk, ProgressReport
 
 MAX_NOTE_CHARS: Final = 500
@@ -37,6 +38,11 @@ class CallState(Protocol):
         """Suspend the call if it is due to yield and its lane supports that."""
 
 
+def no_state(_: ComponentCall) -> bytes:
+    """Refuse a call of the state, in an engine that no scheduler has connected to one."""
+    raise NotPossible("use", "context.state", "not connected to a scheduler")
+
+
 class Context:
     """Gives a running handler its task's ids, progress reporting, checkpoints and cancellation state.
 
@@ -50,6 +56,7 @@ class Context:
     __slots__ = (
         "_attempts",
         "_call",
+        "_call_state",
         "_chunks",
         "_dirty",
         "_handler",
@@ -69,8 +76,10 @@ class Context:
         handler: str,
         post: "Callable[[Context], None]",
         writer: JsonWriter,
+        call_state: Callable[[ComponentCall], bytes] = no_state,
     ) -> None:
         self._call = call
+        self._call_state = call_state
         self._attempts = attempts
         self._handler = handler
         self._post = post
@@ -149,6 +158,11 @@ class Context:
         Otherwise this costs one iteration of the event loop. In a thread or worker process it does nothing.
         """
         await self._call.checkpoint()
+
+    @property
+    def state(self) -> StateAccess:
+        """The scheduler's state. A write takes effect at once, and is durable no later than this attempt's outcome."""
+        return StateAccess(self._call_state)
 
     @property
     def saved(self) -> Any:

@@ -31,7 +31,7 @@ class CoroutineLane:
         self.slots = spec.slots
         self._tracker = tracker
         self._writer = writer
-        self._arguments = Arguments(tracker.contexts, writer)
+        self._arguments = Arguments(tracker.contexts, writer, tracker.call_state_on_loop)
         self._base = base
         self._grace_s = grace_s
         self._occupied = 0

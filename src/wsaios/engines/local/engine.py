@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Literal
 
+from wsaios.engines.invoke.context import no_state
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.outcomes import failed
@@ -16,6 +17,7 @@ from wsaios.engines.local.thread_lane import ThreadLane
 from wsaios.engines.local.tracker import Tracker, Warn, silent
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.task import LaneSpec
+from wsaios.ports.component_calls import ComponentCall
 from wsaios.ports.engine import AttemptRef, Capabilities, Engine, OutcomeSink, Receipt, Resumed, Work
 
 MAX_RESULT_BYTES: Final = 1 << 20
@@ -61,6 +63,7 @@ class LocalEngine:
         self._grace_s = grace_s
         self._now_us = now_us
         self._warn = warn
+        self.call_state: Callable[[ComponentCall], bytes] = no_state
         self._tracker: Tracker | None = None
         self._lanes: dict[str, CoroutineLane | ThreadLane | ProcessLane] = {}
 
@@ -68,6 +71,7 @@ class LocalEngine:
         """Create the lanes. Each attempt gets its own copy of the context variables that are set now."""
         await self.stop()
         self._tracker = tracker = Tracker(asyncio.get_running_loop(), sink, self._warn)
+        tracker.call_state = self.call_state
         base = contextvars.copy_context()
         for name, spec in self._specs.items():
             if spec.kind == "async":

@@ -45,7 +45,7 @@ class ThreadLane:
         self._max_stuck = spec.slots if max_stuck is None else max_stuck
         self._tracker = tracker
         self._writer = writer
-        self._arguments = Arguments(tracker.contexts, writer)
+        self._arguments = Arguments(tracker.contexts, writer, tracker.call_state_on_loop)
         self._base = base
         self._fork_guard = ForkGuard()
         self._queue: SimpleQueue[Execution | None] = SimpleQueue()

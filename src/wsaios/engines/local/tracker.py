@@ -1,17 +1,21 @@
 """Track an engine's running and recently finished calls, and report their outcomes to the sink."""
 
 import asyncio
+import os
+import threading
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final, TypeVar
 
-from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.context import Context, no_state
 from wsaios.engines.invoke.execution import Execution, Key, Lane
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.mailbox import Mailbox
 from wsaios.engines.invoke.outcomes import stopped
 from wsaios.engines.invoke.usage import add_used
 from wsaios.engines.local.deadlines import Deadlines
+from wsaios.kernel.errors import NotPossible, NotRunning
 from wsaios.kernel.usage import UNITS
+from wsaios.ports.component_calls import ComponentCall
 from wsaios.ports.engine import (
     Attempt,
     AttemptRef,
@@ -46,6 +50,9 @@ class Tracker:
     def __init__(self, loop: asyncio.AbstractEventLoop, sink: OutcomeSink, warn: Warn = silent) -> None:
         self.loop = loop
         self.warn = warn
+        self.call_state: Callable[[ComponentCall], bytes] = no_state
+        self._thread = threading.get_ident()
+        self._pid = os.getpid()
         self.deadlines = Deadlines(loop, _overdue)
         self.running: dict[Key, Execution] = {}
         self._mailboxes: list[Mailbox[Any]] = []
@@ -66,6 +73,20 @@ class Tracker:
         box = Mailbox(self.loop, deliver, self.flush)
         self._mailboxes.append(box)
         return box
+
+    def call_state_on_loop(self, call: ComponentCall) -> bytes:
+        """Run `call_state` on the event loop and wait for its answer. Any thread may call this."""
+        if os.getpid() != self._pid:
+            raise NotPossible("use", "context.state", "in the process that forked this one", "use a wsaios.Client here")
+        if self._closed:
+            raise NotRunning("the scheduler")
+        if threading.get_ident() == self._thread:
+            return self.call_state(call)
+
+        async def answer() -> bytes:
+            return self.call_state(call)
+
+        return asyncio.run_coroutine_threadsafe(answer(), self.loop).result()
 
     def admit(self, work: Work, handler: Handler, lane: Lane) -> Execution | None:
         """Register a call for the attempts of `work` that are new; return None if all are duplicates."""

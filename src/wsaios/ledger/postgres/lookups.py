@@ -24,6 +24,7 @@ from wsaios.ports.ledger import (
     DueAfter,
     EndedAfter,
     ExpiringAfter,
+    FactLog,
     FactOf,
     IdempotencyOf,
     LiveAfter,
@@ -135,6 +136,11 @@ class PostgresLookups:
     async def _(self, query: DefinitionOf) -> Answer:
         rows = await self._session.rows("definition_of", **asdict(query))
         return Answer(definitions=[StoredDefinition(*row) for row in rows])
+
+    @answer.register
+    async def _(self, query: FactLog) -> Answer:
+        rows = await self._session.rows("fact_log_of", component=query.component.encode(), key=query.key.encode())
+        return Answer(facts=[(msgspec.json.decode(text or "null"), at_us) for text, at_us in rows])
 
     @answer.register
     async def _(self, query: FactOf) -> Answer:

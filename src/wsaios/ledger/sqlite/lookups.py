@@ -23,6 +23,7 @@ from wsaios.ports.ledger import (
     DueAfter,
     EndedAfter,
     ExpiringAfter,
+    FactLog,
     FactOf,
     IdempotencyOf,
     IdempotencyRow,
@@ -165,6 +166,11 @@ class SqliteLookups:
     def _(self, query: DefinitionOf) -> Answer:
         rows = list(self._cursor.execute(self._sql["definition_of"], asdict(query)))
         return Answer(definitions=[StoredDefinition(*row) for row in rows])
+
+    @answer.register
+    def _(self, query: FactLog) -> Answer:
+        rows = self._cursor.execute(self._sql["fact_log_of"], asdict(query))
+        return Answer(facts=[(msgspec.json.decode(text or "null"), at_us) for text, at_us in rows])
 
     @answer.register
     def _(self, query: FactOf) -> Answer:

@@ -91,7 +91,7 @@ class Core:
         self._shard_cleanup = ShardCleanup(table)
         self._catalog = Catalog(table, opening.facts)
         self.runs = Runs(table, self._admission, self._control, serves=recover)
-        self._changes = components.changes if components is not None else None
+        self.changes = components.changes if components is not None else None
         launcher = Launcher(table, self._admission, self._batches, self.runs, PlanCache(table, self._catalog, rng))
         self.triggers = TriggerManager(table, launcher, self._control, components)
         self._goal_loop: GoalLoop | None = None
@@ -185,7 +185,7 @@ class Core:
         self.cycle.emptied, self.cycle.stalled = self._control.cancel_ahead()
         self.triggers.events.deliver()
         self.runs.run()
-        self.triggers.run(self._goal_loop.run() if self._goal_loop is not None else ())
+        self.triggers.run(self._goal_loop.run() if self._goal_loop is not None else self._store_changes())
         self._start()
 
     def finish(self) -> ev.Effects:
@@ -211,8 +211,8 @@ class Core:
     def handed(self, effects: ev.Effects) -> None:
         """Note that the ledger has copied what it needs from the commit, so the tasks in it may change again."""
         self.table.handed(effects)
-        if self._changes is not None:
-            self._changes.handed()
+        if self.changes is not None:
+            self.changes.handed()
 
     def committed(self, effects: ev.Effects) -> None:
         """Note that the commit of these effects is durable."""
@@ -223,8 +223,8 @@ class Core:
         self.handover.landed()
         for reply in effects.replies:
             self.table.unanswered.discard(reply.token)
-        if self._changes is not None:
-            self._changes.kept()
+        if self.changes is not None:
+            self.changes.kept()
 
     @property
     def settled(self) -> bool:
@@ -396,6 +396,12 @@ class Core:
         self.executor.handler(event.spec)
         if self._goal_loop is not None:
             self._goal_loop.replan()
+
+    def _store_changes(self) -> list[tuple[str, str, Any]]:
+        """Add the components' changes to the commit. A core with a goal loop leaves that to the loop."""
+        changes = [] if self.changes is None else self.changes.take()
+        self.table.commit.facts += changes
+        return changes
 
     def _write_records(self, event: ev.WriteRecords) -> None:
         self.table.commit.records.extend(event.changes)

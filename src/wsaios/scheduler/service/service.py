@@ -15,6 +15,7 @@ from wsaios.kernel.task import Batch, HandlerSpec
 from wsaios.kernel.trigger import TriggerParsers
 from wsaios.ports.ledger import Reads, Totals
 from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.component_calls import ComponentCallService
 from wsaios.scheduler.service.control import ControlService
 from wsaios.scheduler.service.inspect import Inspector, Read
 from wsaios.scheduler.service.posting import post
@@ -65,6 +66,7 @@ class Service:
         self.workflows = WorkflowService(loop, reads, read, clock, expressions, signs_callbacks=signs_callbacks)
         self.control = ControlService(loop, self.workflows)
         self.settings = SettingsService(loop)
+        self.component_calls = ComponentCallService(loop, reads, read)
         self.records = RecordService(loop, reads, read, clock)
         check = self.workflows.versions.check_start
         self.triggers = TriggerService(posted, limits.payload_bytes, parsers, check, specs.get)

@@ -85,7 +85,7 @@ class Folder:
         self._versions: dict[str, str] = {}
         self._reported: dict[str, str] = {}
         self._rescan = False
-        self._watch = _Watch(self._folder)
+        self._watch = FolderWatch(self._folder)
         self._flaw = ""
         if not self._folder.is_dir():
             raise InputError(str(folder), "", "there is no such folder")
@@ -132,7 +132,7 @@ class Folder:
         """Return the content hash of each definition file, by file name."""
         found = {}
         for path in sorted(self._folder.iterdir()):
-            if _is_definition(path.name) and path.is_file():
+            if is_definition(path.name) and path.is_file():
                 found[path.name] = _digest(path)
         return found
 
@@ -191,7 +191,7 @@ class Folder:
         return next((each.number for each in versions if each.version == plan.version), 0)
 
 
-class _Watch:
+class FolderWatch:
     """Detects changes in the folder at a path, including the replacement of the folder itself.
 
     An operating system watch stays with the original folder, so it must be reopened in two cases: the folder is
@@ -295,7 +295,8 @@ class FolderWatcher:
                 self._log.warning("a definition was not published", file=each.file, reason=str(each))
 
 
-def _is_definition(name: str) -> bool:
+def is_definition(name: str) -> bool:
+    """Return whether a file with this name is YAML or JSON, and not hidden."""
     return name.endswith(SUFFIXES) and not name.startswith(".")
 
 
@@ -321,7 +322,7 @@ def _is_relevant(path: Path) -> bool:
 
     Some systems swap whole folders behind a symlink whose name starts with two dots.
     """
-    return _is_definition(path.name) or path.name.startswith("..")
+    return is_definition(path.name) or path.name.startswith("..")
 
 
 def _changes(folder: Path) -> AsyncGenerator[Any, None]:

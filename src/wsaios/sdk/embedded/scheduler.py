@@ -65,6 +65,7 @@ from wsaios.sdk.embedded.lanes import lanes_of
 from wsaios.sdk.embedded.lifecycle import STARTED, LifecycleMixin
 from wsaios.sdk.embedded.loop_binding import LoopBinding, LoopBoundProxy, iterate_on_loop, on_scheduler_loop
 from wsaios.sdk.embedded.ownership import Ownership
+from wsaios.sdk.embedded.rule_folder import RuleFolder
 from wsaios.sdk.embedded.standby import Standby, follow_on_standby, forward_on_standby, may_stand_by
 from wsaios.sdk.embedded.startup import Startup, restart_error
 from wsaios.sdk.embedded.triggers import TriggerDeclarations
@@ -167,6 +168,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         self._resolver = HandlerResolver(recall)
         self._startup = Startup(self._wiring.lifecycle)
         self._ownership = Ownership(self.url, self._wiring, self._resolver, self._declarations)
+        self._rule_folders: list[RuleFolder] = []
         self._folders = FolderWatcher(self, self._wiring.log)
         self._wiring.loop.waiters.begun = self._resolver.begun
         components = self._wiring.components
@@ -429,6 +431,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         await self._folders.close()
         await self._resolver.close()
         await self._ownership.end()
+        while self._rule_folders:
+            await self._rule_folders.pop().close()
         await self._api.close()
         await self._callback.close()
         await self._models.unload()
@@ -579,6 +583,22 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             MissingExtra: the `workflows` extra, which watches folders, is not installed.
         """
         return await self._folders.watch(folder)
+
+    @on_scheduler_loop
+    async def watch_rules(self, folder: str | Path) -> dict[str, str]:
+        """Load the rule files in a folder, and load each again when it changes, until `stop`.
+
+        Call it before `start`, so that no goal runs without its rules. An invalid file is logged, and its last valid
+        rules stay in use; deleting a file removes its rules. Returns the reason for each file that is invalid now.
+
+        Raises:
+            InputError: there is no such folder.
+            MissingExtra: the `workflows` extra, which watches folders, is not installed.
+        """
+        watched = RuleFolder(folder, self._wiring.components.rules, self._wiring.log)
+        flaws = await watched.open()
+        self._rule_folders.append(watched)
+        return flaws
 
     @on_scheduler_loop
     @forward_on_standby

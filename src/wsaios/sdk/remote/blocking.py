@@ -9,6 +9,7 @@ from contextlib import suppress
 from functools import wraps
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
+from wsaios.api.component_clients import RelationsClient
 from wsaios.kernel.errors import InvalidInput
 from wsaios.sdk.event_loop import loop_factory
 from wsaios.sdk.handles import Batch, Run, Task
@@ -300,3 +301,18 @@ class BlockingTriggers(Blocking[Triggers]):
     remove = blocking(Triggers.remove)
     fire = blocking(Triggers.fire)
     next = blocking(Triggers.next)
+
+
+class BlockingRelations(Blocking[RelationsClient]):
+    """`RelationsClient` whose methods block instead of being awaited."""
+
+    add_entity = blocking(RelationsClient.add_entity)
+    update_entity = blocking(RelationsClient.update_entity)
+    remove_entity = blocking(RelationsClient.remove_entity)
+    add_link = blocking(RelationsClient.add_link)
+    remove_link = blocking(RelationsClient.remove_link)
+    entity = blocking(RelationsClient.entity)
+    query = blocking(RelationsClient.query)
+    neighbors = blocking(RelationsClient.neighbors)
+    closure = blocking(RelationsClient.closure)
+    paths = blocking(RelationsClient.paths)

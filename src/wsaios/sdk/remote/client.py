@@ -11,18 +11,28 @@ from typing import Any, Final, Self, cast
 import msgspec
 
 from wsaios.api import requests
+from wsaios.api.component_clients import RelationsClient, StateClient
 from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.kernel.errors import InvalidInput, NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.views import UNOWNED, Why
 from wsaios.ledger.location import is_service
 from wsaios.planning.calls import TaskBuilder, check_name
+from wsaios.ports.component_calls import StateAccess
 from wsaios.scheduler.service.timeouts import wait_with_timeout
 from wsaios.sdk.definitions import Definition, name_in, plan_from
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
 from wsaios.sdk.operations import Operations
-from wsaios.sdk.remote.blocking import Blocking, BlockingBatch, BlockingRun, BlockingTask, BlockingTriggers, blocking
+from wsaios.sdk.remote.blocking import (
+    Blocking,
+    BlockingBatch,
+    BlockingRelations,
+    BlockingRun,
+    BlockingTask,
+    BlockingTriggers,
+    blocking,
+)
 from wsaios.sdk.remote.encoding import chunked, chunked_async, plain
 from wsaios.sdk.remote.owner_lookup import live_owner
 from wsaios.sdk.triggers import Triggers
@@ -60,6 +70,8 @@ class AsyncClient(Operations):
         self._tokens = count(1)
         self._calls = TaskBuilder(MAX_FRAME_BYTES - _MARGIN_BYTES)
         self.triggers = Triggers(self.asked)
+        self.state = StateClient(self.asked)
+        self.relations = RelationsClient(self.asked)
 
     async def __aenter__(self) -> Self:
         return self
@@ -264,6 +276,8 @@ class Client(Blocking[AsyncClient]):
 
     def __init__(self, ledger: str | None = None, *, retry_s: float = RETRY_S, api_key: str | None = None) -> None:
         super().__init__(AsyncClient(ledger, retry_s=retry_s, api_key=api_key))
+        self.state = StateAccess(lambda call: self._wait(self._inner.asked(requests.CallComponent(call))))
+        self.relations = BlockingRelations(self._inner.relations, self._loop_thread)
         self.triggers = BlockingTriggers(self._inner.triggers, self._loop_thread)
 
     def __enter__(self) -> Self:
@@ -346,6 +360,7 @@ class Client(Blocking[AsyncClient]):
     replay = blocking(AsyncClient.replay)
     batches = blocking(AsyncClient.batches)
     tasks = blocking(AsyncClient.tasks)
+    state_history = blocking(AsyncClient.state_history)
     usage = blocking(AsyncClient.usage)
     overview = blocking(AsyncClient.overview)
     emit = blocking(AsyncClient.emit)

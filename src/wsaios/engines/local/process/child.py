@@ -46,7 +46,7 @@ from wsaios.engines.local.process.wire import (
     RowOutcome,
     WorkerConfig,
     WorkerReady,
-    read_cancel,
+    read_control,
     read_jobs,
 )
 from wsaios.kernel.codec.json_text import JsonWriter
@@ -285,7 +285,7 @@ class Child:
         return pages * self._page > boot.max_mib << 20
 
     def _listen(self) -> None:
-        """Receive cancellations and send deferred progress reports until the parent closes the control pipe."""
+        """Receive cancellations and state answers, and send deferred progress, until the control pipe is closed."""
         frames, control = PipeFrameReader(), self._control
         both = select.poll()
         both.register(control, select.POLLIN)
@@ -293,11 +293,14 @@ class Child:
         while True:
             ready = [number for number, _ in both.poll()]
             if control in ready:
-                data = os.read(control, 4096)
+                data = os.read(control, _READ)
                 if not data:
                     self._shut_down()
-                for frame in frames.feed(data):
-                    self._cancel(read_cancel(frame))
+                for message in map(read_control, frames.feed(data)):
+                    if isinstance(message, CancelJob):
+                        self._cancel(message)
+                    else:
+                        self._channel.state_caller.answers.put(message)
             if self._wake in ready:
                 time.sleep(GAP_S)
                 os.read(self._wake, 4096)

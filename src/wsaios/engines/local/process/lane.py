@@ -15,6 +15,7 @@ from wsaios.engines.local.process.delays import Delays
 from wsaios.engines.local.process.function_ref import function_ref_of
 from wsaios.engines.local.process.monitor import WorkerMonitor
 from wsaios.engines.local.process.scaling import Shortage
+from wsaios.engines.local.process.state_calls import answer_to
 from wsaios.engines.local.process.wire import (
     FunctionRef,
     Imported,
@@ -24,6 +25,7 @@ from wsaios.engines.local.process.wire import (
     LogMessage,
     Reply,
     RowOutcome,
+    StateRequest,
     StructlogEvent,
     WorkerReady,
 )
@@ -370,7 +372,7 @@ class ProcessLane:
         if left_s:
             self._import_timer = self._tracker.loop.call_later(max(_WAKE_S, min(left_s)), self._check_imports)
 
-    def _on_replies(self, worker: Worker, replies: Iterable[Reply]) -> None:
+    def _on_replies(self, worker: Worker, replies: Iterable[Reply]) -> None:  # noqa: C901  # one branch per reply
         for reply in replies:
             if type(reply) is JobFinished:
                 self._on_finished(worker, reply)
@@ -378,6 +380,8 @@ class ProcessLane:
                 self._on_progress(reply)
             elif type(reply) is JobStarted:
                 worker.begins(reply.seq)
+            elif type(reply) is StateRequest:
+                worker.send_control(answer_to(reply, self._tracker.call_state))
             elif type(reply) is Imported:
                 self._imported(worker, reply)
             elif type(reply) is WorkerReady:

@@ -9,6 +9,7 @@ import msgspec
 
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.task import Failure
+from wsaios.ports.component_calls import ComponentCall
 from wsaios.ports.engine import Attempt, Cause
 
 _HEAD: Final = struct.Struct("<I")
@@ -94,10 +95,19 @@ class Job(msgspec.Struct, array_like=True, gc=False):
     metered: bool = False
 
 
-class CancelJob(msgspec.Struct, array_like=True):
+class CancelJob(msgspec.Struct, array_like=True, tag=0):
     """A request on the control pipe to cancel the job with this sequence number."""
 
     cancel: int
+
+
+class StateAnswer(msgspec.Struct, array_like=True, tag=1):
+    """The answer on the control pipe to a `StateRequest`: its result, or the arguments of the error that it raised."""
+
+    seq: int
+    result: bytes = b""
+    invalid: tuple[str, str] | None = None
+    conflict: tuple[str, int, int] | None = None
 
 
 class RowOutcome(msgspec.Struct, array_like=True, gc=False):
@@ -175,10 +185,17 @@ class WorkerReady(msgspec.Struct, array_like=True, tag=5):
     """The worker has started and accepts jobs."""
 
 
-Reply = JobFinished | Imported | JobStarted | JobProgress | LogMessage | StructlogEvent | WorkerReady
+class StateRequest(msgspec.Struct, array_like=True, tag=20):
+    """A handler calls a method of the state, and waits for the `StateAnswer`."""
+
+    seq: int
+    call: ComponentCall
+
+
+Reply = StateRequest | JobFinished | Imported | JobStarted | JobProgress | LogMessage | StructlogEvent | WorkerReady
 
 read_jobs: Final = msgspec.msgpack.Decoder(list[Job]).decode
-read_cancel: Final = msgspec.msgpack.Decoder(CancelJob).decode
+read_control: Final[Any] = msgspec.msgpack.Decoder(CancelJob | StateAnswer).decode
 read_reply: Final[Any] = msgspec.msgpack.Decoder(Reply).decode
 
 

@@ -10,7 +10,6 @@ import tempfile
 import time
 from collections import deque
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -30,6 +29,7 @@ from wsaios.engines.local.process.wire import (
     JobRow,
     PipeFrameReader,
     Reply,
+    StateAnswer,
     WorkerConfig,
     framed,
     read_reply,
@@ -103,6 +103,7 @@ class Worker:
         self._refs: dict[str, FunctionRef] = {}
         self._new: list[Job] = []
         self._out = bytearray()
+        self._control_out = bytearray()
         self._writing = False
         self._frames = PipeFrameReader()
         theirs: list[int] = []
@@ -232,9 +233,26 @@ class Worker:
         """Send a cancellation request for the call."""
         for seq, held in self.held:
             # If a call holds the GIL, the worker cannot read this request; the call's deadline then kills it.
-            if held is run and not self.dead:
-                with suppress(BlockingIOError, BrokenPipeError):
-                    os.write(self._control, framed(CancelJob(seq)))
+            if held is run:
+                self.send_control(CancelJob(seq))
+
+    def send_control(self, message: CancelJob | StateAnswer) -> None:
+        """Send a message on the control pipe, without blocking."""
+        if not self.dead:
+            self._control_out += framed(message)
+            self._write_control()
+
+    def _write_control(self) -> None:
+        try:
+            while self._control_out:
+                written = os.write(self._control, self._control_out)
+                del self._control_out[:written]
+        except BlockingIOError:
+            self._loop.add_writer(self._control, self._write_control)
+            return
+        except BrokenPipeError:
+            self._control_out.clear()
+        self._loop.remove_writer(self._control)
 
     def take_unstarted(self) -> list[Execution]:
         """Take back all calls that the worker has not started. It gets no more until its current call finishes."""
@@ -305,6 +323,8 @@ class Worker:
             os.close(self._pidfd)
         if self._writing:
             self._loop.remove_writer(self._work)
+        if self._control_out:
+            self._loop.remove_writer(self._control)
         for descriptor in self._mine:
             os.close(descriptor)
 

@@ -176,6 +176,12 @@ WHERE collection = :collection::bytea AND key >= :low::bytea AND key < :high::by
     AND (expires_us = 0 OR expires_us > :now_us::bigint)
 ORDER BY key DESC LIMIT :limit::bigint;
 
+-- name: fact_log_of
+-- Select the logged values of one fact, oldest first; NULL is a removal.
+-- Returns: (value as a JSON string, at_us)
+-- Parameters: component, key
+SELECT value, at_us FROM fact_log WHERE component = :component::bytea AND digest = sha256(:key::bytea) ORDER BY version;
+
 -- name: fact_of
 -- Select the value of one fact as a JSON string.
 -- Parameters: component, key

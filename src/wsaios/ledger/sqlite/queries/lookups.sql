@@ -241,6 +241,12 @@ WHERE collection = :collection AND key >= :low AND key < :high
     AND (expires_us = 0 OR expires_us > :now_us)
 ORDER BY key DESC LIMIT :limit;
 
+-- name: fact_log_of
+-- Select the logged values of one fact, oldest first; NULL is a removal.
+-- Returns: (value as a JSON string, at_us)
+-- Parameters: component, key
+SELECT value, at_us FROM fact_log WHERE component = :component AND key = :key ORDER BY version;
+
 -- name: fact_of
 -- Select the value of one fact as a JSON string.
 -- Parameters: component, key

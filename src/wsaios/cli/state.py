@@ -1,0 +1,92 @@
+"""``wsaios state``: read and write the state that goals, rules and triggers observe."""
+
+from typing import Annotated
+
+import msgspec
+import typer
+
+from wsaios.cli.connect import open_client
+from wsaios.cli.options import JsonOption, LedgerOption
+from wsaios.cli.terminal.output import print_json, print_lines, table
+from wsaios.kernel.errors import InvalidInput
+
+state = typer.Typer(name="state", help="Read and write the shared state.", no_args_is_help=True)
+Key = Annotated[str, typer.Argument(metavar="KEY", help="A dotted key, such as site.score.")]
+IfVersion = Annotated[
+    int | None,
+    typer.Option("--if-version", min=0, metavar="N", help="Fail unless the key has this version; 0: it has no value."),
+]
+
+
+@state.command("get")
+def get_value(
+    key: Annotated[str | None, typer.Argument(metavar="[KEY]", help="A dotted key; omit it for everything.")] = None,
+    *,
+    ledger: LedgerOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Print a key's value as JSON. With --json, print its version too."""
+    with open_client(ledger, as_json=as_json) as client:
+        if key is None:
+            print_json(client.state.snapshot())
+            return
+        found = client.state.read(key)
+        if not found.version:
+            raise InvalidInput(f"state {key!r}", "it has no value")
+        print_json({"value": found.value, "version": found.version} if as_json else found.value)
+
+
+# Without this setting, a negative number would be read as an option.
+@state.command("set", context_settings={"ignore_unknown_options": True})
+def set_value(
+    key: Key,
+    value: Annotated[str, typer.Argument(metavar="VALUE", help="JSON, or else a text.")],
+    *,
+    if_version: IfVersion = None,
+    ledger: LedgerOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Set a key's value, and print its new version."""
+    with open_client(ledger, as_json=as_json) as client:
+        expected = None if if_version is None else {key: if_version}
+        version = client.state.update({key: _parsed(value)}, expected_versions=expected)[key]
+        if as_json:
+            print_json({"version": version})
+        else:
+            print_lines([f"{key} has version {version}"])
+
+
+@state.command("delete")
+def delete_value(
+    key: Key, *, if_version: IfVersion = None, ledger: LedgerOption = None, as_json: JsonOption = False
+) -> None:
+    """Delete a key and everything below it."""
+    with open_client(ledger, as_json=as_json) as client:
+        deleted = client.state.delete(key, expected_version=if_version)
+        if as_json:
+            print_json({"deleted": deleted})
+        else:
+            print_lines([f"{key} is deleted" if deleted else f"{key} had no value"])
+
+
+@state.command()
+def history(key: Key, *, ledger: LedgerOption = None, as_json: JsonOption = False) -> None:
+    """List a key's last values, newest first."""
+    with open_client(ledger, as_json=as_json) as client:
+        changes = client.state_history(key)
+        if as_json:
+            print_json(changes)
+            return
+        rows = [[each.version or "deleted", each.at, msgspec.json.encode(each.value).decode()] for each in changes]
+        print_lines(table(["version", "at", "value"], rows) if rows else [f"no change of {key} is recorded"])
+
+
+def _parsed(text: str) -> object:
+    if text.startswith("--"):
+        raise InvalidInput("VALUE", f"{text!r} is not an option; to store this text, write it as a JSON string")
+    try:
+        return msgspec.json.decode(text.encode(errors="surrogateescape"))
+    except (msgspec.DecodeError, RecursionError, UnicodeDecodeError) as error:
+        if text.lstrip().startswith(("{", "[")):
+            raise InvalidInput("VALUE", f"{error}; to store this text, write it as a JSON string") from None
+        return text

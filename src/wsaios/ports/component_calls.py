@@ -1,0 +1,115 @@
+"""Calls of the state's and the relations' methods as JSON, which is how clients and handlers reach them."""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, Literal
+
+import msgspec
+
+from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.state_value import StateValue
+
+Component = Literal["state", "relations"]
+_READS: Final = {
+    "state": {"get", "read", "version", "snapshot"},
+    "relations": {"query", "entity", "neighbors", "closure", "paths"},
+}
+_WRITES: Final = {
+    "state": {"set", "delete", "update"},
+    "relations": {"add_entity", "update_entity", "remove_entity", "add_link", "remove_link"},
+}
+_ARGUMENTS: Final = msgspec.json.Decoder(tuple[list[Any], dict[str, Any]])
+
+
+class ComponentCall(msgspec.Struct, frozen=True, array_like=True):
+    """A call of one method. `arguments` is the JSON of its positional and its keyword arguments."""
+
+    component: Component
+    method: str
+    arguments: bytes
+
+    @property
+    def writes(self) -> bool:
+        """Whether the method changes the component."""
+        return self.method in _WRITES[self.component]
+
+    def subject(self) -> str:
+        """Return the keys or ids that the call names, without any value."""
+        arguments, options = _ARGUMENTS.decode(self.arguments)
+        if self.method == "update":
+            arguments = [*(arguments[0] or ()), *options["delete"]]
+        else:
+            arguments = arguments[: 3 if self.method.endswith("_link") else 1]
+        return ", ".join(map(str, arguments))
+
+    def answer(self, components: object) -> bytes:
+        """Call the method on that attribute of `components`, and return the JSON of its result.
+
+        Raises:
+            InvalidInput, VersionConflict: nothing was changed.
+        """
+        name = f"{self.component}.{self.method}"
+        if not self.writes and self.method not in _READS[self.component]:
+            raise InvalidInput(name, "there is no such method")
+        try:
+            arguments, options = _ARGUMENTS.decode(self.arguments)
+            result = getattr(getattr(components, self.component), self.method)(*arguments, **options)
+        except (TypeError, msgspec.DecodeError) as error:
+            raise InvalidInput(name, f"invalid arguments: {error}") from None
+        return msgspec.json.encode(result)
+
+
+def call_of(component: Component, method: str, /, *arguments: object, **options: object) -> ComponentCall:
+    """Encode a call.
+
+    Raises:
+        InvalidInput: an argument is not JSON.
+    """
+    positional = [checked(each, f"argument {n} of {component}.{method}") for n, each in enumerate(arguments, start=1)]
+    named = {name: checked(each, name) for name, each in options.items()}
+    return ComponentCall(component, method, msgspec.json.encode([positional, named]))
+
+
+class StateAccess:
+    """The methods of `StateStore` that handlers and clients can call."""
+
+    def __init__(self, send: Callable[[ComponentCall], bytes]) -> None:
+        self._send = send
+
+    def get(self, key: str, default: Any = None) -> Any:
+        """Return the value at `key`, or `default`."""
+        found = self.read(key)
+        return found.value if found.version else default
+
+    def read(self, key: str) -> StateValue:
+        """Return the value at `key` together with its version. Without a value, that is None and version 0."""
+        return StateValue(**self._call("read", key))
+
+    def version(self, key: str) -> int:
+        """Return the version of `key`, or 0 if it has no value."""
+        return int(self._call("version", key))
+
+    def snapshot(self) -> dict[str, Any]:
+        """Return the whole state."""
+        return dict(self._call("snapshot"))
+
+    def set(self, key: str, value: object, *, expected_version: int | None = None) -> None:
+        """Set the value at `key`; see `StateStore.set`."""
+        self._call("set", key, value, expected_version=expected_version)
+
+    def delete(self, key: str, *, expected_version: int | None = None) -> bool:
+        """Delete everything at or below `key`, and return whether there was anything."""
+        return bool(self._call("delete", key, expected_version=expected_version))
+
+    def update(
+        self,
+        values: Mapping[str, object] | None = None,
+        *,
+        delete: Sequence[str] = (),
+        expected_versions: Mapping[str, int] | None = None,
+    ) -> dict[str, int]:
+        """Set and delete several keys atomically; see `StateStore.update`."""
+        return dict(self._call("update", values, delete=delete, expected_versions=expected_versions))
+
+    def _call(self, method: str, /, *arguments: object, **options: object) -> Any:
+        return msgspec.json.decode(self._send(call_of("state", method, *arguments, **options)))
