@@ -68,6 +68,9 @@ def serve(  # one argument for each option
         from wsaios.server.app import Server
         from wsaios.server.http import HttpListener, Tls
 
+        if grpc_port is not None:
+            # grpcio's fork handlers abort the child of a task that forks. It reads this when it is imported.
+            os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
         origin = Path.cwd()
         if watch is not None and not Path(watch).is_dir():
             raise InputError(watch, "", "there is no such folder")

@@ -3,6 +3,8 @@
 import asyncio
 import json
 import socket
+import subprocess
+import sys
 import traceback
 from urllib.parse import urlsplit
 
@@ -164,6 +166,18 @@ def test_no_error_shows_the_key(served, url, api_key, kind):
     assert "hunter2" not in "".join(traceback.format_exception(raised.value)) + repr(raised.value.__context__)
 
 
+@pytest.mark.slow
+def test_a_script_needs_no_extra_and_may_leave_its_client_open(served, key):
+    script = (
+        "import sys, wsaios\n"
+        "sys.modules.update(dict.fromkeys(['fastapi', 'starlette', 'jsonschema_rs', 'yaml', 'cel', 'jwt']))\n"
+        "client = wsaios.Client(sys.argv[1], api_key=sys.argv[2])\n"
+        "print(client.submit('shout', {'text': 'a'}).result())"
+    )
+    done = subprocess.run([sys.executable, "-c", script, served.url, key], capture_output=True, text=True, check=False)
+    assert (done.stdout, done.stderr) == ("A\n", "")
+
+
 def test_a_port_that_refuses_is_reported():
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
@@ -195,6 +209,7 @@ def command(served, key, tmp_path, monkeypatch):
     return lambda *words: CliRunner().invoke(app, [*words, "--ledger", served.url])
 
 
+@pytest.mark.slow
 def test_commands_work_through_the_service(command, tmp_path):
     (tmp_path / "loud.json").write_text(json.dumps(WORKFLOW))
     assert command("workflow", "publish", "loud.json").exit_code == 0

@@ -61,6 +61,16 @@ def test_only_authenticated_requests_count_towards_the_limit_also_within_a_strea
         assert int(dict(raised.value.trailing_metadata())["retry-after"]) > 0
 
 
+def test_a_handler_can_fork_beside_the_server(tmp_path):
+    (tmp_path / "jobs.py").write_text(
+        "import os, subprocess\ndef forks():\n    return subprocess.call(['true'], preexec_fn=os.setsid)\n"
+    )
+    with Served(tmp_path, "--handler", "jobs:forks", "--grpc-port", "0") as served, channel_to(served) as channel:
+        admin = Caller(channel)
+        assert [admin.get(admin.submit("jobs:forks")).result_json for _ in range(5)] == ["0"] * 5
+    assert "fork" not in served.output.partition("Ctrl-C")[2]
+
+
 def test_a_standby_serves_and_sigterm_ends_its_streams(tmp_path):
     with (
         Served(tmp_path, *GRPC_APP) as owner,

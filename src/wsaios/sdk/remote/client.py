@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Iterable, Iterator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable, Iterable, Iterator, Mapping
 from contextlib import aclosing
 from itertools import count
 from types import TracebackType
@@ -64,7 +64,7 @@ class AsyncClient(Operations):
 
     def __init__(self, ledger: str | None = None, *, retry_s: float = RETRY_S, api_key: str | None = None) -> None:
         self.url = ledger_url(ledger)
-        self._connect = lambda: transport_for(self.url, retry_s, api_key)
+        self._connect: Callable[[], Transport] = lambda: transport_for(self.url, retry_s, api_key)
         self._transports = {os.getpid(): self._connect()}
         self._loops: dict[int, asyncio.AbstractEventLoop] = {}
         self._tokens = count(1)

@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from http import HTTPStatus
 from typing import Final
 from urllib.parse import urlsplit
-from weakref import WeakSet
+from weakref import WeakSet, finalize
 
 import aiohttp
 import msgspec
@@ -23,6 +23,11 @@ KEY_VARIABLE: Final = "WSAIOS_API_KEY"
 _KEY: Final = re.compile(r"[ -~]+")
 _TIMEOUT: Final = aiohttp.ClientTimeout(sock_connect=10, sock_read=120)
 _FRAME: Final = msgspec.msgpack.Decoder(FromOwner)
+
+
+class _Pool(aiohttp.TCPConnector):
+    def __del__(self, _warnings: object = None) -> None:
+        """Do not log that the pool was left open: a script need not close its client, as with any other ledger."""
 
 
 class Connection:
@@ -97,8 +102,9 @@ class Connection:
         if self._session is None:
             # aiohttp's own context has read SSL_CERT_FILE only when it was imported.
             tls = ssl.create_default_context() if self.name.startswith("https") else True
-            connector = aiohttp.TCPConnector(limit=0, ssl=tls)
+            connector = _Pool(limit=0, ssl=tls)
             self._session = aiohttp.ClientSession(connector=connector, headers=self._headers, timeout=_TIMEOUT)
+            finalize(self, self._session.detach)
         return self._session
 
     def _check(self, response: aiohttp.ClientResponse) -> None:
