@@ -14,6 +14,7 @@ from typer.testing import CliRunner
 
 from tests.integration.service.helpers import unique
 from tests.integration.transport import test_verbs as local
+from tests.servers.certificates import server_context
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import AsyncClient, Client, Scheduler
 from wsaios.api import http_frames, requests
@@ -176,6 +177,17 @@ def test_a_script_needs_no_extra_and_may_leave_its_client_open(served, key):
     )
     done = subprocess.run([sys.executable, "-c", script, served.url, key], capture_output=True, text=True, check=False)
     assert (done.stdout, done.stderr) == ("A\n", "")
+
+
+@pytest.mark.slow
+def test_tls_needs_a_trusted_certificate(tmp_path, monkeypatch):
+    server_context(tmp_path)
+    with Served(tmp_path, *APP, "--tls-cert", "cert.pem", "--tls-key", "key.pem") as secure:
+        with Client(secure.url, api_key=ADMIN_KEY) as client, pytest.raises(errors.LedgerUnavailable, match="SSL_CERT"):
+            client.tasks()
+        monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "cert.pem"))
+        with Client(secure.url, api_key=ADMIN_KEY) as client:
+            assert client.tasks() == []
 
 
 def test_a_port_that_refuses_is_reported():

@@ -98,8 +98,8 @@ async def test_a_standby_serves_clients(served):
             assert [await task.result() async for task in client.as_completed(batch)] == ["A"] * 3
 
 
-async def test_a_standby_on_postgres_serves_clients(tmp_path, postgres_url):
-    arguments = (*APP, "--ledger", postgres_url)
+async def test_a_standby_on_postgres_serves_clients(tmp_path, postgres):
+    arguments = (*APP, "--ledger", postgres.fresh())
     with Served(tmp_path, *arguments), Served(tmp_path, *arguments, env={"STANDBY": "1"}) as standby:
         async with losing_proxy(standby, lambda n: n == 1) as url, AsyncClient(url, api_key=ADMIN_KEY) as client:
             task, batch = await client.submit("echo"), await client.submit_many("shout", [{"text": "a"}] * 3)
