@@ -22,6 +22,7 @@ from wsaios.api.requests import (
     FollowOpen,
     Ranges,
     Request,
+    SubmitOne,
     TriggerAct,
 )
 from wsaios.api.streams import CompletionStream
@@ -53,6 +54,11 @@ class GatewayResponder:
         answer: Any
         if isinstance(request, TriggerAct):
             answer = await scheduler._send_to_triggers(request)
+        elif isinstance(request, SubmitOne) and request.token and scheduler._location.remote:
+            # A standby writes to PostgreSQL's intake, which knows idempotency keys but no tokens. The owner does the
+            # same, because the two attempts of one request can reach different servers.
+            options = {"idempotency_key": f"client:{request.token}", **request.options}
+            answer = await scheduler._send(msgspec.structs.replace(request, options=options))
         elif isinstance(request, BatchOpen) and scheduler.standby is not None and scheduler.standby.waiting:
             # A client finds its upload again by its key after a lost connection.
             keyed = msgspec.structs.replace(request, key=request.key or f"client:{uuid4()}")
