@@ -1,0 +1,21 @@
+"""The transport of each remote engine. Its libraries are imported only when a lane uses it."""
+
+# ruff: noqa: PLC0415
+
+from collections.abc import Callable
+
+from wsaios.config.lanes import RemoteLane
+from wsaios.engines.local.tracker import Warn
+from wsaios.engines.remote.transport import SchedulerTransport, WorkerTransport
+from wsaios.kernel.errors import MissingExtra
+
+Ends = tuple[Callable[[str, RemoteLane, Warn], SchedulerTransport], Callable[[str, RemoteLane, Warn], WorkerTransport]]
+
+
+def transports_of(config: RemoteLane) -> Ends:
+    """Return the constructors of the scheduler's and the worker's end. Raises `MissingExtra`."""
+    try:
+        from wsaios.engines.celery.transport import CelerySchedulerTransport, CeleryWorkerTransport
+    except ModuleNotFoundError as error:
+        raise MissingExtra(f"{error.name}, which a lane with engine {config.engine!r} needs,", config.engine) from error
+    return CelerySchedulerTransport, CeleryWorkerTransport

@@ -1,0 +1,138 @@
+"""``wsaios worker``: start, list and drain the workers of remote lanes."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from wsaios.cli.connect import open_client
+from wsaios.cli.errors import reporting_errors
+from wsaios.cli.options import ConfigOption, JsonOption, LedgerOption
+from wsaios.cli.terminal.output import plain, print_json, print_lines
+from wsaios.cli.terminal.streams import print_stderr
+from wsaios.kernel.errors import InvalidInput
+
+worker = typer.Typer(name="worker", help="Start, list and drain the workers of remote lanes.", no_args_is_help=True)
+
+
+@worker.command()
+def start(
+    *,
+    config: ConfigOption = None,
+    lane: Annotated[str | None, typer.Option("--lane", help="The remote lane; optional if there is only one.")] = None,
+    handler: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--handler",
+            metavar="NAME",
+            help="MODULE:FUNCTION or model/NAME to run. Repeatable. If omitted: the lane's handlers.",
+        ),
+    ] = None,
+    app: Annotated[
+        str | None,
+        typer.Option("--app", metavar="MODULE:SCHEDULER", help="Run this Scheduler's handlers, with their options."),
+    ] = None,
+    slots: Annotated[int | None, typer.Option("--slots", help="Calls at a time. If omitted: one per CPU.")] = None,
+    processes: Annotated[
+        bool, typer.Option("--processes", help="Run plain --handler functions in processes, not threads.")
+    ] = False,
+    batch_size: Annotated[
+        int | None, typer.Option("--batch-size", help="The --handler functions take lists of up to this many rows.")
+    ] = None,
+    weight: Annotated[float, typer.Option("--weight", help="Share of the work, relative to other workers.")] = 1.0,
+    label: Annotated[
+        list[str] | None, typer.Option("--label", metavar="NAME=VALUE", help="A label that tasks can ask for.")
+    ] = None,
+    resource: Annotated[
+        list[str] | None,
+        typer.Option("--resource", metavar="UNIT=AMOUNT", help="A resource that tasks can ask for, such as gpu=2."),
+    ] = None,
+    grace: Annotated[
+        float, typer.Option("--grace", min=0, max=86_400, help="Seconds that running calls get after a signal.")
+    ] = 30.0,
+) -> None:
+    """Run the tasks of a remote lane, until SIGINT or SIGTERM drains the worker."""
+    with reporting_errors():
+        import signal
+
+        from wsaios.cli.workflow.follow import run_loop
+        from wsaios.config.file import read_config
+        from wsaios.sdk.embedded.scheduler import Scheduler
+        from wsaios.sdk.embedded.signals import Signals
+        from wsaios.sdk.handler_import import import_object
+        from wsaios.sdk.worker import WorkerOptions, WorkerProgram
+
+        origin = Path.cwd()
+        try:
+            resources = {unit: float(amount) for unit, amount in _pairs("--resource", resource).items()}
+        except ValueError:
+            raise InvalidInput("--resource", "must have the form UNIT=NUMBER") from None
+        options = WorkerOptions(
+            lane=lane,
+            handlers=handler or (),
+            slots=slots,
+            weight=weight,
+            labels=_pairs("--label", label),
+            resources=resources,
+            processes=processes,
+            batch_size=batch_size,
+        )
+
+        async def main() -> None:
+            configured = read_config(config, origin)
+            found = None if app is None else import_object(app, origin, "--app")
+            if not isinstance(found, Scheduler | None):
+                raise InvalidInput("--app", f"{app} is {type(found).__name__}, not a wsaios.Scheduler")
+            program = WorkerProgram(configured, origin, options, found)
+            signals = Signals(lambda: program.worker.drain(grace))
+            signals.listen(signal.SIGTERM, signal.SIGINT)
+            offered = f"{program.slots} slots for {', '.join(program.names)}"
+            print_stderr(f"worker {program.worker.id} serves lane {program.lane} with {offered}; Ctrl-C drains it")
+            try:
+                await program.run()
+            finally:
+                signals.close()
+
+        run_loop(main())
+
+
+@worker.command("list")
+def list_workers(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """List the workers that the running scheduler knows."""
+    with open_client(ledger, as_json=as_json) as client:
+        found = client.workers()
+        if as_json:
+            print_json(plain(found))
+            return
+        rows = [("WORKER", "LANE", "STATE", "SLOTS", "CPU", "MEMORY", "GPU", "HANDLERS")]
+        for each in found.items:
+            use = ["-" if share is None else f"{share:.0%}" for share in (each.cpu, each.memory, each.gpu)]
+            slots = f"{each.running}/{each.slots}"
+            rows.append((each.id, each.lane, each.state, slots, use[0], use[1], use[2], ", ".join(each.handlers)))
+        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+        lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows] if found.items else ["no workers"]
+        dropped = {**found.dropped, **{each.id: each.dropped for each in found.items}}
+        print_lines([*lines, *(f"{name}: malformed messages dropped: {n}" for name, n in dropped.items() if n)])
+
+
+@worker.command()
+def drain(
+    name: Annotated[str, typer.Argument(metavar="WORKER", help="The worker's id, from `wsaios worker list`.")],
+    ledger: LedgerOption = None,
+    *,
+    as_json: JsonOption = False,
+) -> None:
+    """Send a worker no more tasks. It exits when its running calls have finished."""
+    with open_client(ledger, as_json=as_json) as client:
+        view = client.drain_worker(name)
+        if as_json:
+            print_json(plain(view))
+        else:
+            print_lines([f"{view.id} is draining; calls still running: {view.running}"])
+
+
+def _pairs(option: str, given: list[str] | None) -> dict[str, str]:
+    pairs = [each.partition("=") for each in given or ()]
+    if not all(all(pair) for pair in pairs):
+        raise InvalidInput(option, "must have the form NAME=VALUE")
+    return {name: value for name, _, value in pairs}

@@ -1,0 +1,87 @@
+"""The ``[lanes.NAME]`` tables: lanes whose tasks run on workers, or in the scheduler's process."""
+
+import os
+from typing import Annotated, Final, Literal
+from urllib.parse import urlsplit
+
+import msgspec
+
+from wsaios.config.convert import check_table, convert, key_path
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.task import LaneKind
+from wsaios.planning.calls import check_name
+
+Balance = Literal["least_connections", "round_robin", "weighted", "consistent_hash", "load"]
+SECRET_VARIABLE: Final = "WSAIOS_WORKER_SECRET"  # noqa: S105  # the variable's name
+_BUILT_IN: Final = ("default", "thread", "process", "callback")
+_BROKERS: Final = ("redis", "rediss")
+
+
+class LocalLane(msgspec.Struct, frozen=True):
+    """A lane in the scheduler's process."""
+
+    slots: Annotated[int, msgspec.Meta(ge=1)]
+    engine: Literal["local"] = "local"
+    kind: LaneKind = "async"
+    handlers: tuple[str, ...] = ()
+
+
+class RemoteLane(msgspec.Struct, frozen=True):
+    """A lane whose slots are those of its workers.
+
+    Attributes:
+        handlers: The handlers that run in this lane by default. Workers load them unless they are given others.
+        secret_env: The environment variable with the secret that signs messages. If it is named, it must be set.
+        missed_heartbeats: A worker counts as lost once it has missed this many heartbeats in a row.
+        adopt_s: How long a starting scheduler waits for workers to say which attempts they hold.
+    """
+
+    engine: Literal["celery"]
+    broker: str = ""
+    balance: Balance = "least_connections"
+    handlers: tuple[str, ...] = ()
+    secret_env: str | None = None
+    heartbeat_s: Annotated[float, msgspec.Meta(ge=0.01, le=3600)] = 5.0
+    missed_heartbeats: Annotated[int, msgspec.Meta(ge=1, le=10_000)] = 3
+    adopt_s: Annotated[float, msgspec.Meta(ge=0, le=3600)] = 2.0
+
+    def secret(self) -> bytes:
+        """Return the secret that signs messages, or nothing. Raises `InvalidInput` if `secret_env` is not set."""
+        found = os.environ.get(self.secret_env or SECRET_VARIABLE, "")
+        if self.secret_env and not found:
+            raise InvalidInput("secret_env", f"the environment variable {self.secret_env} is not set")
+        return os.fsencode(found)
+
+
+LaneConfig = LocalLane | RemoteLane
+
+
+def lanes_config(path: str, section: object) -> dict[str, LaneConfig]:
+    """Validate the ``lanes`` section. Raises `InvalidInput` with the path of the offending key."""
+    lanes: dict[str, LaneConfig] = {}
+    routed: dict[str, str] = {}
+    for name, table in check_table(path, section).items():
+        place = key_path(path, name)
+        lanes[check_name(place, name)] = lane = _lane(place, name, table)
+        for handler in lane.handlers:
+            if routed.setdefault(check_name(f"{place}.handlers", handler), name) != name:
+                raise InvalidInput(f"{place}.handlers", f"{handler!r} is already in lane {routed[handler]!r}")
+    return lanes
+
+
+def _lane(path: str, name: str, table: object) -> LaneConfig:
+    given = check_table(path, table)
+    if given.get("engine", "local") == "local":
+        return convert(path, {"kind": name, **given} if name in {"thread", "process"} else given, LocalLane)
+    lane = convert(path, given, RemoteLane)
+    if name in _BUILT_IN:
+        raise InvalidInput(path, "a built-in lane cannot be remote; give the lane another name")
+    try:
+        address = urlsplit(lane.broker)
+        valid = address.scheme in _BROKERS and bool(address.hostname) and address.port != 0
+    except ValueError:
+        valid = False
+    if not valid:
+        # The address may hold a password, so it is not repeated.
+        raise InvalidInput(f"{path}.broker", "must be an address such as redis://127.0.0.1:6379/0")
+    return lane

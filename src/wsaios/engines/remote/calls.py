@@ -1,0 +1,177 @@
+"""The calls that a `RemoteEngine` has accepted, and the workers that hold them."""
+
+import asyncio
+from collections import deque
+
+from msgspec.structs import replace
+
+from wsaios.engines.local.tracker import REMEMBERED
+from wsaios.engines.remote.roster import Member
+from wsaios.kernel.limit import Amounts
+from wsaios.ports.engine import (
+    AttemptRef,
+    Ended,
+    Freed,
+    Prefetch,
+    Replaced,
+    Report,
+    Returned,
+    SlotReleased,
+    Work,
+    WorkerLost,
+    Yielded,
+)
+
+Key = tuple[int, int]
+
+
+class Call:
+    """One call. `keys` are its attempts that are not over, and `member` is None until it is sent to a worker."""
+
+    __slots__ = ("_holds_slot", "cancelled", "keys", "member", "work")
+
+    def __init__(self, work: Work) -> None:
+        self.work = work
+        self.keys = dict.fromkeys([(each.task, each.fence) for each in work.attempts])
+        self.member: Member | None = None
+        self._holds_slot = False
+        self.cancelled: set[AttemptRef] | None = None
+
+    def assign(self, member: Member) -> None:
+        """Reserve a slot and the call's resources on a worker."""
+        self.member = member
+        member.capacity.take(self.work)
+        self.hold_slot(held=True)
+
+    def hold_slot(self, *, held: bool) -> None:
+        """Take or release the call's slot, as when it is suspended."""
+        if self.member is not None:
+            self.member.capacity.busy += held - self._holds_slot
+            self._holds_slot = held
+
+    def request_cancel(self, key: AttemptRef) -> bool:
+        """Record a cancellation request for one attempt; return True once every attempt of the call has one."""
+        if self.cancelled is None:
+            self.cancelled = set()
+        self.cancelled.add(key)
+        return len(self.cancelled) == len(self.keys)
+
+
+class Calls:
+    """The accepted calls by attempt.
+
+    Attributes:
+        all_reported: Set while every attempt has an outcome. One that outlived its timeout may still hold a slot.
+        prefetching: The handlers for which a worker has allowed prefetching.
+    """
+
+    def __init__(self) -> None:
+        self._calls: dict[Key, Call] = {}
+        self.get = self._calls.get
+        self._stuck: set[Key] = set()
+        self._recent: set[Key] = set()
+        self._older: set[Key] = set()
+        self.prefetching: set[str] = set()
+        self.all_reported = asyncio.Event()
+        self.all_reported.set()
+
+    def unseen(self, work: Work) -> Work | None:
+        """Return the work without the attempts that were accepted before, or None if that leaves none."""
+        calls, recent, older = self._calls, self._recent, self._older
+        new = [
+            each
+            for each in work.attempts
+            if (key := (each.task, each.fence)) not in calls and key not in recent and key not in older
+        ]
+        if len(new) == len(work.attempts):
+            return work
+        return replace(work, attempts=new) if new else None
+
+    def add(self, work: Work) -> Call:
+        """Register a call."""
+        call = Call(work)
+        for key in call.keys:
+            self._calls[key] = call
+        self.all_reported.clear()
+        return call
+
+    def remove(self, key: Key) -> None:
+        """Forget an attempt. The last one of a call releases what the call holds."""
+        call = self._calls.pop(key)
+        del call.keys[key]
+        if not call.keys and call.member is not None:
+            call.hold_slot(held=False)
+            call.member.capacity.release(call.work)
+        self._stuck.discard(key)
+        self._recent.add(key)
+        if len(self._recent) >= REMEMBERED:
+            self._older, self._recent = self._recent, set()
+        self._check()
+
+    def clear(self) -> None:
+        """Forget all calls."""
+        for key in list(self._calls):
+            self.remove(key)
+
+    def apply(self, member: Member, report: Report) -> Report | None:
+        """Account for a worker's report. Return what of it concerns attempts that this worker is known to hold."""
+        if isinstance(report, Prefetch):
+            return report
+        if isinstance(report, WorkerLost):
+            held = [ref for ref in report.held if (call := self.get(ref)) is not None and call.member is member]
+            for ref in held:
+                self.remove(ref)
+            return replace(report, held=held) if held else None
+        key = report.task, report.fence
+        call = self._calls.get(key)
+        if call is None or call.member is not member:
+            return None
+        if isinstance(report, Ended) and not report.freed:
+            self._stuck.add(key)
+            self._check()
+        elif isinstance(report, (Ended, Freed, Returned)):
+            self.remove(key)
+        elif isinstance(report, (Yielded, SlotReleased, Replaced)):
+            call.hold_slot(held=not isinstance(report, Replaced) and report.back)
+        return report
+
+    def abandon(self, member: Member, reason: str | None) -> list[Report]:
+        """Forget a worker's calls, and return the reports that say so. Without a reason they never started."""
+        keys = [key for key, call in self._calls.items() if call.member is member]
+        reports: list[Report] = [Freed(*key) for key in keys if key in self._stuck]
+        unfinished = [AttemptRef(*key) for key in keys if key not in self._stuck]
+        if reason is None:
+            reports += [Returned(*ref) for ref in unfinished]
+        elif unfinished:
+            reports.append(WorkerLost(unfinished, reason))
+        for key in keys:
+            self.remove(key)
+        return reports
+
+    def _check(self) -> None:
+        if len(self._calls) == len(self._stuck):
+            self.all_reported.set()
+
+
+class Waiting:
+    """The calls that have no worker yet, in one queue for each kind of demand, so that none blocks another kind."""
+
+    def __init__(self) -> None:
+        self._queues: dict[tuple[str, Amounts, str], deque[Call]] = {}
+
+    def add(self, call: Call, key: str) -> None:
+        """Queue a call that is tied to a worker by `key`, or by nothing."""
+        demand = call.work.handler, call.work.resources, key
+        if demand not in self._queues:
+            self._queues[demand] = deque()
+        self._queues[demand].append(call)
+
+    def queues(self) -> list[deque[Call]]:
+        """Return the queues that are not empty, oldest first. A call without `keys` has been cancelled."""
+        self._queues = {demand: queue for demand, queue in self._queues.items() if queue}
+        return list(self._queues.values())
+
+    def take_all(self) -> list[Call]:
+        """Remove and return all calls."""
+        queues, self._queues = self._queues, {}
+        return [call for queue in queues.values() for call in queue]

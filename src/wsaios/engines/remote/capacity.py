@@ -1,0 +1,87 @@
+"""What one worker can run, and how much of it is in use."""
+
+from collections import Counter
+from typing import Final
+
+from wsaios.engines.remote.messages import Load, Registration
+from wsaios.kernel.limit import MILLION, TASKS, amounts
+from wsaios.ports.engine import Work
+
+GPU: Final = "gpu"
+
+
+class Capacity:
+    """Accounts for a worker's slots, resources and GPUs.
+
+    Attributes:
+        resources: Millionths by unit. The label ``zone=eu`` is the unit ``zone=eu``, with one for each slot.
+        limits: The most calls at a time, for the handlers that have such a limit.
+        busy: The calls that hold a slot.
+        prefetch: By handler, how many short calls may queue beyond the slots.
+    """
+
+    def __init__(self, worker: str, registration: Registration) -> None:
+        self.worker = worker
+        self.load = Load()
+        self.busy = 0
+        self.prefetch: dict[str, int] = {}
+        self._used: Counter[str] = Counter()
+        self._calls: Counter[str] = Counter()
+        self._gpu_used: Counter[int] = Counter()
+        self.register(registration)
+
+    def register(self, registration: Registration) -> None:
+        """Replace what the worker offers."""
+        self.registration = registration
+        self.slots, self.weight = registration.slots, registration.weight
+        labels = {f"{name}={value}": float(self.slots) for name, value in registration.labels.items()}
+        self.resources = dict(amounts({**labels, **registration.resources}))
+        self.limits = {
+            name: int(offer.spec.limit.running[TASKS])
+            for name, offer in registration.handlers.items()
+            if offer.spec.limit is not None and TASKS in offer.spec.limit.running
+        }
+
+    def suits(self, work: Work) -> bool:
+        """Return whether the worker has the call's handler, labels and resources, in use or not."""
+        return work.handler in self.registration.handlers and (
+            not work.resources or all(amount <= self.resources.get(unit, 0) for unit, amount in work.resources)
+        )
+
+    def has_room(self, work: Work, *, prefetch: bool = False) -> bool:
+        """Return whether a call that suits the worker can be sent to it now."""
+        handler = work.handler
+        if self.busy >= self.slots + (self.prefetch.get(handler, 0) if prefetch else 0):
+            return False
+        if handler in self.limits and self._calls[handler] >= self.limits[handler]:
+            return False
+        return not work.resources or all(
+            bool(self._free_gpus(amount)) if unit == GPU else self._used[unit] + amount <= self.resources[unit]
+            for unit, amount in work.resources
+        )
+
+    def take(self, work: Work) -> None:
+        """Reserve a call's resources, but not its slot. Its attempts are given their GPUs unless they have some."""
+        self._calls[work.handler] += 1
+        for unit, amount in work.resources:
+            self._used[unit] += amount
+            if unit == GPU:
+                gpus = work.attempts[0].gpus or self._free_gpus(amount)
+                self._gpu_used.update(dict.fromkeys(gpus, min(amount, MILLION)))
+                for attempt in work.attempts:
+                    attempt.gpus = gpus
+
+    def release(self, work: Work) -> None:
+        """Undo `take`."""
+        self._calls[work.handler] -= 1
+        for unit, amount in work.resources:
+            self._used[unit] -= amount
+            if unit == GPU:
+                self._gpu_used.subtract(dict.fromkeys(work.attempts[0].gpus, min(amount, MILLION)))
+
+    def _free_gpus(self, amount: int) -> tuple[int, ...]:
+        """Return the fullest GPU with room for a fraction, or enough idle ones for more; none if there is no room."""
+        count, each = -(-amount // MILLION), min(amount, MILLION)
+        fitting = [gpu for gpu in range(self.resources.get(GPU, 0) // MILLION) if self._gpu_used[gpu] + each <= MILLION]
+        fitting.sort(key=lambda gpu: -self._gpu_used[gpu])
+        return tuple(fitting[:count]) if len(fitting) >= count else ()

@@ -1,0 +1,291 @@
+"""`RemoteEngine`: the `Engine` port for one lane whose calls run on workers."""
+
+import asyncio
+import secrets
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from typing import Literal, NamedTuple
+
+from msgspec.structs import replace
+
+from wsaios.config.lanes import RemoteLane
+from wsaios.engines.local.engine import utc_us
+from wsaios.engines.local.tracker import Warn, silent
+from wsaios.engines.remote.balancer import Balancer
+from wsaios.engines.remote.calls import Call, Calls, Key, Waiting
+from wsaios.engines.remote.messages import Control, Run
+from wsaios.engines.remote.roster import Member, Roster
+from wsaios.engines.remote.supply import Supply, supply_of
+from wsaios.engines.remote.transport import SchedulerTransport
+from wsaios.kernel.limit import shown
+from wsaios.kernel.task import Failure
+from wsaios.ports.engine import (
+    AttemptRef,
+    Capabilities,
+    Ended,
+    Engine,
+    OutcomeSink,
+    Prefetch,
+    Receipt,
+    Report,
+    Resumed,
+    Returned,
+    Verdict,
+    Work,
+)
+from wsaios.ports.workers import WorkerView
+
+
+class Ownership(NamedTuple):
+    """The ledger's identity and epoch, and the attempts that it records as running."""
+
+    ledger: str
+    epoch: int = 0
+    running: Collection[Key] = ()
+
+
+class RemoteEngine:
+    """Sends each call to a worker that has room for it. A call waits here while its suitable workers are busy.
+
+    Attributes:
+        ownership: Set it before `start`.
+        adopted: After `start`, the attempts in `ownership.running` that workers hold, by call.
+        on_supply: Called whenever what the workers offer has changed.
+    """
+
+    name = "remote"
+    capabilities = Capabilities("at_most_once", kill=False, reports_started=False, detects_loss=True, remote=True)
+
+    def __init__(
+        self,
+        lane: str,
+        config: RemoteLane,
+        transport: SchedulerTransport,
+        *,
+        now_us: Callable[[], int] = utc_us,
+        warn: Warn = silent,
+    ) -> None:
+        self.lane = lane
+        self.ownership = Ownership(secrets.token_hex(8))
+        self.adopted: list[list[Key]] = []
+        self.on_supply: Callable[[Supply], None] = lambda _: None
+        self._config = config
+        self._now_us = now_us
+        self._roster = Roster(lane, config, transport, self, warn)
+        self._balancer = Balancer(config.balance)
+        self._sink: OutcomeSink | None = None
+        self._calls = Calls()
+        self._waiting = Waiting()
+        self._adoptable: set[Key] = set()
+        self._active: dict[str, Member] = {}
+        self._supply = Supply()
+        self._offered: set[str] = set()
+
+    async def start(self, sink: OutcomeSink) -> None:
+        """Find the workers, and adopt the running attempts that they hold."""
+        await self.stop()
+        self._sink, self._calls, self._waiting = sink, Calls(), Waiting()
+        self.adopted, self._adoptable = [], set(self.ownership.running)
+        self.on_supply(self._supply)
+        await self._roster.open(self.ownership.ledger, self.ownership.epoch)
+        self._adoptable = set()
+
+    async def stop(self) -> None:
+        """Disconnect. Calls keep running on their workers, for the next owner to adopt."""
+        self._sink, self._active, self._supply = None, {}, Supply()
+        self._calls.clear()
+        await self._roster.close()
+
+    async def submit(self, batch: Sequence[Work]) -> Sequence[Receipt]:
+        """Accept work and return one receipt per item, in order. A duplicate is accepted but not run again."""
+        receipts = [self._take(work) for work in batch]
+        self._place()
+        return receipts
+
+    def cancel(self, refs: Sequence[AttemptRef]) -> None:
+        """Request cancellation of these attempts. A call that has not been sent ends at once."""
+        for member, own in self._by_member(refs).items():
+            self._roster.tell(member, Control(cancel=own))
+        failure = Failure("Cancelled", "it was cancelled before it reached a worker")
+        for ref in refs:
+            call = self._calls.get(ref)
+            if call is not None and call.member is None and call.request_cancel(ref):
+                self._end_unsent([call], lambda key: Ended(*key, Verdict.CANCELLED, failure=failure))
+
+    def preempt(self, refs: Sequence[AttemptRef]) -> None:
+        """Ask coroutines to yield at their next checkpoint."""
+        for member, own in self._by_member(refs).items():
+            self._roster.tell(member, Control(preempt=own))
+
+    def resume(self, resumed: Sequence[Resumed]) -> None:
+        """Resume suspended calls on their workers, even if that exceeds a worker's slots for a while."""
+        for each in resumed:
+            call = self._calls.get(each.ref)
+            if call is not None and call.member is not None:
+                call.hold_slot(held=True)
+                self._roster.tell(call.member, Control(resume=[each]))
+
+    def recall(self, *, whole: bool = False) -> None:
+        """Give back the calls that wait here at once, and ask the workers to give back theirs."""
+        self._end_unsent(self._waiting.take_all(), lambda key: Returned(*key))
+        for member in self._roster.members.values():
+            if member.capacity.busy:
+                self._roster.tell(member, Control(recall=True, whole=whole))
+
+    def capacity(self) -> Mapping[str, int]:
+        """Return the number of free slots on the workers."""
+        return {self.lane: sum(max(0, each.capacity.slots - each.capacity.busy) for each in self._active.values())}
+
+    async def probe(self, refs: Sequence[AttemptRef]) -> Mapping[AttemptRef, Literal["running", "unknown"]]:
+        """Return which attempts were accepted and have not been reported as finished."""
+        return {ref: "unknown" if self._calls.get(ref) is None else "running" for ref in refs}
+
+    async def drain(self, timeout_s: float) -> bool:
+        """Wait until every outcome is reported; return False on timeout."""
+        try:
+            async with asyncio.timeout(timeout_s):
+                await self._calls.all_reported.wait()
+        except TimeoutError:
+            return False
+        return True
+
+    @property
+    def dropped(self) -> int:
+        """The number of malformed messages that were dropped."""
+        return self._roster.codec.dropped
+
+    def workers(self) -> list[WorkerView]:
+        """Describe the workers."""
+        return [member.view(self.lane) for _, member in sorted(self._roster.members.items()) if member.joined]
+
+    def drain_worker(self, worker: str) -> WorkerView | None:
+        """Tell a worker to finish its calls and exit. Return it, or None if this lane has no such worker."""
+        member = self._roster.members.get(worker)
+        if member is None or not member.joined:
+            return None
+        member.draining = True
+        self._roster.tell(member, Control(exit=True))
+        self.changed()
+        return member.view(self.lane)
+
+    def joined(self, member: Member, calls: list[Work]) -> None:
+        """Adopt a new worker's calls that the ledger still records as running, and cancel the others."""
+        obsolete: list[AttemptRef] = []
+        for work in calls:
+            wanted = [each for each in work.attempts if (each.task, each.fence) in self._adoptable]
+            keys = [(each.task, each.fence) for each in wanted]
+            obsolete += {AttemptRef(each.task, each.fence) for each in work.attempts}.difference(keys)
+            if wanted:
+                self._adoptable.difference_update(keys)
+                self._calls.add(replace(work, attempts=wanted)).assign(member)
+                self.adopted.append(keys)
+        if obsolete:
+            self._roster.tell(member, Control(cancel=obsolete))
+        self.changed()
+
+    def changed(self) -> None:
+        """Publish what the workers offer now, and place the waiting calls accordingly."""
+        joined = [member for member in self._roster.members.values() if member.joined]
+        self._active = {member.id: member for member in joined if not member.draining}
+        draining = sum(member.capacity.busy for member in joined if member.draining)
+        supply = supply_of([member.capacity for member in self._active.values()], draining, self._supply)
+        if supply != self._supply:
+            gone, self._supply = self._supply.handlers, supply
+            self._offered.update(supply.handlers)
+            self.on_supply(supply)
+            self._report([self._prefetch(name) for name in gone if name in self._calls.prefetching])
+        self._place()
+
+    def reported(self, member: Member, reports: Sequence[Report]) -> Awaitable[None]:
+        """Pass on a worker's reports about the attempts that it holds for this owner."""
+        assert self._sink is not None  # noqa: S101  # the roster is closed first
+        current: list[Report] = []
+        for report in reports:
+            if isinstance(report, Prefetch):
+                offer = member.capacity.registration.handlers.get(report.handler)
+                member.capacity.prefetch[report.handler] = 0 if offer is None else report.rows // offer.spec.batch_size
+                self._calls.prefetching.add(report.handler)
+                current.append(self._prefetch(report.handler))
+            elif (known := self._calls.apply(member, report)) is not None:
+                current.append(known)
+        durable = self._sink(current)
+        self._place()
+        return durable
+
+    def left(self, member: Member, reason: str | None) -> None:
+        """Report the calls of a worker that is gone, so that they run on other workers."""
+        self._balancer.forget(member.id)
+        reports = self._calls.abandon(member, reason)
+        # The scheduler must learn of the missing slots first, or it would fill them again.
+        self.changed()
+        self._report(reports)
+
+    def _take(self, work: Work) -> Receipt:
+        if self._sink is None or work.lane != self.lane or work.handler not in self._offered or not work.attempts:
+            return Receipt.REJECTED
+        if work.not_after_us is not None and self._now_us() > work.not_after_us:
+            return Receipt.REJECTED
+        unseen = self._calls.unseen(work)
+        if unseen is not None:
+            self._waiting.add(self._calls.add(unseen), self._balancer.key_of(work))
+        return Receipt.ACCEPTED
+
+    def _place(self) -> None:
+        """Send waiting calls to the workers that have room for them."""
+        sent: dict[Member, list[Call]] = {}
+        for queue in self._waiting.queues():
+            first = queue[0].work
+            suitable = [member.capacity for member in self._active.values() if member.capacity.suits(first)]
+            if not suitable:
+                self._give_back(first, list(queue))
+                queue.clear()
+            while queue:
+                if queue[0].keys:
+                    chosen = self._balancer.choose(first, suitable)
+                    if chosen is None:
+                        break
+                    member = self._active[chosen.worker]
+                    queue[0].assign(member)
+                    sent.setdefault(member, []).append(queue[0])
+                queue.popleft()
+        for member, calls in sent.items():
+            self._roster.tell(member, Run([call.work for call in calls]))
+            # The worker must know of these rows too, to notice when all rows of a micro-batch are cancelled.
+            if cancelled := [ref for call in calls for ref in call.cancelled or ()]:
+                self._roster.tell(member, Control(cancel=cancelled))
+
+    def _give_back(self, work: Work, calls: list[Call]) -> None:
+        """Return calls that no worker suits. The scheduler holds back a missing handler's; the others are delayed."""
+        if work.handler not in self._supply.handlers:
+            self._end_unsent(calls, lambda key: Returned(*key))
+            return
+        needs = ", ".join(f"{unit} ({shown(amount)})" for unit, amount in work.resources)
+        failure = Failure("NoWorker", f"no worker of lane {self.lane!r} has this handler and {needs}")
+        wait_s = self._config.heartbeat_s
+        self._end_unsent(calls, lambda key: Ended(*key, Verdict.RETRY_AFTER, failure=failure, retry_after_s=wait_s))
+
+    def _end_unsent(self, calls: Iterable[Call], report: Callable[[Key], Report]) -> None:
+        keys = [key for call in calls for key in call.keys]
+        for key in keys:
+            self._calls.remove(key)
+        self._report([report(key) for key in keys])
+
+    def _prefetch(self, handler: str) -> Prefetch:
+        calls = sum(member.capacity.prefetch.get(handler, 0) for member in self._active.values())
+        offer = self._supply.handlers.get(handler)
+        return Prefetch(self.lane, handler, 0 if offer is None else calls * offer.spec.batch_size)
+
+    def _report(self, reports: Sequence[Report]) -> None:
+        if reports and self._sink is not None:
+            asyncio.ensure_future(self._sink(reports)).add_done_callback(lambda it: it.cancelled() or it.exception())
+
+    def _by_member(self, refs: Sequence[AttemptRef]) -> dict[Member, list[AttemptRef]]:
+        found: dict[Member, list[AttemptRef]] = {}
+        for ref in refs:
+            call = self._calls.get(ref)
+            if call is not None and call.member is not None:
+                found.setdefault(call.member, []).append(ref)
+        return found
+
+
+def _fits(engine: RemoteEngine) -> Engine:
+    return engine

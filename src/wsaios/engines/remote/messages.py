@@ -1,0 +1,197 @@
+"""The messages between a scheduler and its workers, and their signed msgpack encoding."""
+
+import hmac
+from collections.abc import Sequence
+from itertools import groupby
+from typing import Annotated, Any, Final, Generic, TypeVar, get_args
+
+import msgspec
+
+from wsaios.engines.local.tracker import Warn
+from wsaios.kernel.codec.text import storable
+from wsaios.kernel.limit import MAX_AMOUNT
+from wsaios.kernel.task import HandlerSpec
+from wsaios.ports.engine import AttemptRef, Ended, Freed, Report, Resumed, Returned, Work, WorkerLost
+from wsaios.ports.workers import WorkerState
+
+Session = tuple[int, int]
+"""The ledger's epoch, and a number that grows with each connection of its owner. A worker obeys the highest."""
+_SIGNATURE_BYTES: Final = 32
+_VERSION: Final = 1
+
+
+class Offer(msgspec.Struct, frozen=True):
+    """A handler that a worker has, with the JSON Schema of its arguments."""
+
+    spec: HandlerSpec
+    schema: dict[str, Any] = {}
+
+
+class Registration(msgspec.Struct, frozen=True):
+    """What a worker can run."""
+
+    slots: Annotated[int, msgspec.Meta(ge=1)]
+    handlers: dict[str, Offer]
+    weight: Annotated[float, msgspec.Meta(gt=0)] = 1.0
+    labels: dict[str, str] = {}
+    resources: dict[str, Annotated[float, msgspec.Meta(ge=0, le=MAX_AMOUNT)]] = {}
+
+
+class Load(msgspec.Struct, frozen=True):
+    """The use of a machine, each from 0 to 1, and the handlers whose models are loaded."""
+
+    cpu: float = 0.0
+    memory: float = 0.0
+    gpu: float | None = None
+    loaded: frozenset[str] = frozenset()
+
+
+class Heartbeat(msgspec.Struct, tag=True):
+    """A worker's sign of life. It is not numbered.
+
+    Attributes:
+        held: The attempts that it is running.
+        sent: The number of its last numbered message.
+        hears: Commands reach it. Otherwise the heartbeat does not keep it from being declared lost.
+    """
+
+    registration: Registration
+    load: Load
+    state: WorkerState
+    held: int
+    sent: int
+    dropped: int
+    hears: bool
+
+
+class Joined(msgspec.Struct, tag=True):
+    """A worker's first message of a session: the calls that run or whose outcomes follow, without their payloads."""
+
+    heartbeat: Heartbeat
+    calls: list[Work]
+
+
+class Reports(msgspec.Struct, tag=True):
+    """An engine's reports, in runs of one class, because reports have no tags."""
+
+    runs: list[tuple[str, msgspec.Raw]]
+
+
+class Run(msgspec.Struct, tag=True):
+    """Run these calls."""
+
+    works: list[Work]
+
+
+class Control(msgspec.Struct, tag=True):
+    """Call the `Engine` methods of the same names, or with `exit`, drain the worker."""
+
+    cancel: list[AttemptRef] = []
+    preempt: list[AttemptRef] = []
+    resume: list[Resumed] = []
+    recall: bool = False
+    whole: bool = False
+    exit: bool = False
+
+
+class Leaving(msgspec.Struct, tag=True):
+    """The scheduler stops, so the worker is free to serve another ledger. It is not numbered."""
+
+
+class Envelope(msgspec.Struct, array_like=True):
+    """The header of a message. `number` is 0 unless it must arrive; `ack` acknowledges the other side's messages."""
+
+    worker: str
+    ledger: str
+    session: Session
+    number: int
+    ack: int
+
+
+class Command(Envelope, array_like=True):
+    """A message to a worker. Any command of a new session opens it."""
+
+    body: list[Run | Control] | Leaving | None
+
+
+class Notice(Envelope, array_like=True):
+    """A message from a worker."""
+
+    body: Heartbeat | Joined | Reports
+
+
+M = TypeVar("M", Command, Notice)
+_ENCODER: Final = msgspec.msgpack.Encoder()
+_REPORTS: Final = {kind.__name__: msgspec.msgpack.Decoder(list[kind]) for kind in get_args(Report)}  # type: ignore[valid-type]
+
+
+class Codec(Generic[M]):
+    """Signs and encodes a lane's messages, and decodes those of class `incoming`. `dropped` counts the invalid ones."""
+
+    def __init__(self, lane: str, secret: bytes, incoming: type[M], warn: Warn) -> None:
+        self._lane = lane
+        # A signature is valid for one version, lane and direction. Without a secret it is only a checksum.
+        self._keys = {
+            kind: hmac.digest(secret, f"{_VERSION} {kind.__name__} {lane}".encode(), "sha256")
+            for kind in (Command, Notice)
+        }
+        self._incoming_key = self._keys[incoming]
+        self._decoder: msgspec.msgpack.Decoder[M] = msgspec.msgpack.Decoder(incoming)
+        self._warn = warn
+        self.dropped = 0
+
+    def encode(self, message: Command | Notice) -> bytes:
+        """Return the signature followed by the message."""
+        data = _encode(message)
+        return hmac.digest(self._keys[type(message)], data, "sha256") + data
+
+    def decode(self, message: bytes) -> M | None:
+        """Return the message, or None if it is dropped."""
+        data = memoryview(message)[_SIGNATURE_BYTES:]
+        if not hmac.compare_digest(message[:_SIGNATURE_BYTES], hmac.digest(self._incoming_key, data, "sha256")):
+            self.drop("its signature is wrong; the scheduler and all workers need the same secret")
+            return None
+        try:
+            return self._decoder.decode(data)
+        except (ValueError, RecursionError) as error:
+            self.drop(str(error))
+            return None
+
+    def drop(self, reason: str) -> None:
+        """Count a dropped message. The 1st, 2nd, 4th, 8th and so on are logged."""
+        self.dropped += 1
+        if self.dropped.bit_count() == 1:
+            self._warn("dropped a malformed message", lane=self._lane, reason=reason, dropped=self.dropped)
+
+
+def pack(reports: Sequence[Report]) -> Reports:
+    """Encode reports."""
+    return Reports([(kind.__name__, msgspec.Raw(_encode(list(run)))) for kind, run in groupby(reports, type)])
+
+
+def unpack(packed: Reports) -> list[Report]:
+    """Decode reports. Raises `KeyError` or `ValueError` if they are malformed."""
+    return [report for name, data in packed.runs for report in _REPORTS[name].decode(data)]
+
+
+def ended_by(report: Report) -> Sequence[tuple[int, int]]:
+    """Return the attempts of which this may be the last report."""
+    if isinstance(report, Ended | Freed | Returned):
+        return ((report.task, report.fence),)
+    return report.held if isinstance(report, WorkerLost) else ()
+
+
+def _encode(value: object) -> bytes:
+    try:
+        return _ENCODER.encode(value)
+    except UnicodeEncodeError:
+        # A handler's error message or output may hold a lone surrogate.
+        return _ENCODER.encode(_storable(msgspec.to_builtins(value, builtin_types=(bytes,))))
+
+
+def _storable(value: object) -> object:
+    if isinstance(value, dict):
+        return {_storable(key): _storable(each) for key, each in value.items()}
+    if isinstance(value, list | tuple):
+        return [_storable(each) for each in value]
+    return storable(value) if isinstance(value, str) else value

@@ -1,0 +1,250 @@
+"""The scheduler's sessions with the workers of one lane: discovery, reliable delivery and the detection of loss."""
+
+import asyncio
+from collections.abc import Awaitable, Sequence
+from datetime import UTC, datetime
+from functools import partial
+from itertools import count
+from typing import Protocol
+
+from wsaios.config.lanes import RemoteLane
+from wsaios.engines.invoke.mailbox import Mailbox
+from wsaios.engines.local.tracker import Warn
+from wsaios.engines.remote.capacity import Capacity
+from wsaios.engines.remote.link import Link
+from wsaios.engines.remote.messages import (
+    Codec,
+    Command,
+    Control,
+    Heartbeat,
+    Joined,
+    Leaving,
+    Notice,
+    Reports,
+    Run,
+    Session,
+    unpack,
+)
+from wsaios.engines.remote.transport import SchedulerTransport
+from wsaios.ports.engine import Report, Work
+from wsaios.ports.workers import WorkerView
+
+
+class Member:
+    """One worker.
+
+    Attributes:
+        joined: It has answered in this session. An older heartbeat proves nothing.
+        committed: The last of its messages whose reports are durable, so that it may forget them.
+        missed: The heartbeat intervals that have begun since its last message.
+        outgoing: The commands for the next message.
+    """
+
+    def __init__(self, worker: str, session: Session, heartbeat: Heartbeat) -> None:
+        self.id = worker
+        self.session = session
+        self.heartbeat = heartbeat
+        self.heartbeat_at = datetime.now(UTC)
+        self.capacity = Capacity(worker, heartbeat.registration)
+        self.link: Link[list[Run | Control]] = Link()
+        self.joined = self.draining = False
+        self.committed = self.missed = 0
+        self.outgoing: list[Run | Control] = []
+
+    def view(self, lane: str) -> WorkerView:
+        """Describe the worker."""
+        offer, load = self.heartbeat.registration, self.heartbeat.load
+        return WorkerView(
+            self.id,
+            lane,
+            "draining" if self.draining else "active",
+            offer.slots,
+            self.capacity.busy,
+            offer.weight,
+            sorted(offer.handlers),
+            sorted(load.loaded),
+            offer.labels,
+            offer.resources,
+            load.cpu,
+            load.memory,
+            load.gpu,
+            self.heartbeat.dropped,
+            self.heartbeat_at,
+        )
+
+
+class Listener(Protocol):
+    """Receives what happens to the workers of a `Roster`."""
+
+    def joined(self, member: Member, calls: list[Work]) -> None:
+        """Take note of a new worker, and of the calls that it already holds."""
+
+    def changed(self) -> None:
+        """Take note that a worker's registration or state has changed."""
+
+    def reported(self, member: Member, reports: Sequence[Report]) -> Awaitable[None]:
+        """Accept a worker's reports; the awaitable completes when they, and all earlier ones, are durable."""
+
+    def left(self, member: Member, reason: str | None) -> None:
+        """Take note that a worker is gone. `reason` is None if it has reported every call that it started."""
+
+
+class Roster:
+    """Keeps a session with each worker that sends heartbeats. Use it only on the event loop."""
+
+    def __init__(
+        self, lane: str, config: RemoteLane, transport: SchedulerTransport, listener: Listener, warn: Warn
+    ) -> None:
+        self._lane = lane
+        self._config = config
+        self._transport = transport
+        self._listener = listener
+        self._warn = warn
+        self.codec = Codec(lane, config.secret(), Notice, warn)
+        self.members: dict[str, Member] = {}
+        self._sessions = count(1)
+        self._ledger, self._epoch = "", 0
+        self._due: dict[str, Member] = {}
+        self._timer: asyncio.TimerHandle | None = None
+        self._answered = asyncio.Event()
+        self._foreign: set[str] = set()
+
+    async def open(self, ledger: str, epoch: int) -> None:
+        """Start to listen, and wait a bounded time for the workers that were recently alive to join."""
+        self._ledger, self._epoch, self._answered = ledger, epoch, asyncio.Event()
+        loop = asyncio.get_running_loop()
+        inbox = Mailbox(loop, self._receive, self._flush)
+        self._timer = loop.call_later(self._config.heartbeat_s, self._tick)
+        await self._transport.open(inbox.post)
+        inbox.collect()
+        self._flush()
+        try:
+            async with asyncio.timeout(self._config.adopt_s):
+                while not all(member.joined for member in self.members.values()):
+                    self._answered.clear()
+                    await self._answered.wait()
+        except TimeoutError:
+            return
+
+    async def close(self) -> None:
+        """End all sessions. The workers keep running their calls, and keep the outcomes for the next owner."""
+        if self._timer is None:
+            return
+        self._timer.cancel()
+        self._flush()
+        for member in self.members.values():
+            self._send(member, 0, Leaving())
+        self._timer, self.members = None, {}
+        await self._transport.close()
+
+    def tell(self, member: Member, command: Run | Control | None) -> None:
+        """Queue a command, or with None only an acknowledgement. One message takes all of a turn of the event loop."""
+        if command is not None:
+            member.outgoing.append(command)
+        if not self._due:
+            asyncio.get_running_loop().call_soon(self._flush)
+        self._due[member.id] = member
+
+    def _flush(self) -> None:
+        due, self._due = self._due, {}
+        for member in due.values():
+            if self.members.get(member.id) is member:
+                commands, member.outgoing = member.outgoing, []
+                self._send(member, member.link.add(commands) if commands else 0, commands or None)
+
+    def _send(self, member: Member, number: int, body: list[Run | Control] | Leaving | None) -> None:
+        command = Command(member.id, self._ledger, member.session, number, member.committed, body)
+        self._transport.send(member.id, self.codec.encode(command))
+
+    def _receive(self, data: bytes) -> None:
+        notice = None if self._timer is None else self.codec.decode(data)
+        if notice is None:
+            return
+        member, body = self.members.get(notice.worker), notice.body
+        if member is None or (notice.ledger, notice.session) != (self._ledger, member.session):
+            if type(body) is Heartbeat:
+                self._discover(notice, body)
+            return
+        member.link.acknowledge(notice.ack)
+        if isinstance(body, Heartbeat):
+            self._heartbeat(member, body)
+        elif member.link.accept(notice.number):
+            member.missed = 0
+            if isinstance(body, Joined):
+                member.joined = True
+                self._heartbeat(member, body.heartbeat)
+                self._listener.joined(member, body.calls)
+                self._answered.set()
+            self._pass_on(member, self._reports_in(body))
+
+    def _reports_in(self, body: Joined | Reports) -> list[Report]:
+        try:
+            return unpack(body) if isinstance(body, Reports) else []
+        except (KeyError, ValueError) as error:
+            self.codec.drop(f"{type(error).__name__}: {error}; use the same version of WSAIOS everywhere")
+            return []
+
+    def _discover(self, notice: Notice, heartbeat: Heartbeat) -> None:
+        """Handle a heartbeat from outside this owner's sessions."""
+        member = self.members.get(notice.worker)
+        if heartbeat.state == "stopped":
+            if member is not None:
+                self._remove(member, f"worker {member.id} stopped")
+        elif member is None:
+            member = Member(notice.worker, (self._epoch, next(self._sessions)), heartbeat)
+            self.members[member.id] = member
+            self.tell(member, None)
+        elif member.missed and heartbeat.hears and notice.ledger != self._ledger and member.id not in self._foreign:
+            self._foreign.add(member.id)
+            hint = "give each ledger its own lane name or broker"
+            self._warn("a worker is serving another ledger", lane=self._lane, worker=member.id, reason=hint)
+
+    def _heartbeat(self, member: Member, heartbeat: Heartbeat) -> None:
+        if heartbeat.state == "stopped":
+            complete = member.link.received == heartbeat.sent
+            self._remove(member, None if complete else f"worker {member.id} stopped")
+            return
+        if heartbeat.hears:
+            member.missed = 0
+        member.heartbeat, member.heartbeat_at, member.capacity.load = heartbeat, datetime.now(UTC), heartbeat.load
+        member.draining |= heartbeat.state == "draining"
+        if member.draining or heartbeat.registration != member.capacity.registration:
+            member.capacity.register(heartbeat.registration)
+            self._listener.changed()
+        if member.draining:
+            self.tell(member, None)
+
+    def _pass_on(self, member: Member, reports: Sequence[Report]) -> None:
+        durable = asyncio.ensure_future(self._listener.reported(member, reports))
+        durable.add_done_callback(partial(self._committed, member, member.link.received))
+
+    def _committed(self, member: Member, number: int, durable: asyncio.Future[None]) -> None:
+        if not durable.cancelled() and durable.exception() is None:
+            member.committed = max(member.committed, number)
+            if member.draining:
+                self.tell(member, None)
+
+    def _tick(self) -> None:
+        """Count intervals rather than time, so that a pause of this process makes no worker seem silent."""
+        self._timer = asyncio.get_running_loop().call_later(self._config.heartbeat_s, self._tick)
+        for member in list(self.members.values()):
+            member.missed = member.missed + 1 if self._transport.connected else 0
+            if member.missed > self._config.missed_heartbeats:
+                reason = f"worker {member.id} missed {self._config.missed_heartbeats} heartbeats"
+                if member.joined:
+                    self._warn("a worker was lost", lane=self._lane, reason=reason)
+                self._remove(member, reason)
+                continue
+            for number, commands in member.link.overdue():
+                self._send(member, number, commands)
+            if member.committed < member.link.received:
+                # After a failed commit the scheduler applies the reports again, but completes no awaitable for them.
+                self._pass_on(member, ())
+            self.tell(member, None)
+
+    def _remove(self, member: Member, reason: str | None) -> None:
+        del self.members[member.id]
+        self._transport.forget(member.id)
+        self._answered.set()
+        if member.joined:
+            self._listener.left(member, reason)

@@ -1,0 +1,90 @@
+"""`Router`: the `Engine` port over the local engine and the engines of remote lanes."""
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from typing import Literal
+
+from wsaios.ports.engine import AttemptRef, Engine, OutcomeSink, Receipt, Resumed, Work
+
+
+class Router:
+    """Sends work to the engine of its lane. Other calls go to every engine, since each ignores unknown attempts.
+
+    Args:
+        local: Runs the lanes that are not in `remote`.
+        describe: Fills in a remote call's `resources` and `key`.
+        started: Called once all engines have started, before `start` returns.
+    """
+
+    name = "router"
+
+    def __init__(
+        self,
+        local: Engine,
+        remote: Mapping[str, Engine],
+        describe: Callable[[Work], None] = lambda _: None,
+        started: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._local = local
+        self._remote = remote
+        self._engines = [local, *remote.values()]
+        self._describe = describe
+        self._started = started
+        self.capabilities = self._engines[-1].capabilities
+
+    async def start(self, sink: OutcomeSink) -> None:
+        """Start all engines."""
+        await self._local.start(sink)
+        await asyncio.gather(*(engine.start(sink) for engine in self._remote.values()))
+        self._started()
+
+    async def submit(self, batch: Sequence[Work]) -> Sequence[Receipt]:
+        """Submit each item to its lane's engine, and return the receipts in order."""
+        places: dict[Engine, list[int]] = {}
+        for at, work in enumerate(batch):
+            engine = self._remote.get(work.lane)
+            if engine is not None:
+                self._describe(work)
+            places.setdefault(engine or self._local, []).append(at)
+        receipts = [Receipt.UNKNOWN] * len(batch)
+        for engine, own in places.items():
+            for at, receipt in zip(own, await engine.submit([batch[at] for at in own]), strict=True):
+                receipts[at] = receipt
+        return receipts
+
+    def cancel(self, refs: Sequence[AttemptRef]) -> None:
+        """Request cancellation of these attempts."""
+        for engine in self._engines:
+            engine.cancel(refs)
+
+    def preempt(self, refs: Sequence[AttemptRef]) -> None:
+        """Ask these calls to yield at their next checkpoint."""
+        for engine in self._engines:
+            engine.preempt(refs)
+
+    def resume(self, resumed: Sequence[Resumed]) -> None:
+        """Resume suspended calls."""
+        for engine in self._engines:
+            engine.resume(resumed)
+
+    def recall(self, *, whole: bool = False) -> None:
+        """Give back attempts that have not started."""
+        for engine in self._engines:
+            engine.recall(whole=whole)
+
+    def capacity(self) -> Mapping[str, int]:
+        """Return the number of free slots in each lane."""
+        return {lane: free for engine in self._engines for lane, free in engine.capacity().items()}
+
+    async def probe(self, refs: Sequence[AttemptRef]) -> Mapping[AttemptRef, Literal["running", "unknown"]]:
+        """Return for each attempt whether any engine is running it."""
+        answers = [await engine.probe(refs) for engine in self._engines]
+        return {ref: "running" if any(each[ref] == "running" for each in answers) else "unknown" for ref in refs}
+
+    async def drain(self, timeout_s: float) -> bool:
+        """Wait until no engine runs a call; return False on timeout."""
+        return all(await asyncio.gather(*(engine.drain(timeout_s) for engine in self._engines)))
+
+    async def stop(self) -> None:
+        """Stop all engines."""
+        await asyncio.gather(*(engine.stop() for engine in self._engines))

@@ -1,0 +1,50 @@
+"""Sum up what the workers of a lane offer, as the slots, resources and handlers that the scheduler plans with."""
+
+from collections import Counter
+from collections.abc import Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from wsaios.engines.remote.capacity import Capacity
+from wsaios.engines.remote.messages import Offer
+from wsaios.kernel.limit import MAX_AMOUNT, MILLION, TASKS, Limit
+
+
+class Supply(msgspec.Struct, frozen=True):
+    """What a lane's workers offer together. `largest` is the most of each resource that one worker has ever had."""
+
+    slots: int = 0
+    resources: dict[str, float] = {}
+    handlers: dict[str, Offer] = {}
+    largest: dict[str, int] = {}
+
+
+def supply_of(workers: Sequence[Capacity], draining_calls: int, before: Supply) -> Supply:
+    """Sum up the active workers. Calls that finish on draining workers keep their slots."""
+    slots, largest = sum(each.slots for each in workers), dict(before.largest)
+    total: Counter[str] = Counter()
+    calls: Counter[str] = Counter()
+    offers: dict[str, Offer] = {}
+    for each in workers:
+        total.update(each.resources)
+        largest.update({unit: max(amount, largest.get(unit, 0)) for unit, amount in each.resources.items()})
+        # The description of the worker that joined last wins, as it should during an upgrade.
+        offers.update(each.registration.handlers)
+        for name in each.registration.handlers:
+            calls[name] += min(each.slots, each.limits.get(name, each.slots))
+    # The scheduler pauses a task that needs more than its lane has. That must not happen because a worker is away.
+    resources = {unit: min(MAX_AMOUNT, max(total[unit], most) / MILLION) for unit, most in largest.items()}
+    handlers = {name: _limited(offer, calls[name], slots) for name, offer in offers.items()}
+    return Supply(slots + draining_calls, resources, handlers, largest)
+
+
+def _limited(offer: Offer, calls: int, slots: int) -> Offer:
+    """Limit a handler to the calls that its workers can run, so that its tasks leave the other workers' slots alone."""
+    own = offer.spec.limit
+    if calls >= slots and (own is None or TASKS not in own.running):
+        return offer
+    limit = Limit(f"handler:{offer.spec.name}", {TASKS: calls}).over(own)
+    if limit.learn is not None:
+        limit = replace(limit, learn=replace(limit.learn, most=max(calls, limit.learn.most)))
+    return replace(offer, spec=replace(offer.spec, limit=limit))

@@ -1,0 +1,238 @@
+"""`Worker`: runs the calls of a remote lane in a local engine, and keeps their reports until they are durable."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from wsaios.config.lanes import RemoteLane
+from wsaios.engines.invoke.mailbox import Mailbox
+from wsaios.engines.local.engine import LocalEngine
+from wsaios.engines.local.tracker import Warn, silent
+from wsaios.engines.remote.link import Link
+from wsaios.engines.remote.messages import (
+    Codec,
+    Command,
+    Control,
+    Heartbeat,
+    Joined,
+    Leaving,
+    Load,
+    Notice,
+    Registration,
+    Run,
+    Session,
+    ended_by,
+    pack,
+)
+from wsaios.engines.remote.transport import WorkerTransport
+from wsaios.kernel.task import Failure
+from wsaios.ports.engine import (
+    Attempt,
+    AttemptRef,
+    Ended,
+    Prefetch,
+    ProgressReport,
+    Receipt,
+    Report,
+    Resumed,
+    Returned,
+    Verdict,
+    Work,
+    WorkerLost,
+)
+from wsaios.ports.workers import WorkerState
+
+
+class Worker:
+    """Serves the newest owner of one ledger at a time.
+
+    Args:
+        lanes: The lane of `engine` that runs each handler.
+        registration: Returns what the worker offers; it is asked for each heartbeat.
+        measure: Returns the machine's load.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        lane: str,
+        config: RemoteLane,
+        transport: WorkerTransport,
+        engine: LocalEngine,
+        *,
+        lanes: Mapping[str, str],
+        registration: Callable[[], Registration],
+        measure: Callable[[], Awaitable[Load]],
+        warn: Warn = silent,
+    ) -> None:
+        self.id = name
+        self._config = config
+        self._transport = transport
+        self._engine = engine
+        self._lanes = lanes
+        self._registration = registration
+        self._measure = measure
+        self._warn = warn
+        self._codec = Codec(lane, config.secret(), Command, warn)
+        self._link: Link[Joined | Sequence[Report]] = Link()
+        self._ledger = ""
+        self._session: Session = (0, 0)
+        self._missed = config.missed_heartbeats + 1
+        self._state: WorkerState = "active"
+        self._load = Load()
+        self._prefetch: dict[str, Prefetch] = {}
+        self._commands: asyncio.Queue[bytes] = asyncio.Queue()
+        self._draining = asyncio.Event()
+        self._acknowledged = asyncio.Event()
+        self._grace = asyncio.timeout(None)
+        self._deadline_s: float | None = None
+        self._serving = False
+
+    async def run(self) -> None:
+        """Serve until the worker has been drained."""
+        inbox = Mailbox(asyncio.get_running_loop(), self._commands.put_nowait, lambda: None)
+        await self._engine.start(self._report)
+        await self._transport.open(self.id, inbox.post)
+        try:
+            async with asyncio.TaskGroup() as group:
+                tasks = [group.create_task(self._obey()), group.create_task(self._beat())]
+                await self._serve()
+                for task in tasks:
+                    task.cancel()
+        finally:
+            if unfinished := [ref for work in self._engine.running() for ref in _refs(work)]:
+                self._report([WorkerLost(unfinished, f"worker {self.id} was stopped")])
+            self._state = "stopped"
+            self._send(0, self._heartbeat())
+            await self._engine.stop()
+            await self._transport.close()
+
+    def drain(self, grace_s: float | None = None) -> None:
+        """Take no more calls, and make `run` return once all outcomes are durable, or after `grace_s`."""
+        if grace_s is not None:
+            self._deadline_s = asyncio.get_running_loop().time() + grace_s
+            if self._serving and not self._grace.expired():
+                self._grace.reschedule(self._deadline_s)
+        if self._state == "active":
+            self._state = "draining"
+            self._draining.set()
+
+    async def _serve(self) -> None:
+        with suppress(TimeoutError):
+            async with self._grace:
+                self._grace.reschedule(self._deadline_s)
+                self._serving = True
+                try:
+                    await self._draining.wait()
+                    self._send(0, self._heartbeat())
+                    self._engine.recall(whole=True)
+                    while not await self._engine.drain(self._config.heartbeat_s):
+                        pass
+                    while any(ended_by(report) for report in self._unacknowledged()):
+                        self._acknowledged.clear()
+                        await self._acknowledged.wait()
+                finally:
+                    self._serving = False
+
+    async def _beat(self) -> None:
+        while True:
+            self._load = await self._measure()
+            for number, body in self._link.overdue() if self._hears() else ():
+                self._send(number, body)
+            self._send(0, self._heartbeat())
+            await asyncio.sleep(self._config.heartbeat_s)
+            self._missed += 1
+
+    def _hears(self) -> bool:
+        return self._missed <= self._config.missed_heartbeats
+
+    def _heartbeat(self) -> Heartbeat:
+        held = sum(len(work.attempts) for work in self._engine.running())
+        return Heartbeat(
+            self._registration(), self._load, self._state, held, self._link.sent, self._codec.dropped, self._hears()
+        )
+
+    async def _obey(self) -> None:
+        while True:
+            command = self._codec.decode(await self._commands.get())
+            if command is None or command.worker != self.id:
+                continue
+            if (command.ledger, command.session) != (self._ledger, self._session) and not await self._join(command):
+                continue
+            self._missed = self._config.missed_heartbeats + 1 if isinstance(command.body, Leaving) else 0
+            self._link.acknowledge(command.ack)
+            self._acknowledged.set()
+            if isinstance(command.body, list) and self._link.accept(command.number):
+                for each in command.body:
+                    if isinstance(each, Run):
+                        await self._run(each.works)
+                    else:
+                        self._control(each)
+
+    async def _join(self, command: Command) -> bool:
+        """Open the command's session, unless the current owner is newer or of another ledger, and is still heard."""
+        continues = command.ledger == self._ledger and command.session > self._session
+        if isinstance(command.body, Leaving) or (self._hears() and not continues):
+            return False
+        if not continues:
+            # Attempts of different ledgers can have the same ids.
+            await self._engine.start(self._report)
+            self._link, self._prefetch = Link(), {}
+        running = self._engine.running()
+        # The new owner knows of no suspended call, so reports about slots are not repeated.
+        reports = [each for each in self._unacknowledged() if isinstance(each, ProgressReport) or ended_by(each)]
+        self._engine.resume([Resumed(_refs(work)[0], None) for work in running])
+        calls = [replace(work, attempts=[_without_data(each) for each in work.attempts]) for work in running]
+        finished = dict.fromkeys(key for report in reports for key in ended_by(report))
+        calls += [Work("", "", [Attempt(*key, 0, 0, b"", "")]) for key in finished]
+        self._ledger, self._session, self._link, self._missed = command.ledger, command.session, Link(), 0
+        joined = Joined(self._heartbeat(), calls)
+        self._send(self._link.add(joined), joined)
+        self._report([*self._prefetch.values(), *reports])
+        return True
+
+    async def _run(self, works: list[Work]) -> None:
+        if self._state != "active":
+            self._report([Returned(*ref) for work in works for ref in _refs(work)])
+            return
+        for work in works:
+            work.lane = self._lanes.get(work.handler, "")
+        for work, receipt in zip(works, await self._engine.submit(works), strict=True):
+            if receipt == Receipt.REJECTED:
+                reason = f"worker {self.id} cannot run this call of {work.handler!r}; is it batched there too?"
+                self._report([Ended(*ref, Verdict.FAILED, failure=Failure("Rejected", reason)) for ref in _refs(work)])
+
+    def _control(self, control: Control) -> None:
+        self._engine.cancel(control.cancel)
+        self._engine.resume(control.resume)
+        self._engine.preempt(control.preempt)
+        if control.recall:
+            self._engine.recall(whole=control.whole)
+        if control.exit:
+            self.drain()
+
+    def _report(self, reports: Sequence[Report]) -> Awaitable[None]:
+        if reports and self._state != "stopped":
+            self._prefetch.update({each.handler: each for each in reports if type(each) is Prefetch})
+            self._send(self._link.add(reports), reports)
+        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        done.set_result(None)
+        return done
+
+    def _unacknowledged(self) -> list[Report]:
+        return [report for _, body in self._link.unacknowledged if not isinstance(body, Joined) for report in body]
+
+    def _send(self, number: int, body: Heartbeat | Joined | Sequence[Report]) -> None:
+        packed = body if isinstance(body, Heartbeat | Joined) else pack(body)
+        notice = Notice(self.id, self._ledger, self._session, number, self._link.received, packed)
+        self._transport.send(self._codec.encode(notice))
+
+
+def _refs(work: Work) -> list[AttemptRef]:
+    return [AttemptRef(each.task, each.fence) for each in work.attempts]
+
+
+def _without_data(attempt: Attempt) -> Attempt:
+    return replace(attempt, payload=b"", saved=None)

@@ -1,0 +1,53 @@
+"""The workers of remote lanes, as operators see and steer them."""
+
+from datetime import datetime
+from typing import Literal, Protocol
+
+import msgspec
+
+WorkerState = Literal["active", "draining", "stopped"]
+
+
+class WorkerView(msgspec.Struct, frozen=True):
+    """One worker, as of its last heartbeat.
+
+    Attributes:
+        running: The calls that hold a slot now.
+        loaded: The handlers whose models are loaded.
+        cpu: The use of the machine's processors, from 0 to 1, like `memory` and `gpu`.
+        gpu: None if the machine has none.
+        dropped: The malformed or wrongly signed messages that the worker has dropped.
+    """
+
+    id: str
+    lane: str
+    state: WorkerState
+    slots: int
+    running: int
+    weight: float
+    handlers: list[str]
+    loaded: list[str]
+    labels: dict[str, str]
+    resources: dict[str, float]
+    cpu: float
+    memory: float
+    gpu: float | None
+    dropped: int
+    heartbeat_at: datetime
+
+
+class WorkerList(msgspec.Struct, frozen=True):
+    """All workers. `dropped` counts, by lane, the malformed or wrongly signed messages that the scheduler dropped."""
+
+    items: list[WorkerView] = []
+    dropped: dict[str, int] = {}
+
+
+class Workers(Protocol):
+    """The workers of all remote lanes."""
+
+    def workers(self) -> WorkerList:
+        """List the workers."""
+
+    def drain_worker(self, worker: str) -> WorkerView | None:
+        """Tell a worker to finish its calls and exit. Return it, or None if there is no such worker."""

@@ -1,0 +1,22 @@
+"""Listing and draining the workers of remote lanes."""
+
+from wsaios.kernel.errors import UnknownWorker
+from wsaios.ports.workers import WorkerList, Workers, WorkerView
+
+
+class WorkerService:
+    """Answers requests about workers. `source` is None in a scheduler without remote lanes."""
+
+    def __init__(self) -> None:
+        self.source: Workers | None = None
+
+    async def list(self) -> WorkerList:
+        """List the workers."""
+        return WorkerList() if self.source is None else self.source.workers()
+
+    async def drain(self, worker: str) -> WorkerView:
+        """Tell a worker to finish its calls and exit. Raises `UnknownWorker`."""
+        view = None if self.source is None else self.source.drain_worker(worker)
+        if view is None:
+            raise UnknownWorker(worker)
+        return view

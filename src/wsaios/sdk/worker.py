@@ -1,0 +1,156 @@
+"""Build the worker of a remote lane from the handlers and models of a `Scheduler` that is never started."""
+
+# ruff: noqa: SLF001  # a Scheduler already validates and describes handlers and models
+
+import asyncio
+import re
+import secrets
+import socket
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from wsaios.bootstrap.lanes import MAX_SLOTS, usable_cpus
+from wsaios.bootstrap.log import StderrLog
+from wsaios.bootstrap.transports import transports_of
+from wsaios.config.file import Config
+from wsaios.config.lanes import RemoteLane
+from wsaios.engines.invoke.handlers import Handlers
+from wsaios.engines.invoke.schema import arguments_schema
+from wsaios.engines.local.engine import LocalEngine
+from wsaios.engines.remote.capacity import GPU
+from wsaios.engines.remote.messages import Load, Offer, Registration
+from wsaios.engines.remote.worker import Worker
+from wsaios.kernel.errors import InvalidInput, MissingExtra, UnknownHandler
+from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MODEL, LaneSpec, Processes
+from wsaios.planning.calls import amounts_of, check_integer, seconds
+from wsaios.sdk.definitions import register_handlers
+from wsaios.sdk.embedded.scheduler import Scheduler
+from wsaios.sdk.handler_import import import_function
+
+_MAX_GPUS: Final = 1024
+
+
+class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The options of ``wsaios worker start``. `processes` and `batch_size` apply to `handlers`."""
+
+    lane: str | None = None
+    handlers: Sequence[str] = ()
+    slots: int | None = None
+    weight: float = 1.0
+    labels: dict[str, str] = {}
+    resources: dict[str, float] = {}
+    processes: bool = False
+    batch_size: int | None = None
+
+
+class WorkerProgram:
+    """A worker with its handlers and models.
+
+    Args:
+        app: Its handlers are offered too. Without it, only those in `options` or in the lane's table are.
+
+    Raises:
+        InvalidInput, UnknownHandler, MissingExtra: names the option, handler or library.
+    """
+
+    def __init__(self, config: Config, folder: Path, options: WorkerOptions, app: Scheduler | None = None) -> None:
+        self.lane, lane = _lane_of(config, options.lane)
+        self._options = _checked(options)
+        self.slots = check_integer("--slots", len(usable_cpus()) if options.slots is None else options.slots, 1, MAX_SLOTS)
+        self._host = host = app or Scheduler("sqlite:///:memory:", config=bare)
+        wanted = list(options.handlers or lane.handlers)
+        for name in wanted:
+            self._add(name, config, folder)
+        if app is not None:
+            wanted += [each.name for each in app._handlers if each.name not in {API_HANDLER, CALLBACK_HANDLER}]
+        self._handlers = {each.name: each for each in host._handlers if each.name in wanted}
+        self.names = sorted(self._handlers)
+        if not self.names:
+            raise InvalidInput("--handler", f"give at least one, or list the handlers in [lanes.{self.lane}]")
+        self._schemas = {name: host._schemas.get(name) or arguments_schema(it) for name, it in self._handlers.items()}
+        kinds = {
+            name: host._specs[name].kind or ("async" if handler.coroutine else "thread")
+            for name, handler in self._handlers.items()
+        }
+        processes = {"process": Processes(folder=str(folder))}
+        lanes = {str(kind): LaneSpec(kind, self.slots, kind, processes.get(kind, Processes())) for kind in kinds.values()}
+        warn = StderrLog().warning
+        transport = transports_of(lane)[1](self.lane, lane, warn)
+        try:
+            from wsaios.engines.remote import machine  # noqa: PLC0415
+        except ModuleNotFoundError as error:
+            raise MissingExtra(f"{error.name}, which a worker needs,", lane.engine) from error
+        self._machine = machine
+        self.worker = Worker(
+            f"{re.sub(r'[^A-Za-z0-9.-]', '-', socket.gethostname())}-{secrets.token_hex(3)}",
+            self.lane,
+            lane,
+            transport,
+            LocalEngine(host._handlers, lanes, warn=warn),
+            lanes=kinds,
+            registration=self._registration,
+            measure=self._measure,
+            warn=warn,
+        )
+
+    async def run(self) -> None:
+        """Serve until `worker` has been drained."""
+        models = self._host._models
+        models.served = {name: model for name, model in models.served.items() if f"{MODEL}{name}" in self._handlers}
+        # The cache of answers is in the ledger, which a worker cannot reach.
+        models.answers = None
+        models.preload()
+        try:
+            await self.worker.run()
+        finally:
+            await models.unload()
+
+    def _add(self, name: str, config: Config, folder: Path) -> None:
+        host, model = self._host, name.removeprefix(MODEL)
+        if name in host._handlers:
+            return
+        if name.startswith(MODEL) and model in config.models:
+            host._add_model(model, config.models[model])
+        elif name.startswith(MODEL):
+            register_handlers(host, host._specs, [name])
+        elif ":" in name:
+            lane = "process" if self._options.processes else "thread"
+            function = import_function(name, folder)
+            plain = not Handlers().add(name, function, batched=self._options.batch_size is not None).coroutine
+            host.add_handler(name, function, lane=lane if plain else "default", batch_size=self._options.batch_size)
+        else:
+            raise UnknownHandler(name, "give MODULE:FUNCTION, model/NAME, or a handler of the Scheduler in --app")
+
+    def _registration(self) -> Registration:
+        options, specs = self._options, self._host._specs
+        offers = {name: Offer(specs[name], schema) for name, schema in self._schemas.items()}
+        return Registration(self.slots, offers, options.weight, options.labels, options.resources)
+
+    async def _measure(self) -> Load:
+        served = self._host._models.served
+        loaded = frozenset(f"{MODEL}{name}" for name, model in served.items() if model.pool.loaded)
+        return Load(*self._machine.cpu_and_memory(), await asyncio.to_thread(self._machine.gpu), loaded)
+
+
+def _lane_of(config: Config, name: str | None) -> tuple[str, RemoteLane]:
+    remote = {each: lane for each, lane in config.lanes.items() if isinstance(lane, RemoteLane)}
+    if not remote:
+        raise InvalidInput("--config", 'no lane is remote; add [lanes.NAME] with engine = "celery" and a broker')
+    if name is None and len(remote) == 1:
+        (name,) = remote
+    if name is None or name not in remote:
+        raise InvalidInput("--lane", f"must be one of the remote lanes: {', '.join(remote)}")
+    return name, remote[name]
+
+
+def _checked(options: WorkerOptions) -> WorkerOptions:
+    seconds("--weight", options.weight, 0.001, 1_000_000.0, what="number")
+    amounts_of("--resource", options.resources)
+    amounts_of("--label", {f"{name}={value}": 1 for name, value in options.labels.items()})
+    gpus = options.resources.get(GPU, 0)
+    if gpus != int(gpus) or gpus > _MAX_GPUS:
+        raise InvalidInput("--resource", f"{GPU} must be a whole number up to {_MAX_GPUS}")
+    return options
