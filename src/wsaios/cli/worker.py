@@ -56,7 +56,6 @@ def start(
         import signal
 
         from wsaios.cli.workflow.follow import run_loop
-        from wsaios.config.file import read_config
         from wsaios.sdk.embedded.scheduler import Scheduler
         from wsaios.sdk.embedded.signals import Signals
         from wsaios.sdk.handler_import import import_object
@@ -79,11 +78,10 @@ def start(
         )
 
         async def main() -> None:
-            configured = read_config(config, origin)
             found = None if app is None else import_object(app, origin, "--app")
             if not isinstance(found, Scheduler | None):
                 raise InvalidInput("--app", f"{app} is {type(found).__name__}, not a wsaios.Scheduler")
-            program = WorkerProgram(configured, origin, options, found)
+            program = WorkerProgram(config, origin, options, found)
             signals = Signals(lambda: program.worker.drain(grace))
             signals.listen(signal.SIGTERM, signal.SIGINT)
             offered = f"{program.slots} slots for {', '.join(program.names)}"

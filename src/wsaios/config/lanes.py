@@ -1,6 +1,7 @@
 """The ``[lanes.NAME]`` tables: lanes whose tasks run on workers, or in the scheduler's process."""
 
 import os
+from collections.abc import Mapping, Sequence
 from typing import Annotated, Final, Literal
 from urllib.parse import urlsplit
 
@@ -8,7 +9,7 @@ import msgspec
 
 from wsaios.config.convert import check_table, convert, key_path
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import LaneKind
+from wsaios.kernel.task import LaneKind, LaneSpec
 from wsaios.planning.calls import check_name
 
 Balance = Literal["least_connections", "round_robin", "weighted", "consistent_hash", "load"]
@@ -22,7 +23,7 @@ class LocalLane(msgspec.Struct, frozen=True):
 
     slots: Annotated[int, msgspec.Meta(ge=1)]
     engine: Literal["local"] = "local"
-    kind: LaneKind = "async"
+    kind: LaneKind | None = None
     handlers: tuple[str, ...] = ()
 
 
@@ -67,6 +68,32 @@ def lanes_config(path: str, section: object) -> dict[str, LaneConfig]:
             if routed.setdefault(check_name(f"{place}.handlers", handler), name) != name:
                 raise InvalidInput(f"{place}.handlers", f"{handler!r} is already in lane {routed[handler]!r}")
     return lanes
+
+
+def remote_lanes(lanes: Mapping[str, LaneConfig]) -> dict[str, RemoteLane]:
+    """Return the remote lanes."""
+    return {name: lane for name, lane in lanes.items() if isinstance(lane, RemoteLane)}
+
+
+def local_lanes(lanes: Mapping[str, LaneConfig], given: Sequence[LaneSpec] = ()) -> tuple[LaneSpec, ...]:
+    """Return the lanes `given` in code with the file's local lanes. The file's slots win, and other settings are kept.
+
+    Raises:
+        InvalidInput: a lane that is given in code is remote in the file.
+    """
+    found = {lane.name: lane for lane in given}
+    for name, lane in lanes.items():
+        if isinstance(lane, LocalLane):
+            before = found.get(name, LaneSpec(name, lane.slots))
+            found[name] = msgspec.structs.replace(before, slots=lane.slots, kind=lane.kind or before.kind)
+        elif name in found:
+            raise InvalidInput(f"lanes[{name!r}]", "it is remote in the configuration file; remove it from the code")
+    return tuple(found.values())
+
+
+def routes_of(lanes: Mapping[str, LaneConfig]) -> dict[str, str]:
+    """Return the default lane of each handler that a lane lists."""
+    return {handler: name for name, lane in lanes.items() for handler in lane.handlers}
 
 
 def _lane(path: str, name: str, table: object) -> LaneConfig:

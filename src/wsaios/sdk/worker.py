@@ -15,8 +15,8 @@ import msgspec
 from wsaios.bootstrap.lanes import MAX_SLOTS, usable_cpus
 from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.transports import transports_of
-from wsaios.config.file import Config
-from wsaios.config.lanes import RemoteLane
+from wsaios.config.file import Config, read_config
+from wsaios.config.lanes import RemoteLane, remote_lanes
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.engines.local.engine import LocalEngine
@@ -56,11 +56,12 @@ class WorkerProgram:
         InvalidInput, UnknownHandler, MissingExtra: names the option, handler or library.
     """
 
-    def __init__(self, config: Config, folder: Path, options: WorkerOptions, app: Scheduler | None = None) -> None:
+    def __init__(self, path: str | None, folder: Path, options: WorkerOptions, app: Scheduler | None = None) -> None:
+        config = read_config(path, folder)
         self.lane, lane = _lane_of(config, options.lane)
         self._options = _checked(options)
         self.slots = check_integer("--slots", len(usable_cpus()) if options.slots is None else options.slots, 1, MAX_SLOTS)
-        self._host = host = app or Scheduler("sqlite:///:memory:", config=bare)
+        self._host = host = app or Scheduler("sqlite:///:memory:", config=path and folder / path)
         wanted = list(options.handlers or lane.handlers)
         for name in wanted:
             self._add(name, config, folder)
@@ -112,6 +113,7 @@ class WorkerProgram:
         host, model = self._host, name.removeprefix(MODEL)
         if name in host._handlers:
             return
+        host._specs.pop(name, None)
         if name.startswith(MODEL) and model in config.models:
             host._add_model(model, config.models[model])
         elif name.startswith(MODEL):
@@ -136,7 +138,7 @@ class WorkerProgram:
 
 
 def _lane_of(config: Config, name: str | None) -> tuple[str, RemoteLane]:
-    remote = {each: lane for each, lane in config.lanes.items() if isinstance(lane, RemoteLane)}
+    remote = remote_lanes(config.lanes)
     if not remote:
         raise InvalidInput("--config", 'no lane is remote; add [lanes.NAME] with engine = "celery" and a broker')
     if name is None and len(remote) == 1:

@@ -1,6 +1,7 @@
 """The scheduler's sessions with the workers of one lane: discovery, reliable delivery and the detection of loss."""
 
 import asyncio
+from collections import deque
 from collections.abc import Awaitable, Sequence
 from datetime import UTC, datetime
 from functools import partial
@@ -36,6 +37,7 @@ class Member:
     Attributes:
         joined: It has answered in this session. An older heartbeat proves nothing.
         committed: The last of its messages whose reports are durable, so that it may forget them.
+        uncertain: A commit of its reports has failed.
         missed: The heartbeat intervals that have begun since its last message.
         outgoing: The commands for the next message.
     """
@@ -47,9 +49,10 @@ class Member:
         self.heartbeat_at = datetime.now(UTC)
         self.capacity = Capacity(worker, heartbeat.registration)
         self.link: Link[list[Run | Control]] = Link()
-        self.joined = self.draining = False
+        self.joined = self.draining = self.uncertain = False
         self.committed = self.missed = 0
         self.outgoing: list[Run | Control] = []
+        self.committing: deque[tuple[int, asyncio.Future[None]]] = deque()
 
     def view(self, lane: str) -> WorkerView:
         """Describe the worker."""
@@ -83,7 +86,7 @@ class Listener(Protocol):
         """Take note that a worker's registration or state has changed."""
 
     def reported(self, member: Member, reports: Sequence[Report]) -> Awaitable[None]:
-        """Accept a worker's reports; the awaitable completes when they, and all earlier ones, are durable."""
+        """Accept a worker's reports; the awaitable completes when they are durable."""
 
     def left(self, member: Member, reason: str | None) -> None:
         """Take note that a worker is gone. `reason` is None if it has reported every call that it started."""
@@ -216,13 +219,21 @@ class Roster:
 
     def _pass_on(self, member: Member, reports: Sequence[Report]) -> None:
         durable = asyncio.ensure_future(self._listener.reported(member, reports))
-        durable.add_done_callback(partial(self._committed, member, member.link.received))
+        member.committing.append((member.link.received, durable))
+        durable.add_done_callback(partial(self._committed, member))
 
-    def _committed(self, member: Member, number: int, durable: asyncio.Future[None]) -> None:
-        if not durable.cancelled() and durable.exception() is None:
-            member.committed = max(member.committed, number)
-            if member.draining:
-                self.tell(member, None)
+    def _committed(self, member: Member, _: object) -> None:
+        """Advance in order, because reports that need no commit complete before earlier ones that do."""
+        while member.committing and member.committing[0][1].done():
+            number, durable = member.committing.popleft()
+            if durable.cancelled() or durable.exception() is not None:
+                # The scheduler applies the reports again. `_tick` finds out when that is durable.
+                member.committing.clear()
+                member.uncertain = True
+            elif not member.uncertain:
+                member.committed = number
+        if member.draining and self._timer is not None:
+            self.tell(member, None)
 
     def _tick(self) -> None:
         """Count intervals rather than time, so that a pause of this process makes no worker seem silent."""
@@ -237,8 +248,9 @@ class Roster:
                 continue
             for number, commands in member.link.overdue():
                 self._send(member, number, commands)
-            if member.committed < member.link.received:
-                # After a failed commit the scheduler applies the reports again, but completes no awaitable for them.
+            if member.uncertain:
+                member.uncertain = False
+                member.committing.clear()
                 self._pass_on(member, ())
             self.tell(member, None)
 
