@@ -60,7 +60,9 @@ class WorkerProgram:
         config = read_config(path, folder)
         self.lane, lane = _lane_of(config, options.lane)
         self._options = _checked(options)
-        self.slots = check_integer("--slots", len(usable_cpus()) if options.slots is None else options.slots, 1, MAX_SLOTS)
+        self.slots = check_integer(
+            "--slots", len(usable_cpus()) if options.slots is None else options.slots, 1, MAX_SLOTS
+        )
         self._host = host = app or Scheduler("sqlite:///:memory:", config=path and folder / path)
         wanted = list(options.handlers or lane.handlers)
         for name in wanted:
@@ -77,7 +79,9 @@ class WorkerProgram:
             for name, handler in self._handlers.items()
         }
         processes = {"process": Processes(folder=str(folder))}
-        lanes = {str(kind): LaneSpec(kind, self.slots, kind, processes.get(kind, Processes())) for kind in kinds.values()}
+        lanes = {
+            str(kind): LaneSpec(kind, self.slots, kind, processes.get(kind, Processes())) for kind in kinds.values()
+        }
         warn = StderrLog().warning
         transport = transports_of(lane)[1](self.lane, lane, warn)
         try:

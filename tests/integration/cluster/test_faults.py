@@ -1,0 +1,132 @@
+"""Workers, schedulers and brokers that stop, and messages that are malformed."""
+
+import asyncio
+import signal
+import subprocess
+import sys
+
+import pytest
+
+import wsaios
+from tests.integration.cluster.helpers import Cluster, joined, until
+from tests.servers.postgres import tied
+from tests.servers.redis import served_redis
+
+pytestmark = pytest.mark.slow
+
+
+async def saved(task):
+    async def halfway():
+        return (await task.status()).progress == 0.5
+
+    await until(halfway)
+
+
+async def test_a_silent_workers_task_moves_and_finds_its_checkpoint(cluster):
+    cluster.configure(missed=15)
+    first = cluster.worker()
+    async with cluster.scheduler() as scheduler:
+        task = await scheduler.submit("hold", {"name": "go"}, lane=cluster.lane, max_attempts=1)
+        await saved(task)
+        first.kill()
+        cluster.release("go")
+
+        async def explained():
+            return "no worker has this handler" in (await scheduler.why(task)).detail
+
+        await until(explained)
+        second = cluster.worker()
+        assert await task.result() == {"pid": second.process.pid, "found": {"by": first.process.pid}, "gpus": []}
+
+
+async def test_sigterm_lets_running_calls_finish_and_starts_no_others(cluster):
+    worker = cluster.worker("--slots", 2, "--grace", 600)
+    async with cluster.scheduler() as scheduler:
+        task = await scheduler.submit("hold", {"name": "go"}, lane=cluster.lane)
+        await saved(task)
+        worker.process.send_signal(signal.SIGTERM)
+
+        async def draining():
+            return (await scheduler.workers()).items[0].state == "draining"
+
+        await until(draining)
+        later = await scheduler.submit("hold", {"name": "go-2"})
+        cluster.release("go")
+        assert (await task.result())["pid"] == worker.process.pid
+        assert await asyncio.to_thread(worker.process.wait, 60) == 0, worker.output
+        assert cluster.calls() == ["go"]
+        assert (await later.status()).state == "ready"
+
+
+@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGTERM])
+async def test_a_new_owner_adopts_a_hundred_attempts(cluster, how):
+    cluster.worker("--slots", 100)
+    program = f"import asyncio, wsaios; asyncio.run(wsaios.Scheduler({cluster.ledger!r}, grace_s=0).run())"
+    with subprocess.Popen([*tied("KILL"), sys.executable, "-c", program], cwd=cluster.folder) as owner:
+        try:
+            await until((cluster.folder / "ledger.db").exists)
+            async with wsaios.AsyncClient(cluster.ledger) as client:
+                await joined(client)
+                names = [f"{'early' if n < 50 else 'late'}-{n}" for n in range(100)]
+                batch = await client.submit_many("hold", [{"name": name} for name in names], delivery="at_most_once")
+                await until(lambda: len(cluster.calls()) == 100)
+            owner.send_signal(how)
+            owner.wait(60)
+        finally:
+            owner.kill()
+    cluster.release("early")
+    async with cluster.scheduler() as scheduler:
+        more = await scheduler.submit("double", {"number": 1})
+        assert await more.result() == 2
+        cluster.release("late")
+        view = await scheduler.batch(batch.id).wait()
+        assert view.ended == {"succeeded": 100}
+        assert (await scheduler.usage())[0].tokens == 500
+    assert sorted(cluster.calls()) == sorted(names)
+
+
+async def test_a_broker_that_restarts_empty_loses_nothing(tmp_path):
+    with served_redis(tmp_path) as redis, Cluster(tmp_path, redis.url, "remote") as cluster:
+        cluster.worker("--slots", 40)
+        async with cluster.scheduler() as scheduler:
+            await joined(scheduler)
+            tasks = [await scheduler.submit("hold", {"name": f"go-{n}"}) for n in range(20)]
+            await until(lambda: len(cluster.calls()) == 20)
+            redis.kill()
+            cluster.release("go")
+            tasks += [await scheduler.submit("hold", {"name": f"go-{n}"}) for n in range(20, 40)]
+            redis.start_empty()
+            await asyncio.gather(*(task.result() for task in tasks))
+        assert sorted(cluster.calls()) == sorted(f"go-{n}" for n in range(40))
+
+
+async def test_malformed_and_wrongly_signed_messages_are_dropped_and_counted(cluster, monkeypatch):
+    import celery  # noqa: PLC0415
+    import redis  # noqa: PLC0415
+
+    monkeypatch.setenv("WSAIOS_WORKER_SECRET", "right")
+    worker = cluster.worker(env={"WSAIOS_WORKER_SECRET": "right"})
+    async with cluster.scheduler() as scheduler:
+        await joined(scheduler)
+        queue = f"wsaios.{cluster.lane}.{worker.id}"
+        with redis.Redis.from_url(cluster.broker) as client, celery.Celery(set_as_current=False) as app:
+            app.conf.broker_url = cluster.broker
+            client.xadd(f"wsaios.{cluster.lane}.reports", {"other": "field"})
+            client.lpush(queue, b"not a message")
+            app.send_task("wsaios.command", (b"x" * 100,), queue=queue, serializer="msgpack")
+            app.send_task("wsaios.command", ("json is not accepted",), queue=queue)
+            app.send_task("another.task", queue=queue, serializer="msgpack")
+
+        async def counted():
+            found = await scheduler.workers()
+            return (found.dropped[cluster.lane], found.items[0].dropped) == (1, 4)
+
+        await until(counted)
+        cluster.worker(env={"WSAIOS_WORKER_SECRET": "wrong"})
+
+        async def refused():
+            return (await scheduler.workers()).dropped[cluster.lane] > 2
+
+        await until(refused)
+        assert [each.id for each in (await scheduler.workers()).items] == [worker.id]
+        assert await (await scheduler.submit("double", {"number": 2})).result() == 4

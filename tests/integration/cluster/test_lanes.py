@@ -1,0 +1,131 @@
+"""Remote lanes in tasks, batches, workflows, models and the server."""
+
+import asyncio
+import json
+import subprocess
+import sys
+
+import pytest
+
+import wsaios
+from tests.integration.cluster.helpers import joined, until
+from tests.servers.wsaios_serve import Served
+from wsaios.kernel.errors import InvalidInput, TaskFailed
+
+pytestmark = pytest.mark.slow
+MODEL = 'handlers = ["model/echo"]\n[models.echo]\nbackend = "jobs:Echo"\n'
+
+
+def wsaios_command(cluster, *arguments):
+    command = [sys.executable, "-m", "wsaios", *arguments]
+    return subprocess.run(command, cwd=cluster.folder, capture_output=True, text=True, check=False, timeout=100)
+
+
+async def test_handlers_that_only_a_worker_has_behave_as_local_ones(cluster):
+    scheduler = cluster.scheduler()
+
+    @scheduler.handler()
+    async def add_one(number):
+        return number + 1
+
+    async with scheduler:
+        early = await scheduler.submit("double", {"number": 4}, lane=cluster.lane)
+        assert "no worker has this handler" in (await scheduler.why(early)).detail
+        cluster.worker("--slots", 4)
+        assert await early.result() == 8
+        with pytest.raises(InvalidInput, match="number"):
+            await scheduler.submit("double", {})
+
+        steps = [
+            {"id": "there", "handler": "double", "with": {"number": 5}},
+            {"id": "here", "handler": "add_one", "with": {"number": "${{ steps.there.output }}"}},
+        ]
+        run = await scheduler.run_workflow({"name": "both", "steps": steps, "output": "${{ steps.here.output }}"})
+        assert await run.result() == 11
+
+        batch = await scheduler.submit_many("sizes", [{}] * 16)
+        assert [await task.result() async for task in scheduler.as_completed(batch)] == [8] * 16
+
+        held = await scheduler.submit("hold", {"name": "go"})
+
+        async def halfway():
+            return (await held.status()).progress == 0.5
+
+        await until(halfway)
+        cluster.release("go")
+        await held.result()
+        assert (await held.status()).usage.tokens == 5
+
+        printed = await scheduler.submit("in_process")
+        assert await printed.result() == []
+        assert "printed by the handler" in (await scheduler.history(printed))[-1].reason
+        with pytest.raises(TaskFailed, match="a lone surrogate"):
+            await (await scheduler.submit("unprintable")).result()
+        with pytest.raises(TaskFailed, match="Time"):
+            await (await scheduler.submit("hold", {"name": "never"}, timeout_s=0.05, max_attempts=1)).result()
+
+        cancelled = await scheduler.submit("hold", {"name": "never-2"})
+        await until(lambda: "never-2" in cluster.calls())
+        await scheduler.cancel(cancelled)
+
+        async def idle():
+            return (await scheduler.workers()).items[0].running == 0
+
+        await until(idle)
+
+
+async def test_tasks_go_to_workers_with_their_labels_and_gpus(cluster):
+    plain = cluster.worker("--slots", 4, "--label", "zone=eu")
+    large = cluster.worker("--slots", 4, "--resource", "gpu=2")
+    async with cluster.scheduler() as scheduler:
+        await joined(scheduler, 2)
+        nowhere = await scheduler.submit("double", {"number": 1}, resources={"zone=us": 1})
+        labelled = [await scheduler.submit("hold", {"name": f"go-{n}"}, resources={"zone=eu": 1}) for n in range(2)]
+        on_gpus = [await scheduler.submit("hold", {"name": f"go-g{n}"}, resources={"gpu": 1}) for n in range(3)]
+        await until(lambda: len(cluster.calls()) == 4)
+        assert (await scheduler.why(on_gpus[2])).kind == "limit"
+        cluster.release("go")
+        assert {(await task.result())["pid"] for task in labelled} == {plain.process.pid}
+        results = [await task.result() for task in on_gpus]
+        assert {each["pid"] for each in results} == {large.process.pid}
+        assert sorted(each["gpus"] for each in results[:2]) == [[0], [1]]
+        assert await (await scheduler.submit("in_process", resources={"gpu": 2})).result() == [0, 1]
+        assert any("zone=us" in (each.reason or "") for each in await scheduler.history(nowhere))
+        assert (await nowhere.status()).state not in {"failed", "succeeded"}
+
+
+def test_batch_run_uses_a_handler_or_a_model_that_only_workers_have(cluster):
+    cluster.configure(MODEL)
+    cluster.worker("--handler", "jobs:shout", "--handler", "model/echo")
+    (cluster.folder / "rows.csv").write_text("text\n" + "".join(f"row {n}\n" for n in range(50)))
+
+    def results(out, *options):
+        done = wsaios_command(cluster, "batch", "run", "rows.csv", "--out", out, *options)
+        assert done.returncode == 0, done.stderr
+        return [json.loads(line)["result"] for line in (cluster.folder / out).read_text().splitlines()]
+
+    shouted = results("a.jsonl", "--handler", "jobs:shout", "--lane", cluster.lane)
+    assert shouted == [{"text": f"ROW {n}", "folder": "worker"} for n in range(50)]
+    # A second ledger's task ids are the same as the first one's.
+    answers = results("b.jsonl", "--model", "echo", "--prompt", "{text}", "--ledger", "other.db")
+    assert answers == [f"worker: row {n}" for n in range(50)]
+
+
+async def test_the_server_offers_workers_handlers_and_lists_and_drains_workers(cluster):
+    cluster.configure(MODEL)
+    worker = cluster.worker("--handler", "jobs:shout", "--handler", "model/echo", "--slots", 3, "--weight", 2)
+    with Served(cluster.folder, "--ledger", cluster.ledger) as served:
+        http = served.http
+        (listed,) = await until(lambda: http.get("/workers").json()["items"])
+        assert (listed["id"], listed["slots"], listed["weight"]) == (worker.id, 3, 2)
+        assert 0 < listed["memory"] <= 1
+        assert http.post("/tasks", json={"handler": "jobs:shout", "arguments": {"text": 1}}).status_code == 422
+        async with wsaios.AsyncClient(cluster.ledger) as client:
+            assert await (await client.submit("model/echo", {"prompt": "hi"})).result() == "worker: hi"
+        await until(lambda: http.get("/workers").json()["items"][0]["loaded"] == ["model/echo"])
+        assert served.client(served.new_key("acme", "admin")).get("/workers").status_code == 403
+        assert http.post("/workers/nobody/drain").status_code == 404
+        assert worker.id in wsaios_command(cluster, "worker", "list", "--ledger", cluster.ledger).stdout
+        assert wsaios_command(cluster, "worker", "drain", worker.id, "--ledger", cluster.ledger).returncode == 0
+        assert await asyncio.to_thread(worker.process.wait, 60) == 0, worker.output
+        await until(lambda: not http.get("/workers").json()["items"])
