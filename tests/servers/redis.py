@@ -4,10 +4,12 @@ import shutil
 import socket
 import subprocess
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from tests.servers.postgres import free_port, tied
+from tests.servers.postgres import free_port, lacking, tied
 
 MISSING: Final = "no Redis server on this machine; on Debian or Ubuntu run: sudo apt-get install redis-server"
 _START_S: Final = 20.0
@@ -62,6 +64,18 @@ class RedisServer:
             process.kill()
             process.wait()
 
+    def kill(self) -> None:
+        """End it as a crash would."""
+        assert self._process is not None
+        self._process.kill()
+        self.stop()
+
+    def start_empty(self) -> None:
+        """Start it again on the same port, without its data."""
+        shutil.rmtree(self._folder / "appendonlydir", ignore_errors=True)
+        (self._folder / "appendonly.aof").unlink(missing_ok=True)
+        assert self._started(), (self._folder / "log").read_text()
+
     def _started(self) -> bool:
         settings = {
             "bind": "127.0.0.1",
@@ -91,3 +105,16 @@ class RedisServer:
                 return line.recv(16).startswith(b"+PONG")
         except OSError:
             return False
+
+
+@contextmanager
+def served_redis(folder: Path) -> Iterator[RedisServer]:
+    """Run a server during the block. Without the program, skip the test, or fail it in CI."""
+    if shutil.which("redis-server") is None:
+        lacking(MISSING)
+    server = RedisServer(folder)
+    server.start()
+    try:
+        yield server
+    finally:
+        server.stop()

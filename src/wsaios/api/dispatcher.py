@@ -22,6 +22,7 @@ from wsaios.api.requests import (
     BatchStatusOf,
     CallComponent,
     DeclareTrigger,
+    DrainWorker,
     EmitEvent,
     Flush,
     FollowEnd,
@@ -35,6 +36,7 @@ from wsaios.api.requests import (
     ListRuns,
     ListTasks,
     ListTriggers,
+    ListWorkers,
     OrderBy,
     OverviewOf,
     PublishedOf,
@@ -139,6 +141,8 @@ class Dispatcher:
             OverviewOf: lambda request: inspector.overview(
                 _filter("tenant", request.tenant), live_only=request.live_only
             ),
+            ListWorkers: lambda _: service.workers.list(),
+            DrainWorker: lambda request: service.workers.drain(request.worker),
             Flush: lambda _: service.control.flush(),
             DeclareTrigger: lambda request: service.triggers.put(request.spec),
             TriggerAct: lambda request: service.triggers.act(request.verb, request.name),

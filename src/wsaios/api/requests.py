@@ -18,6 +18,7 @@ from wsaios.kernel.usage import UsageRow
 from wsaios.kernel.views import BatchView, Overview, RowResult, RunView, Status, StepView, Transition, Why
 from wsaios.ports.component_calls import ComponentCall
 from wsaios.ports.events import Scope, Verb
+from wsaios.ports.workers import WorkerList, WorkerView
 
 A = TypeVar("A")
 MAX_NUMBER: Final = (1 << 63) - 1
@@ -438,6 +439,19 @@ class Flush(Request[None], frozen=True, tag="flush"):
     """Wait until all earlier requests are committed."""
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER
+
+
+class ListWorkers(Request[WorkerList], frozen=True, tag="workers"):
+    """List the workers of remote lanes."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER
+
+
+class DrainWorker(Request[WorkerView], frozen=True, tag="worker_drain"):
+    """Tell a worker to finish its calls and exit."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER
+    worker: str
 
 
 class DeclareTrigger(Write[TriggerView], frozen=True, tag="trigger"):

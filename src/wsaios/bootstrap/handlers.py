@@ -1,6 +1,6 @@
 """Validation of a handler against its lane, and the spec that the core gets for it."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from wsaios.engines.invoke.handlers import Handler
@@ -11,7 +11,7 @@ from wsaios.kernel.task import HandlerSpec, LaneKind, LaneSpec, Options
 
 def spec_of(
     handler: Handler,
-    kind: LaneKind,
+    kind: LaneKind | None,
     batch_size: int,
     max_wait_s: float,
     options: Options,
@@ -32,7 +32,7 @@ def spec_of(
     )
 
 
-def check_preemptible(preemptible: object, kind: LaneKind) -> None:
+def check_preemptible(preemptible: object, kind: LaneKind | None) -> None:
     """Validate a handler's `preemptible` option.
 
     Raises:
@@ -45,7 +45,7 @@ def check_preemptible(preemptible: object, kind: LaneKind) -> None:
         raise InvalidInput("preemptible", reason)
 
 
-def check_replaced(before: Handler | None, now: Handler, kind: LaneKind) -> None:
+def check_replaced(before: Handler | None, now: Handler, kind: LaneKind | None) -> None:
     """Refuse to replace the function of a handler in a process lane.
 
     Raises:
@@ -56,15 +56,17 @@ def check_replaced(before: Handler | None, now: Handler, kind: LaneKind) -> None
         raise InvalidInput("name", f"{reason}; use a new name, or a new Scheduler")
 
 
-def check_lane(handler: Handler, lanes: Mapping[str, LaneSpec]) -> LaneKind:
-    """Check that the handler can run in its lane, and return the lane's kind.
+def check_lane(handler: Handler, lanes: Mapping[str, LaneSpec], remote: Collection[str] = ()) -> LaneKind | None:
+    """Check that the handler can run in its lane, and return the lane's kind; None for one of the `remote` lanes.
 
     Raises:
         InvalidInput: the lane does not exist (the message lists those that do) or cannot run this handler.
     """
+    if handler.lane in remote:
+        return None
     lane = lanes.get(handler.lane)
     if lane is None:
-        raise InvalidInput("lane", f"no lane {handler.lane!r}; known lanes: {', '.join(sorted(lanes))}")
+        raise InvalidInput("lane", f"no lane {handler.lane!r}; known lanes: {', '.join(sorted([*lanes, *remote]))}")
     if (lane.kind == "async") != handler.coroutine:
         runs, found = ("coroutines", "a plain function") if lane.kind == "async" else ("plain functions", "a coroutine")
         raise InvalidInput("lane", f"lane {lane.name!r} runs {runs}, but handler {handler.name!r} is {found}")

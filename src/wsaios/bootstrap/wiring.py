@@ -3,7 +3,7 @@
 import os
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 from zoneinfo import ZoneInfo
 
 import msgspec
@@ -19,6 +19,7 @@ from wsaios.components.optimizer import ParamOptimizer
 from wsaios.components.relations import RelationStore
 from wsaios.components.rules import RuleEngine
 from wsaios.components.state import StateStore
+from wsaios.config.lanes import RemoteLane
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.local.process.function_ref import refuse_while_loading
@@ -46,6 +47,9 @@ from wsaios.scheduler.service.missing_handlers import MissingHandlerLog
 from wsaios.scheduler.service.service import Service
 from wsaios.search.background import BackgroundSamplers
 
+if TYPE_CHECKING:
+    from wsaios.bootstrap.remote_lanes import RemoteLanes
+
 TRIGGER_PARSERS: Final = TriggerParsers(ZoneInfo, Cel())
 CEL_STEPS: Final = 1_000_000
 """The cost limit for a workflow expression, in evaluation steps: about 50 ms, during which the core is blocked."""
@@ -68,7 +72,14 @@ class DefaultComponents:
 class Wiring:
     """Creates and connects the parts of one scheduler: ledger, engine, components, loop and service."""
 
-    def __init__(self, url: str, settings: Settings, handlers: Handlers, specs: Mapping[str, HandlerSpec]) -> None:
+    def __init__(
+        self,
+        url: str,
+        settings: Settings,
+        handlers: Handlers,
+        specs: dict[str, HandlerSpec],
+        remote: Mapping[str, RemoteLane] | None = None,
+    ) -> None:
         """Build the parts without starting them. `specs` may grow until `start`; after that, use `register_handler`."""
         check_settings(settings)
         self.settings = settings
@@ -81,9 +92,15 @@ class Wiring:
         self.ledger = ledger_of(url, settings, failpoint)
         self.engine = LocalEngine(handlers, self.lanes, now_us=self.clock.now_us, warn=self.log.warning)
         self.state_watchers = StateWatchers(self._watcher_failed)
+        self.remote: RemoteLanes | None = None
+        if remote and not settings.only_client:
+            from wsaios.bootstrap import remote_lanes  # noqa: PLC0415  # most schedulers have none
+
+            self.remote = remote_lanes.RemoteLanes(remote, self.engine, handlers, specs, self.log)
+        engine = self.engine if self.remote is None else self.remote.engine
         self.loop = Loop(
             self.ledger,
-            self.engine,
+            engine,
             self.clock,
             self._build_core,
             log=self.log,
@@ -110,8 +127,10 @@ class Wiring:
         )
         self.service.component_calls.components = self.components
         self.engine.call_state = lambda call: call.answer(self.components)
+        if self.remote is not None:
+            self.remote.loop, self.service.workers.source = self.loop, self.remote
         self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log)
-        self.lifecycle = Lifecycle(self.loop, self.engine, reader, self.pruning, settings.grace_s)
+        self.lifecycle = Lifecycle(self.loop, engine, reader, self.pruning, settings.grace_s)
         self._missing_handlers = MissingHandlerLog(self.loop, self.log)
         self._language = Cel(CEL_STEPS, CEL_PIECE_STEPS)
         self._rng = random.Random()  # noqa: S311  # used for jitter, not for secrets
@@ -193,6 +212,8 @@ class Wiring:
             core.wanted_limits = unlike(self.settings.bounds, opening.facts)
             core.wanted_triggers = self._declared
             core.wanted_facts = self.pruning.keep_for(self.settings.retention_s, opening.facts)
+        if self.remote is not None:
+            self.remote.prepare(core, opening, died=died)
         return core
 
     def _watcher_failed(self, error: BaseException) -> None:

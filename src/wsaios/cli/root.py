@@ -22,6 +22,7 @@ from wsaios.cli.terminal.streams import prepare
 from wsaios.cli.trigger.commands import emit, trigger
 from wsaios.cli.usage import usage
 from wsaios.cli.work import work
+from wsaios.cli.worker import worker
 from wsaios.cli.workflow.definitions import workflow
 from wsaios.cli.workflow.runs import runs
 from wsaios.cli.workflow.versions import published
@@ -43,6 +44,7 @@ app.add_typer(state)
 app.add_typer(ledger_app)
 app.command()(work)
 app.command()(serve)
+app.add_typer(worker)
 app.command()(emit)
 app.add_typer(limit)
 app.add_typer(model)

@@ -10,6 +10,7 @@ import msgspec
 from wsaios.config.access import AccessConfig, access_config
 from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.documents import read_document
+from wsaios.config.lanes import LaneConfig, lanes_config
 from wsaios.config.models import ModelConfig, PoolConfig, Price, model_config
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.planning.calls import check_name
@@ -25,6 +26,7 @@ class Config(msgspec.Struct, frozen=True):
     model_pool: PoolConfig = PoolConfig()
     prices: dict[str, Price] = {}
     access: AccessConfig = msgspec.field(default_factory=AccessConfig)
+    lanes: dict[str, LaneConfig] = {}
 
 
 def read_config(path: str | Path | None, folder: Path) -> Config:
@@ -72,5 +74,6 @@ _SECTIONS: Final[dict[str, Callable[[str, object], Any]]] = {
     "access": access_config,
     "model_pool": _model_pool,
     "prices": _prices,
+    "lanes": lanes_config,
 }
 """The parser of each top-level table. Each is a field of `Config`."""

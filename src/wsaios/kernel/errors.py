@@ -9,7 +9,7 @@ WsaiosError
 │   │   ├── InvalidExpression   an error in an expression
 │   │   └── InvalidDefinition   all flaws in a workflow definition
 │   ├── UnknownTask · UnknownBatch · UnknownRun · UnknownWorkflow · UnknownHandler · UnknownLane
-│   ├── UnknownModel · UnknownGoal · UnknownTrigger
+│   ├── UnknownModel · UnknownGoal · UnknownTrigger · UnknownWorker
 │   ├── IdempotencyConflict
 │   ├── VersionConflict    a state key does not have the expected version
 │   ├── NotPossible        the operation is not allowed in the current state
@@ -197,6 +197,14 @@ class UnknownTrigger(CallerError, LookupError):
         super().__init__(f"no trigger {name!r:.80}; known triggers: {names}")
         self.name = name
         self.known = known
+
+
+class UnknownWorker(CallerError, LookupError):
+    """The running scheduler knows no worker with this id."""
+
+    def __init__(self, worker: str) -> None:
+        super().__init__(f"no worker {worker!r:.80}; `wsaios worker list` shows the workers")
+        self.worker = worker
 
 
 class IdempotencyConflict(CallerError):

@@ -16,7 +16,7 @@ REQUESTS: Final = "requests"
 EACH: Final = "*"
 REFUSALS: Final = frozenset({"RateLimitError", "TooManyRequests"})
 """Class names of exceptions that mean that a service rate-limited a call."""
-UNIT: Final = "[A-Za-z_][A-Za-z0-9_]{0,63}"
+UNIT: Final = "[A-Za-z_][A-Za-z0-9_]{0,63}(?:=[A-Za-z0-9_.-]{1,64})?"
 """Regular expression for the name of a unit."""
 MAX_AMOUNT: Final = 1e11
 """The largest amount. In millionths it fits into 64 bits even if usage overshoots it many times."""

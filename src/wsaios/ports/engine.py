@@ -6,6 +6,7 @@ from typing import Literal, NamedTuple, Protocol
 
 import msgspec
 
+from wsaios.kernel.limit import Amounts
 from wsaios.kernel.task import Failure
 from wsaios.kernel.usage import Spend
 
@@ -20,7 +21,8 @@ class AttemptRef(NamedTuple):
 class Attempt(msgspec.Struct, gc=False):
     """One attempt of a task: its encoded arguments and the context that its handler can read.
 
-    `number` counts attempts from 1. `saved` is the task's last checkpoint, if any.
+    `number` counts attempts from 1. `saved` is the task's last checkpoint, if any. `gpus` are the indices of the
+    GPUs that a worker of a remote lane has reserved for it.
     """
 
     task: int
@@ -32,6 +34,7 @@ class Attempt(msgspec.Struct, gc=False):
     batch: int = 0
     saved: bytes | None = None
     traceparent: str | None = None
+    gpus: tuple[int, ...] = ()
 
 
 class Work(msgspec.Struct, gc=False):
@@ -45,6 +48,7 @@ class Work(msgspec.Struct, gc=False):
             checkpoint. If None, it yields only on request.
         metered: A rate limit counts each call, so the engine calls the handler once and the core splits a failed
             micro-batch. The engine reports `Delayed` when the call starts and stops waiting for a worker.
+        resources: What the call holds. Like `key`, its concurrency key, this is filled in only for remote lanes.
     """
 
     handler: str
@@ -55,6 +59,8 @@ class Work(msgspec.Struct, gc=False):
     not_after_us: int | None = None
     quantum_us: int | None = None
     metered: bool = False
+    resources: Amounts = ()
+    key: str = ""
 
 
 class Resumed(NamedTuple):

@@ -198,9 +198,10 @@ class HandlerRegistered(msgspec.Struct):
 
 
 class LaneRegistered(msgspec.Struct):
-    """A notification that a lane was added or resized."""
+    """A notification that a lane was added or resized. For a remote lane, `handlers` are those of its workers."""
 
     spec: LaneSpec
+    handlers: frozenset[str] | None = None
 
 
 class Reorder(msgspec.Struct):
@@ -255,7 +256,7 @@ class RestrictToBatch(msgspec.Struct):
 
 
 class RequeueRunning(msgspec.Struct):
-    """Requeue all running tasks under new fences, as part of a clean shutdown."""
+    """Requeue all running tasks of local lanes under new fences, as part of a clean shutdown."""
 
 
 class PutTrigger(msgspec.Struct):

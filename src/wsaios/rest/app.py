@@ -27,6 +27,7 @@ from wsaios.rest.routes import (
     triggers,
     workflows,
 )
+from wsaios.rest.routes import workers
 from wsaios.rest.routing import Routes
 
 ROUTES: Final = (
@@ -40,6 +41,7 @@ ROUTES: Final = (
     state.routes,
     relations.routes,
     accounts.routes,
+    workers.routes,
     *openai_api.ROUTES,
 )
 """The routes under /api/v1 and /v1. They are matched in this order, so the busiest come first."""

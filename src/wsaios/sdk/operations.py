@@ -21,6 +21,7 @@ from wsaios.kernel.usage import UsageRow
 from wsaios.kernel.views import BatchView, Overview, RunView, Status, StepView, Transition, Why
 from wsaios.planning.calls import check_name
 from wsaios.ports.events import Scope
+from wsaios.ports.workers import WorkerList, WorkerView
 from wsaios.sdk.identifiers import Handle, number_of, scope_of
 
 
@@ -120,6 +121,18 @@ class Operations(ABC):
         return await self._send(
             requests.GetUsage(groups, name, 0 if batch is None else number_of(batch, "batch"), since)
         )
+
+    async def workers(self) -> WorkerList:
+        """List the workers of remote lanes. Without a running scheduler there are none."""
+        return await self._send(requests.ListWorkers())
+
+    async def drain_worker(self, worker: str) -> WorkerView:
+        """Send a worker no more tasks; it exits when its running calls have finished.
+
+        Raises:
+            UnknownWorker: no worker has this id.
+        """
+        return await self._send(requests.DrainWorker(check_name("worker", worker)))
 
     async def batches(
         self,

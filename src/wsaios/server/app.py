@@ -97,13 +97,16 @@ class Server:
     def _handler_view(self, name: str) -> HandlerView | None:
         """Describe a handler, once for each time that it is registered. One that `access` hides has no view."""
         spec, handler = self.scheduler._specs.get(name), self.scheduler._handlers.get(name)
-        if spec is None or handler is None or spec.implicit:
+        if spec is None or spec.implicit:
             return None
         known = self._views.get(name)
         if known is None or known[0] is not spec:
             schema = self.scheduler._schemas.get(name)
-            view = HandlerView(
-                name, spec.lane, spec.batch_size, arguments_schema(handler) if schema is None else schema
-            )
+            if handler is None:
+                remote = self.scheduler._wiring.remote
+                schema = (remote and remote.schemas.get(name)) or {"type": "object"}
+            elif schema is None:
+                schema = arguments_schema(handler)
+            view = HandlerView(name, spec.lane, spec.batch_size, schema)
             known = self._views[name] = spec, view
         return known[1]

@@ -8,22 +8,35 @@ from functools import partial
 import pytest
 
 from tests.conformance.engine.local import LocalRig
+from tests.conformance.engine.remote import RemoteRig
 from tests.conformance.engine.rig import LANES, Rig
 from tests.conformance.engine.simulated import PIPE_FAULTS, SimulatedRig
+from tests.servers.redis import served_redis
 
-EXACT: dict[str, Callable[[], Rig]] = {"local": LocalRig, "simulated": SimulatedRig}
+EXACT: dict[str, Callable[[], Rig]] = {"local": LocalRig, "simulated": SimulatedRig, "remote": RemoteRig}
 FAULTY: dict[str, Callable[[], Rig]] = {f"faulty-{seed}": partial(SimulatedRig, PIPE_FAULTS, seed) for seed in range(3)}
 
 
-@pytest.fixture(params=EXACT)
+# Each name in BROKERS is a fixture that returns the settings of a remote lane.
+BROKERS = ["celery_on_redis"]
+SLOW = [pytest.param(name, marks=pytest.mark.slow) for name in BROKERS]
+
+
+@pytest.fixture(scope="session")
+def celery_on_redis(tmp_path_factory):
+    with served_redis(tmp_path_factory.mktemp("redis")) as server:
+        yield {"engine": "celery", "broker": server.url, "heartbeat_s": 0.2}
+
+
+@pytest.fixture(params=[*EXACT, *SLOW])
 async def exact(request: pytest.FixtureRequest) -> AsyncIterator[Rig]:
-    async for rig in _served(EXACT[request.param]()):
+    async for rig in _served(_rig(request)):
         yield rig
 
 
-@pytest.fixture(params=EXACT | FAULTY)
+@pytest.fixture(params=[*EXACT, *FAULTY, *SLOW])
 async def rig(request: pytest.FixtureRequest) -> AsyncIterator[Rig]:
-    async for rig in _served((EXACT | FAULTY)[request.param]()):
+    async for rig in _served(_rig(request)):
         yield rig
 
 
@@ -31,6 +44,12 @@ async def rig(request: pytest.FixtureRequest) -> AsyncIterator[Rig]:
 def lane(request: pytest.FixtureRequest) -> str:
     name: str = request.param
     return name
+
+
+def _rig(request: pytest.FixtureRequest) -> Rig:
+    if request.param in BROKERS:
+        return RemoteRig(**request.getfixturevalue(request.param))
+    return (EXACT | FAULTY)[request.param]()
 
 
 async def _served(rig: Rig) -> AsyncIterator[Rig]:

@@ -37,10 +37,10 @@ async def test_handlers_that_only_a_worker_has_behave_as_local_ones(cluster):
             await scheduler.submit("double", {})
 
         steps = [
-            {"id": "there", "handler": "double", "with": {"number": 5}},
-            {"id": "here", "handler": "add_one", "with": {"number": "${{ steps.there.output }}"}},
+            {"id": "there", "handler": "double", "args": {"number": 5}},
+            {"id": "here", "handler": "add_one", "args": {"number": "${steps.there.result}"}},
         ]
-        run = await scheduler.run_workflow({"name": "both", "steps": steps, "output": "${{ steps.here.output }}"})
+        run = await scheduler.run_workflow({"name": "both", "steps": steps, "output": "${steps.here.result}"})
         assert await run.result() == 11
 
         batch = await scheduler.submit_many("sizes", [{}] * 16)
@@ -83,7 +83,7 @@ async def test_tasks_go_to_workers_with_their_labels_and_gpus(cluster):
         labelled = [await scheduler.submit("hold", {"name": f"go-{n}"}, resources={"zone=eu": 1}) for n in range(2)]
         on_gpus = [await scheduler.submit("hold", {"name": f"go-g{n}"}, resources={"gpu": 1}) for n in range(3)]
         await until(lambda: len(cluster.calls()) == 4)
-        assert (await scheduler.why(on_gpus[2])).kind == "limit"
+        assert (await scheduler.why(on_gpus[2])).waits_for == "limit"
         cluster.release("go")
         assert {(await task.result())["pid"] for task in labelled} == {plain.process.pid}
         results = [await task.result() for task in on_gpus]

@@ -55,8 +55,8 @@ class Executor(ReadyIndex):
         self.suspects: dict[int, Task] = {}
         self._effective: dict[tuple[Options | None, str], Effective] = {}
 
-    def lane(self, spec: LaneSpec) -> None:
-        """Add a lane, or update its slots and resources."""
+    def lane(self, spec: LaneSpec, handlers: frozenset[str] | None = None) -> None:
+        """Add a lane, or update its slots and resources. A remote lane starts only tasks of its workers' `handlers`."""
         self.slots.limit(spec.name, spec.slots, spec.reserved)
         self.kinds[spec.name] = spec.kind
         workers = spec.processes.count if spec.kind == "process" else None
@@ -66,6 +66,10 @@ class Executor(ReadyIndex):
             self._numbers[spec.name] = len(self.lanes)
             self.lanes[spec.name] = self._new_queue(spec.name)
             self.settle(*(window for window in self.windows.values() if window.parked == "lane"))
+        if handlers is not None:
+            changed, self.remote[spec.name] = handlers ^ self.remote.get(spec.name, frozenset()), handlers
+            for name in sorted(changed & self.handlers.keys()):
+                self.handler(self.handlers[name])
 
     def handler(self, spec: HandlerSpec) -> None:
         """Register or update a handler, and unpark the windows that may now start."""

@@ -27,6 +27,7 @@ class ReadyIndex:
         slots: Reservations of slots, concurrency keys and limits.
         suspended: Calls that stopped at a checkpoint.
         kinds: The kind of each lane.
+        remote: For each remote lane, the handlers that its workers have.
         queue_slots: By lane, how many more slots than workers it has. A call in such a slot waits for a worker.
     """
 
@@ -39,6 +40,7 @@ class ReadyIndex:
         self.suspended = SuspendedCalls()
         self.kinds: dict[str, LaneKind] = {}
         self.queue_slots: dict[str, int] = {}
+        self.remote: dict[str, frozenset[str]] = {}
         self._touched: dict[int, ShardWindow] = {}
         self._awake: set[str] = set()
         self._numbers: dict[str, int] = {}
@@ -118,7 +120,7 @@ class ReadyIndex:
             lane = lane_of(window.shard, self.handlers)
             if window.parked == "seal":
                 continue
-            if spec is None:
+            if spec is None or (lane in self.remote and spec.name not in self.remote[lane]):
                 window.parked = "handler"
             elif lane not in self.lanes:
                 window.parked = "lane"

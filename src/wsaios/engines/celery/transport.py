@@ -150,6 +150,8 @@ class CeleryWorkerTransport(_End):
         self._state(None)
 
     def _consume(self, app: Any, consumer: type, deliver: Deliver) -> None:
+        # Celery looks for the task in the current app, which is one for each thread.
+        app.set_current()
         while not self._closed.is_set():
             self._controller = app.WorkController(
                 hostname=self._worker,
@@ -187,7 +189,8 @@ def _consumer(malformed: Callable[[], None], closed: threading.Event) -> type:
 
         def on_decode_error(self, message: Any, _: Exception) -> None:
             malformed()
-            message.ack()
+            if not message.acknowledged:
+                message.ack()
 
         def on_unknown_message(self, _: object, message: Any, error: Any = None) -> None:
             self.on_decode_error(message, error)

@@ -216,6 +216,11 @@ class Context:
         return self._attempts[0].traceparent
 
     @property
+    def gpus(self) -> list[int]:
+        """The indices of the GPUs that this call holds on a worker of a remote lane, as in ``cuda:0``; else empty."""
+        return list(self._attempts[0].gpus)
+
+    @property
     def logger(self) -> Any:
         """A structlog logger with `task`, `attempt` and `handler` bound."""
         if self._logger is None:

@@ -86,6 +86,13 @@ class LocalEngine:
         _, run = CALL.get() or (None, None)
         return None if run is None or run.closed or run.lane not in self._lanes.values() else run
 
+    def running(self) -> list[Work]:
+        """Return the calls that have no outcome yet. The outcomes of all others are reported before this returns."""
+        if self._tracker is None:
+            return []
+        self._tracker.flush()
+        return [run.work for run in dict.fromkeys(self._tracker.running.values()) if not run.reported]
+
     async def submit(self, batch: Sequence[Work]) -> Sequence[Receipt]:
         """Accept work and return one receipt per item, in order. A duplicate is accepted but not run again."""
         tracker = self._tracker

@@ -33,9 +33,7 @@ class Balancer:
         """Return one of the workers that suit the call, or None if it has to wait."""
         if self._hashes and work.key:
             suitable = [max(suitable, key=lambda each: _rank(work.key, each))]
-        free = [each for each in suitable if each.has_room(work)] or [
-            each for each in suitable if each.has_room(work, prefetch=True)
-        ]
+        free = [each for each in suitable if each.has_room(work)]
         if len(free) <= 1:
             return free[0] if free else None
         return self._pick([each for each in free if work.handler in each.load.loaded] or free)

@@ -62,7 +62,6 @@ class Calls:
 
     Attributes:
         all_reported: Set while every attempt has an outcome. One that outlived its timeout may still hold a slot.
-        prefetching: The handlers for which a worker has allowed prefetching.
     """
 
     def __init__(self) -> None:
@@ -71,7 +70,6 @@ class Calls:
         self._stuck: set[Key] = set()
         self._recent: set[Key] = set()
         self._older: set[Key] = set()
-        self.prefetching: set[str] = set()
         self.all_reported = asyncio.Event()
         self.all_reported.set()
 
@@ -116,7 +114,8 @@ class Calls:
     def apply(self, member: Member, report: Report) -> Report | None:
         """Account for a worker's report. Return what of it concerns attempts that this worker is known to hold."""
         if isinstance(report, Prefetch):
-            return report
+            # A worker is never sent more calls than it has slots.
+            return None
         if isinstance(report, WorkerLost):
             held = [ref for ref in report.held if (call := self.get(ref)) is not None and call.member is member]
             for ref in held:

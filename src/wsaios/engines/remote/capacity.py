@@ -17,14 +17,12 @@ class Capacity:
         resources: Millionths by unit. The label ``zone=eu`` is the unit ``zone=eu``, with one for each slot.
         limits: The most calls at a time, for the handlers that have such a limit.
         busy: The calls that hold a slot.
-        prefetch: By handler, how many short calls may queue beyond the slots.
     """
 
     def __init__(self, worker: str, registration: Registration) -> None:
         self.worker = worker
         self.load = Load()
         self.busy = 0
-        self.prefetch: dict[str, int] = {}
         self._used: Counter[str] = Counter()
         self._calls: Counter[str] = Counter()
         self._gpu_used: Counter[int] = Counter()
@@ -48,10 +46,10 @@ class Capacity:
             not work.resources or all(amount <= self.resources.get(unit, 0) for unit, amount in work.resources)
         )
 
-    def has_room(self, work: Work, *, prefetch: bool = False) -> bool:
+    def has_room(self, work: Work) -> bool:
         """Return whether a call that suits the worker can be sent to it now."""
         handler = work.handler
-        if self.busy >= self.slots + (self.prefetch.get(handler, 0) if prefetch else 0):
+        if self.busy >= self.slots:
             return False
         if handler in self.limits and self._calls[handler] >= self.limits[handler]:
             return False

@@ -24,7 +24,6 @@ from wsaios.ports.engine import (
     Ended,
     Engine,
     OutcomeSink,
-    Prefetch,
     Receipt,
     Report,
     Resumed,
@@ -189,24 +188,15 @@ class RemoteEngine:
         draining = sum(member.capacity.busy for member in joined if member.draining)
         supply = supply_of([member.capacity for member in self._active.values()], draining, self._supply)
         if supply != self._supply:
-            gone, self._supply = self._supply.handlers, supply
+            self._supply = supply
             self._offered.update(supply.handlers)
             self.on_supply(supply)
-            self._report([self._prefetch(name) for name in gone if name in self._calls.prefetching])
         self._place()
 
     def reported(self, member: Member, reports: Sequence[Report]) -> Awaitable[None]:
         """Pass on a worker's reports about the attempts that it holds for this owner."""
         assert self._sink is not None  # noqa: S101  # the roster is closed first
-        current: list[Report] = []
-        for report in reports:
-            if isinstance(report, Prefetch):
-                offer = member.capacity.registration.handlers.get(report.handler)
-                member.capacity.prefetch[report.handler] = 0 if offer is None else report.rows // offer.spec.batch_size
-                self._calls.prefetching.add(report.handler)
-                current.append(self._prefetch(report.handler))
-            elif (known := self._calls.apply(member, report)) is not None:
-                current.append(known)
+        current = [known for report in reports if (known := self._calls.apply(member, report)) is not None]
         durable = self._sink(current)
         self._place()
         return durable
@@ -268,11 +258,6 @@ class RemoteEngine:
         for key in keys:
             self._calls.remove(key)
         self._report([report(key) for key in keys])
-
-    def _prefetch(self, handler: str) -> Prefetch:
-        calls = sum(member.capacity.prefetch.get(handler, 0) for member in self._active.values())
-        offer = self._supply.handlers.get(handler)
-        return Prefetch(self.lane, handler, 0 if offer is None else calls * offer.spec.batch_size)
 
     def _report(self, reports: Sequence[Report]) -> None:
         if reports and self._sink is not None:

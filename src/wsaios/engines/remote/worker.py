@@ -32,7 +32,6 @@ from wsaios.ports.engine import (
     Attempt,
     AttemptRef,
     Ended,
-    Prefetch,
     ProgressReport,
     Receipt,
     Report,
@@ -82,7 +81,6 @@ class Worker:
         self._missed = config.missed_heartbeats + 1
         self._state: WorkerState = "active"
         self._load = Load()
-        self._prefetch: dict[str, Prefetch] = {}
         self._commands: asyncio.Queue[bytes] = asyncio.Queue()
         self._draining = asyncio.Event()
         self._acknowledged = asyncio.Event()
@@ -179,7 +177,7 @@ class Worker:
         if not continues:
             # Attempts of different ledgers can have the same ids.
             await self._engine.start(self._report)
-            self._link, self._prefetch = Link(), {}
+            self._link = Link()
         running = self._engine.running()
         # The new owner knows of no suspended call, so reports about slots are not repeated.
         reports = [each for each in self._unacknowledged() if isinstance(each, ProgressReport) or ended_by(each)]
@@ -190,7 +188,7 @@ class Worker:
         self._ledger, self._session, self._link, self._missed = command.ledger, command.session, Link(), 0
         joined = Joined(self._heartbeat(), calls)
         self._send(self._link.add(joined), joined)
-        self._report([*self._prefetch.values(), *reports])
+        self._report(reports)
         return True
 
     async def _run(self, works: list[Work]) -> None:
@@ -215,7 +213,6 @@ class Worker:
 
     def _report(self, reports: Sequence[Report]) -> Awaitable[None]:
         if reports and self._state != "stopped":
-            self._prefetch.update({each.handler: each for each in reports if type(each) is Prefetch})
             self._send(self._link.add(reports), reports)
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         done.set_result(None)

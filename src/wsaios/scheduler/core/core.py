@@ -131,7 +131,7 @@ class Core:
             ev.HandlerRegistered: self._handler_registered,
             ev.Reorder: self.reordering.change,
             ev.SetLimits: self.limit_settings.change,
-            ev.LaneRegistered: lambda event: executor.lane(event.spec),
+            ev.LaneRegistered: lambda event: executor.lane(event.spec, event.handlers),
             ev.Barrier: lambda event: table.reply(event.token),
             ev.WriteRecords: self._write_records,
             ev.Hold: self._hold,
@@ -366,6 +366,10 @@ class Core:
     def _requeue_running(self, _: ev.RequeueRunning) -> None:
         self.runs.matcher.suspended = True
         for task in [task for task in self.table.tasks.values() if task.state == State.RUNNING]:
+            reservation = self.executor.slots.reservation((task.id, task.fence))
+            if reservation is not None and reservation.lane in self.executor.remote:
+                # It keeps running on its worker, and the next owner adopts it.
+                continue
             if self.table.cancel_attempt(task):
                 self._requeue_or_lose(task, "the scheduler stopped before it ran", ran=False)
             else:

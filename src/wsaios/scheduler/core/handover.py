@@ -1,4 +1,4 @@
-"""Transfer of running attempts from a discarded core to its replacement."""
+"""Transfer of running attempts from a discarded core to its replacement, or from remote workers to a new owner."""
 
 from collections.abc import Iterable, Sequence
 
@@ -7,7 +7,7 @@ from wsaios.components.executor.preemption import Preemption
 from wsaios.components.executor.values import SUSPENDED
 from wsaios.components.executor.yields import Yields
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Task
+from wsaios.kernel.task import Task, keyed
 from wsaios.ports.engine import AttemptRef, Ended, Freed, Report, Resumed, Returned, Work, WorkerLost
 from wsaios.ports.events import Effects
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -32,6 +32,12 @@ class Handover:
         self.sizes: dict[AttemptRef, int] = {}
         self.resumed: list[Ref] = []
         self.calls: tuple[Yields, Preemption] | None = None
+        self._adopted: list[tuple[str, list[Ref]]] = []
+
+    def adopt(self, lane: str, calls: Sequence[list[Ref]]) -> None:
+        """Before the first step, keep these calls of running tasks, which the workers of a remote lane hold."""
+        self._adopted += [(lane, refs) for refs in calls]
+        self.alive.update(ref for refs in calls for ref in refs)
 
     def take(
         self,
@@ -74,6 +80,13 @@ class Handover:
     def settle(self, table: TaskTable) -> None:
         """Cancel obsolete attempts and requeue suspended calls. Call this once the running tasks are loaded."""
         executor, effects = table.executor, table.effects
+        adopted, self._adopted = self._adopted, []
+        for lane, refs in adopted:
+            first = table.tasks[refs[0][0]]
+            shard = table.shards[first.shard]
+            spec = executor.handlers.get(shard.handler)
+            options = executor.options(first, shard.handler)
+            executor.slots.take(lane, shard if spec is None else keyed(shard, spec), refs, options, table.now_us)
         for ref in [*executor.slots]:
             task, reservation = table.tasks.get(ref[0]), executor.slots.reservation(ref)
             if task is None or task.state != State.RUNNING or task.fence != ref[1]:

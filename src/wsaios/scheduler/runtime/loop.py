@@ -122,11 +122,12 @@ class Loop:
         self._over = asyncio.Event()
         self.core = self._build(opening, died=True)
         self._inbox.put_first([*first, *self._recovery.settings()])
-        await self._engine.start(self._sink)
-        self._driver = asyncio.get_running_loop().create_task(self._drive(), name="wsaios-driver")
         if self._ledger.lease_s:
             self._lease = Lease(self._ledger, self._recall_if_lease_uncertain, self._lease_lost, self._log.warning)
             self._lease.start()
+        # After the lease is being renewed, because an engine may wait for its workers.
+        await self._engine.start(self._sink)
+        self._driver = asyncio.get_running_loop().create_task(self._drive(), name="wsaios-driver")
         return opening
 
     def post(self, event: Event, rows: int = 0, size_bytes: int = 0) -> None:

@@ -231,9 +231,13 @@ def _suspected(core: Core, task: Task) -> str:
 
 
 def _absent(core: Core, handler: str, lane: str) -> tuple[str, str] | None:
+    remote = core.executor.remote
+    if lane in remote and handler not in remote[lane]:
+        return "handler", f"no worker has this handler: start one with {handler!r} in lane {lane!r}"
     if handler not in core.executor.handlers:
         unsigned = f"; callbacks need a secret: {HOW_TO_SIGN}" if handler == CALLBACK_HANDLER else ""
-        return "handler", f"no handler {handler!r} is registered in the scheduler's process{unsigned}"
+        elsewhere = ", and no worker has this handler" if remote and not unsigned else unsigned
+        return "handler", f"no handler {handler!r} is registered in the scheduler's process{elsewhere}"
     if lane not in core.executor.lanes:
         return "lane", f"the scheduler has no lane {lane!r}"
     return None

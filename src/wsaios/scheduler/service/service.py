@@ -24,6 +24,7 @@ from wsaios.scheduler.service.settings import SettingsService
 from wsaios.scheduler.service.submit import Limits, SubmitService
 from wsaios.scheduler.service.triggers import TriggerService
 from wsaios.scheduler.service.wait import WaitService
+from wsaios.scheduler.service.workers import WorkerService
 from wsaios.scheduler.service.workflows import WorkflowService
 
 
@@ -67,6 +68,7 @@ class Service:
         self.control = ControlService(loop, self.workflows)
         self.settings = SettingsService(loop)
         self.component_calls = ComponentCallService(loop, reads, read)
+        self.workers = WorkerService()
         self.records = RecordService(loop, reads, read, clock)
         check = self.workflows.versions.check_start
         self.triggers = TriggerService(posted, limits.payload_bytes, parsers, check, specs.get)

@@ -274,7 +274,8 @@ class SubmitService:
             return
         if new.lane not in lanes:
             raise UnknownLane(new.lane, list(lanes))
-        check_kind(new.lane, self._spec(new.handler), lanes)
+        if core is not None and new.lane not in core.executor.remote:
+            check_kind(new.lane, self._spec(new.handler), lanes)
 
 
 class RowBuffer:

@@ -11,12 +11,13 @@ from wsaios.bootstrap.lanes import lanes_of
 from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings
 from wsaios.config.file import Config, read_config
+from wsaios.config.lanes import RemoteLane, local_lanes, remote_lanes, routes_of
 from wsaios.config.models import check_base_url
 from wsaios.engines.invoke.annotations import arguments_taken, row_type
 from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.models import resolve
 from wsaios.inference.openai.model import OpenAiModel
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.errors import InvalidInput, UnknownHandler
 from wsaios.kernel.limit import REQUESTS, Limit
 from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
 from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
@@ -30,6 +31,7 @@ from wsaios.planning.limits import of_handler, rate_of
 from wsaios.planning.openai.batch_lines import ID_FIELD
 from wsaios.sdk.batch.budget import Budget
 from wsaios.sdk.batch.input_file import InputFile, InputTable
+from wsaios.sdk.batch.on_workers import allow_missing_class, function_or_stand_in
 from wsaios.sdk.batch.openai_file import refuse_options, request_lines
 from wsaios.sdk.batch.output.kept_columns import KeptColumns
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
@@ -122,6 +124,11 @@ class BatchPlan(msgspec.Struct, frozen=True):
         """Whether the input, and therefore the output, is in the OpenAI Batch format."""
         return self.intake.prompts is not None and self.intake.prompts.lines is not None
 
+    @property
+    def remote(self) -> dict[str, RemoteLane]:
+        """The batch's lane by its name, if that lane is remote."""
+        return _remote_lane(self.request, self.models)
+
     def meta(self) -> dict[str, Any]:
         """Return the metadata stored with the batch, which distinguishes it from other batches."""
         request = self.request
@@ -201,6 +208,7 @@ def prepare(
         raise InvalidInput("--out", f"{request.out} would overwrite the input; name another file")
     handlers = Handlers()
     models = _models(request, folder)
+    request = msgspec.structs.replace(request, lane=request.lane or routes_of(models.config.lanes).get(request.callee))
     handler, size, required, accepted = _callee(request, handlers, models, folder)
     prompts = _prompts(request, models, folder, lines)
     if request.overflow not in OVERFLOWS:
@@ -211,9 +219,9 @@ def prepare(
         size = request.batch_size or 1  # each line is a request of its own, even for embeddings
     then_handlers = [_then_handler(each, handlers, models, folder) for each in request.then]
     tries = retries({"max_attempts": request.max_attempts} if request.max_attempts is not None else {})
-    lanes = lanes_of(Settings())
+    lanes = lanes_of(Settings(local_lanes(models.config.lanes)))
     specs = tuple(
-        spec_of(each, check_lane(each, lanes), rows, MAX_WAIT_S, tries)
+        spec_of(each, check_lane(each, lanes, remote_lanes(models.config.lanes)), rows, MAX_WAIT_S, tries)
         for each, rows in ((handler, size), *then_handlers)
     )
     specs = tuple(_limited(spec, request, models) for spec in specs)
@@ -262,6 +270,7 @@ def _models(request: BatchRequest, folder: Path) -> Models:
     """Find the models that ``--model`` and ``--then`` name. The configuration is read only if it can matter."""
     names = [each.removeprefix(MODEL) for each in request.then if each.startswith(MODEL)]
     wanted = names or request.model is not None or request.config is not None
+    wanted = wanted or request.lane not in {None, *lanes_of(Settings())}
     models = Models(read_config(request.config, folder) if wanted else Config(folder), StderrLog())
     base_url = None if request.base_url is None else check_base_url("--base-url", request.base_url)
     cache: dict[str, Any] = {"cache": True} if request.cache else {}
@@ -294,6 +303,10 @@ def _cells(handler: Handler, *, spreadsheet: bool) -> TypedCells | None:
     return TypedCells(taken, row_type(handler.function) if handler.batched else Any, spreadsheet=spreadsheet) or None
 
 
+def _remote_lane(request: BatchRequest, models: Models) -> dict[str, RemoteLane]:
+    return {name: lane for name, lane in remote_lanes(models.config.lanes).items() if name == request.lane}
+
+
 def _callee(
     request: BatchRequest, handlers: Handlers, models: Models, folder: Path
 ) -> tuple[Handler, int, frozenset[str], frozenset[str] | None]:
@@ -302,12 +315,14 @@ def _callee(
     if size is not None:
         check_integer("--batch-size", size, 1, MAX_BATCH_SIZE)
     if request.model is None:
-        function = import_function(request.callee, folder)
+        function = (function_or_stand_in if _remote_lane(request, models) else import_function)(request.callee, folder)
         handler = handlers.add(request.callee, function, lane=request.lane, batched=size is not None)
         fields = arguments_taken(function, None, batched=True) if handler.batched else ()
         required = frozenset((*handler.required, *(each.name for each in fields if each.required)))
         return handler, size or 1, required, handler.accepts
     if (served := models.served.get(request.model)) is not None:
+        if _remote_lane(request, models):
+            allow_missing_class(served)
         handler = handlers.add(request.callee, served, lane=request.lane, batched=True)
         columns = frozenset({"text"} if served.embeds else {"prompt", "messages"})
         return handler, size or served.batch_size, frozenset(), columns
@@ -329,7 +344,7 @@ def _limit(request: BatchRequest, handler: str, models: Models) -> Limit | None:
     running = None if served is None else served.running
     if handler != request.callee:
         return of_handler(handler, running, None, None)
-    if served is None or request.running is not None:
+    if served is None or request.running is not None or _remote_lane(request, models):
         running = request.running
     elif request.learn and isinstance(served.backend, OpenAiModel):
         running = served.config.running

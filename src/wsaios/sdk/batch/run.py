@@ -13,6 +13,7 @@ from wsaios.api.records import Records
 from wsaios.bootstrap.interpreter import TUNING
 from wsaios.bootstrap.settings import GRACE_S, Settings
 from wsaios.bootstrap.wiring import Wiring
+from wsaios.config.lanes import local_lanes
 from wsaios.kernel.errors import Interrupted, LedgerBroken, LedgerUnavailable, Unacknowledged
 from wsaios.kernel.ids import IdRange, decode, encode, walk
 from wsaios.kernel.states import ENDED, State
@@ -103,7 +104,9 @@ class BatchRun:
         if not location.remote and (location.path is None or not location.path.exists()):
             refuse_unknown(plan, plan.paths.existing())
         settings = Settings(lanes_from(plan.folder), grace_s=self._grace_s, serves=False)
-        self._wiring = Wiring(self._url, settings, plan.handlers, {spec.name: spec for spec in plan.specs})
+        lanes, specs = plan.models.config.lanes, {spec.name: spec for spec in plan.specs}
+        settings = replace(settings, lanes=local_lanes(lanes, settings.lanes))
+        self._wiring = Wiring(self._url, settings, plan.handlers, specs, plan.remote)
         # Other work in the ledger must not start, so hold everything until this batch is identified.
         self._wiring.loop.post(Hold(held=True))
         await self._wiring.start(f"batch run of {plan.file.path.name}")
@@ -205,7 +208,7 @@ class BatchRun:
         for model in self._plan.models.served.values():
             model.limits.publish = wiring.register_handler
         self._plan.models.answers = Records(Dispatcher(wiring.service).ask, ANSWERS)
-        await self._plan.models.load()
+        await self._plan.models.load(skip=self._plan.request.model if self._plan.remote else None)
         TUNING.expect_requests(self._plan.models.concurrent_requests)
         for note in await describe_limits(wiring, self._plan, batch):
             listener.note(note)

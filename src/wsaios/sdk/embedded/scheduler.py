@@ -24,6 +24,7 @@ from wsaios.components.relations import RelationStore
 from wsaios.components.rules import RuleEngine
 from wsaios.components.state import StateStore
 from wsaios.config.file import read_config
+from wsaios.config.lanes import local_lanes, remote_lanes, routes_of
 from wsaios.config.models import ModelConfig
 from wsaios.engines.callback import CALLBACK_OPTIONS, Callback
 from wsaios.engines.invoke.handlers import Handlers
@@ -99,7 +100,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         policy: the scheduling policy, such as ``"deadline"``; None keeps the stored one.
         fair_share: fair share between tenants; None keeps the stored setting.
         settings: all settings in one value; it excludes every argument but `ledger`, `config` and `standby`.
-        config: a configuration file that declares models. Defaults to ``wsaios.toml`` in the working directory, if any.
+        config: a file that declares models and lanes. Defaults to ``wsaios.toml`` in the working directory, if any.
         standby: what `start` does if another scheduler owns the ledger: True goes on standby, and False raises
             `LedgerOwned`. Defaults to True on PostgreSQL and False on SQLite.
 
@@ -107,7 +108,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         InvalidInput: names the invalid setting.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0915  # one statement for each part
         self,
         ledger: str | None = None,
         *,
@@ -135,11 +136,14 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         )
         configured = read_config(config, Path.cwd())
         bounds = {limit.on: limit for limit in (*configured.access.limits(), *limits_of(chosen.bounds))}
-        chosen = msgspec.structs.replace(chosen, bounds=tuple(bounds.values()))
+        chosen = msgspec.structs.replace(
+            chosen, bounds=tuple(bounds.values()), lanes=local_lanes(configured.lanes, chosen.lanes)
+        )
+        self._remote, self._routes = remote_lanes(configured.lanes), routes_of(configured.lanes)
         self._handlers = Handlers()
         self._specs: dict[str, HandlerSpec] = {}
         self._schemas: dict[str, dict[str, Any] | None] = {}
-        self._wiring = Wiring(self.url, chosen, self._handlers, self._specs)
+        self._wiring = Wiring(self.url, chosen, self._handlers, self._specs, self._remote)
         self._service = self._wiring.service
         self._dispatcher = Dispatcher(self._service)
         self._declarations = Declarations(self._service.triggers.declare, self._declaration_failed)
@@ -161,7 +165,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         self._models = Models(configured, self._wiring.log)
         self._models.answers = Records(self._dispatcher.ask, ANSWERS)
         for name, model in configured.models.items():
-            self._add_model(name, model)
+            if self._routes.get(f"{MODEL}{name}") not in self._remote:
+                self._add_model(name, model)
         self._service.workflows.ready = self._ready
         self._service.triggers.importing = lambda name: register_handlers(self, self._specs, (name,))
         recall = partial(restore_run_handlers, self, self._specs, self._service.workflows, self._wiring.log)
@@ -252,9 +257,11 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         calls = {key: value for key, value in options.items() if key in CALL_DEFAULTS and value is not None}
         self._service.submissions.check(calls)
         before = self._handlers.get(check_name("name", name))
-        handler = self._handlers.add(name, function, lane=lane, batched=batch_size is not None)
+        handler = self._handlers.add(
+            name, function, lane=lane or self._routes.get(name), batched=batch_size is not None
+        )
         try:
-            kind = check_lane(handler, self._wiring.lanes)
+            kind = check_lane(handler, self._wiring.lanes, self._remote)
             check_preemptible(preemptible, kind)
             check_replaced(before, handler, kind)
         except InvalidInput:
@@ -416,7 +423,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
 
     def _ready(self, plan: WorkflowPlan) -> None:
         """Check that a workflow can run here, and register the handlers that it calls."""
-        check_lanes(plan, self._wiring.lanes)
+        check_lanes(plan, [*self._wiring.lanes, *self._remote])
         register_plan_handlers(self, self._specs, plan)
         check_arguments(plan, self._specs.get)
 

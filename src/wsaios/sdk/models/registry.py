@@ -155,10 +155,11 @@ class Models:
             config = ModelConfig(base_url=base_url)
         return self.add(name, msgspec.structs.replace(config, running=running or config.running, **settings))
 
-    async def load(self) -> None:
-        """Load all models now. Raises `ModelUnavailable` for the first that fails."""
-        for model in self.served.values():
-            await model.pool.load()
+    async def load(self, skip: str | None = None) -> None:
+        """Load all models but `skip` now. Raises `ModelUnavailable` for the first that fails."""
+        for name, model in self.served.items():
+            if name != skip:
+                await model.pool.load()
 
     def preload(self) -> None:
         """Start to load the models that have `preload` set. A failure is logged, and the first task tries again."""

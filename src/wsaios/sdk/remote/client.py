@@ -362,6 +362,8 @@ class Client(Blocking[AsyncClient]):
     tasks = blocking(AsyncClient.tasks)
     state_history = blocking(AsyncClient.state_history)
     usage = blocking(AsyncClient.usage)
+    workers = blocking(AsyncClient.workers)
+    drain_worker = blocking(AsyncClient.drain_worker)
     overview = blocking(AsyncClient.overview)
     emit = blocking(AsyncClient.emit)
     flush = blocking(AsyncClient.flush)

@@ -260,7 +260,8 @@ class IntakeReader:
             try:
                 spec = handlers.get(new.handler)
                 new = task_from_intake(left, spec, self._max_payload_bytes, record.at_us)
-                check_kind(new.lane, spec, lanes)
+                if core is not None and new.lane not in core.executor.remote:
+                    check_kind(new.lane, spec, lanes)
             except InvalidInput as error:
                 refused[number] = str(error)
             except msgspec.DecodeError as error:

@@ -199,6 +199,7 @@ class Worker:
                 each.batch,
                 each.saved,
                 each.traceparent,
+                each.gpus,
             )
             for each in run.attempts
         ]

@@ -1,0 +1,35 @@
+"""Stand-ins for a batch's handler or model class if only the workers of its lane can import it. None is ever called."""
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from wsaios.inference.custom import CustomModel
+from wsaios.kernel.errors import UnknownHandler
+from wsaios.sdk.handler_import import import_function
+from wsaios.sdk.models.handler import ServedModel
+
+
+def _any_columns(*_: object, **__: object) -> None:
+    raise NotImplementedError
+
+
+class _AnyModel:
+    generate = embed = _any_columns
+
+
+def function_or_stand_in(name: str, folder: Path) -> Callable[..., Any]:
+    """Import the function, so that the input can be checked against it, or return one that takes any columns."""
+    try:
+        return import_function(name, folder)
+    except UnknownHandler:
+        return _any_columns
+
+
+def allow_missing_class(model: ServedModel) -> None:
+    """Make a model whose class cannot be imported here have the API that is configured, or else ``chat``."""
+    if isinstance(model.backend, CustomModel):
+        try:
+            _ = model.backend.source
+        except UnknownHandler:
+            model.backend.source = _AnyModel
