@@ -25,9 +25,9 @@ from wsaios.rest.routes import (
     state,
     tasks,
     triggers,
+    workers,
     workflows,
 )
-from wsaios.rest.routes import workers
 from wsaios.rest.routing import Routes
 
 ROUTES: Final = (

@@ -95,6 +95,8 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         "set_policy": ({"policy": "fcfs"}, {403}),
         "create_key": ({"tenant": tenant, "role": "admin"}, {403}),
         "flush": (None, {204}),
+        "list_workers": (None, {403}),
+        "drain_worker": (None, {403}),
         **{
             f"{verb}_{what}": (None, {403})
             for verb in ("cancel", "pause", "resume", "replay")
@@ -106,7 +108,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         body, statuses = attempts.get(operation["operationId"], (None, {404} if "{" in template else {200}))
         if operation["tags"][0] in {"state", "relations"}:
             body, statuses = GLOBAL_BODIES.get(operation["operationId"]), {403}
-        path = template.format(**secrets, number=1, key="site", entity="site")
+        path = template.format(**secrets, worker="w", number=1, key="site", entity="site")
         if operation["operationId"] == "upload_batch":
             form = {"handler": "echo", "options": f'{{"tenant": "{tenant}"}}'}
             response, statuses = other.post(path, files={"file": ("a.csv", "a\n1\n")}, data=form), {403}

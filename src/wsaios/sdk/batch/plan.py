@@ -17,7 +17,7 @@ from wsaios.engines.invoke.annotations import arguments_taken, row_type
 from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.models import resolve
 from wsaios.inference.openai.model import OpenAiModel
-from wsaios.kernel.errors import InvalidInput, UnknownHandler
+from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import REQUESTS, Limit
 from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
 from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL, HandlerSpec
