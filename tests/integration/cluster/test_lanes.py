@@ -38,7 +38,7 @@ async def test_handlers_that_only_a_worker_has_behave_as_local_ones(cluster):
 
         steps = [
             {"id": "there", "handler": "double", "args": {"number": 5}},
-            {"id": "here", "handler": "add_one", "args": {"number": "${steps.there.result}"}},
+            {"id": "here", "handler": "add_one", "depends_on": ["there"], "args": {"number": "${steps.there.result}"}},
         ]
         run = await scheduler.run_workflow({"name": "both", "steps": steps, "output": "${steps.here.result}"})
         assert await run.result() == 11
