@@ -34,6 +34,8 @@ def test_a_dry_run_calls_nothing_and_creates_nothing(folder, service):
         "first": [{"messages": [{"role": "user", "content": "Mood: great tea"}], "params": {"max_tokens": 5}}],
         "estimated_input_tokens": 8,
         "max_output_tokens": 5,
+        "estimated_input_cost": None,
+        "max_output_cost": None,
     }
     assert (service.requests, folder.names()) == ([], before)
 

@@ -16,7 +16,7 @@ from wsaios.bootstrap.handlers import check_lane, check_preemptible, check_repla
 from wsaios.bootstrap.http_handler import HttpHandler
 from wsaios.bootstrap.lanes import CALLBACK_LANE
 from wsaios.bootstrap.ledgers import ledger_url
-from wsaios.bootstrap.settings import GRACE_S, Settings, allows_private
+from wsaios.bootstrap.settings import GRACE_S, Settings, allows_private, check_settings
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.components.goals import GoalQueue
 from wsaios.components.optimizer import ParamOptimizer
@@ -134,6 +134,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             policy=policy,
             fair_share=fair_share,
         )
+        check_settings(chosen)
         configured = read_config(config, Path.cwd())
         bounds = {limit.on: limit for limit in (*configured.access.limits(), *limits_of(chosen.bounds))}
         chosen = msgspec.structs.replace(

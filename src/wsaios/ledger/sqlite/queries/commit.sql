@@ -182,9 +182,10 @@ WHERE value IS NULL AND (component, key) IN (SELECT value ->> 0, value ->> 1 FRO
 -- name: records_put
 -- Insert or replace records.
 -- Parameters: rows: [[collection, key, expires_us, offset, length], …]; data
-INSERT OR REPLACE INTO record (collection, key, expires_us, value)
+INSERT INTO record (collection, key, expires_us, value)
 SELECT rows.value ->> 0, rows.value ->> 1, rows.value ->> 2, substr(:data, 1 + rows.value ->> 3, rows.value ->> 4)
-FROM jsonb_each(:rows) AS rows;
+FROM jsonb_each(:rows) AS rows WHERE true
+ON CONFLICT (collection, key) DO UPDATE SET expires_us = excluded.expires_us, value = excluded.value;
 
 -- name: records_remove
 -- Delete records.
