@@ -35,12 +35,13 @@ class ComponentCall(msgspec.Struct, frozen=True, array_like=True):
 
     def subject(self) -> str:
         """Return the keys or ids that the call names, without any value."""
-        arguments, options = _ARGUMENTS.decode(self.arguments)
-        if self.method == "update":
-            arguments = [*(arguments[0] or ()), *options["delete"]]
-        else:
-            arguments = arguments[: 3 if self.method.endswith("_link") else 1]
-        return ", ".join(map(str, arguments))
+        try:
+            arguments, options = _ARGUMENTS.decode(self.arguments)
+            if self.method == "update":
+                return ", ".join([*(arguments[0] or ()), *options["delete"]])
+            return ", ".join(arguments[: 3 if self.method.endswith("_link") else 1])
+        except (LookupError, TypeError, RecursionError, msgspec.DecodeError):
+            return "invalid arguments"
 
     def answer(self, components: object) -> bytes:
         """Call the method on that attribute of `components`, and return the JSON of its result.
@@ -54,7 +55,7 @@ class ComponentCall(msgspec.Struct, frozen=True, array_like=True):
         try:
             arguments, options = _ARGUMENTS.decode(self.arguments)
             result = getattr(getattr(components, self.component), self.method)(*arguments, **options)
-        except (TypeError, msgspec.DecodeError) as error:
+        except (TypeError, RecursionError, msgspec.DecodeError) as error:
             raise InvalidInput(name, f"invalid arguments: {error}") from None
         return msgspec.json.encode(result)
 

@@ -53,6 +53,7 @@ def follow(blocks: Sequence[Block], folder: Path, environment: dict[str, str] | 
     for block, after in zip_longest(blocks, blocks[1:]):
         assert block is not None
         if block.file:
+            (work / block.file).parent.mkdir(exist_ok=True)
             (work / block.file).write_text(block.text, encoding="utf-8")
         if "runnable" not in block.marks:
             continue
