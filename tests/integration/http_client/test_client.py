@@ -16,7 +16,7 @@ from tests.integration.service.helpers import unique
 from tests.integration.transport import test_verbs as local
 from tests.servers.certificates import server_context
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
-from wsaios import AsyncClient, Client, Scheduler
+from wsaios import AsyncClient, Client, Limit, Rate, Scheduler
 from wsaios.api import http_frames, requests
 from wsaios.api.records import Records
 from wsaios.cli.root import app
@@ -73,12 +73,18 @@ async def test_a_tenant_gets_what_a_local_client_gets(served, client, scenario):
         local.test_a_reason_with_a_nul_is_refused,
         local.test_a_lane_is_paused_from_outside,
         local.test_the_order_is_shown_and_changed_from_another_process,
-        local.test_limits_are_set_in_the_owner_and_hold_there,
     ],
 )
 async def test_an_admin_gets_what_a_local_client_gets(served, scenario):
     async with AsyncClient(served.url, api_key=ADMIN_KEY) as admin:
         await scenario(served, admin)
+
+
+async def test_limits_are_set_and_removed(served):
+    wanted = Limit("tenant:acme", {"tasks": 3}, {"requests": Rate(2, 3600.0)})
+    async with AsyncClient(served.url, api_key=ADMIN_KEY) as admin:
+        assert wanted in [view.limit for view in await admin.limit(wanted)]
+        assert wanted.on not in [view.limit.on for view in await admin.limit(Limit(wanted.on))]
 
 
 async def test_closing_a_client_ends_its_waits(served, key, monkeypatch):
