@@ -1,6 +1,11 @@
 """The state and the relations over REST."""
 
+import pytest
+
 from tests.integration.service.helpers import ok, problem, unique
+from tests.servers.wsaios_serve import ADMIN_KEY
+from wsaios import Client
+from wsaios.kernel.errors import Forbidden, VersionConflict
 
 
 def test_a_write_needs_the_etag_that_it_names(http):
@@ -49,3 +54,14 @@ def test_entities_and_links(http):
     assert http.delete("/relations/links", params={"src": a, "dst": b, "link_type": "to"}).is_success
     assert http.delete(f"/relations/entities/{c}").is_success
     assert ok(http.get("/relations", params={"entity": b}))["links"] == []
+
+
+def test_a_client_reaches_the_state_through_the_service(served):
+    key = unique()
+    with Client(served.url, api_key=ADMIN_KEY) as client:
+        client.state.set(key, 1, expected_version=0)
+        with pytest.raises(VersionConflict):
+            client.state.set(key, 2, expected_version=0)
+        assert [each.value for each in client.state_history(key)] == [1]
+    with Client(served.url, api_key=served.new_key(unique(), "admin")) as other, pytest.raises(Forbidden):
+        other.state.get(key)
