@@ -48,9 +48,9 @@ class Learn(msgspec.Struct, frozen=True):
     """An adaptive concurrency limit, which begins at `start` and stays between `least` and `most`.
 
     It grows by one after each round of successful calls, and is multiplied by `cut` when a call is rate-limited: the
-    call raises `RetryAfter`, or an exception that reports a rate limit or an overload. Source: additive increase,
-    multiplicative decrease; Chiu and Jain, "Analysis of the Increase and Decrease Algorithms for Congestion Avoidance"
-    (1989).
+    call raises `RetryAfter`, or an exception that reports a rate limit or an overload. Near the level at which that
+    last happened, it grows more slowly. Source: additive increase, multiplicative decrease; Chiu and Jain, "Analysis of
+    the Increase and Decrease Algorithms for Congestion Avoidance" (1989).
     """
 
     start: int = 10

@@ -297,7 +297,7 @@ def test_a_limit_that_learns_cuts_once_for_a_round_of_refusals_and_waits_as_it_i
     for _ in range(20):
         end(made)
     assert before == 4
-    assert len(made.works) > 6
+    assert len(made.works) == 6
 
 
 def test_a_limit_that_learns_lets_one_more_run_after_each_round_also_when_a_round_ends_at_once() -> None:
@@ -306,6 +306,21 @@ def test_a_limit_that_learns_lets_one_more_run_after_each_round_also_when_a_roun
     for _ in range(20):
         made.end()
     assert 29 <= len(made.works) <= 31
+
+
+def test_a_limit_that_learns_grows_slowly_only_near_the_level_that_was_refused() -> None:
+    made = rig(Limit("handler:echo", learn=Learn(start=12)))
+    made.submit(*[task()] * 1000)
+    end(made, verdict=Verdict.FAILED, failure=Failure("RateLimitError", "429"))
+    while len(made.works) > 6:
+        end(made)
+    levels = []
+    for _ in range(45):
+        made.end()
+        levels.append(view(made, "handler:echo").allowed)
+    assert levels.count(7) <= 2
+    assert levels.count(11) >= 7
+    assert levels[-1] - levels[-5] >= 3
 
 
 def test_what_a_service_refused_is_heard_by_a_limit_that_learns_and_costs_no_attempt() -> None:
