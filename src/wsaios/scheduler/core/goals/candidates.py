@@ -67,7 +67,7 @@ class Candidates:
     def add_proposed(self) -> None:
         """Offer each registered action that the rules propose as a strategy."""
         for action in self.verdict.proposed:
-            if action in self._handlers:
+            if action in self._handlers and not self._handlers[action].implicit:
                 self.notes.append(f"the rules propose {action}")
                 self.add(strategy_of({"actions": [action]}, action), own=False)
 

@@ -1,0 +1,64 @@
+"""The rules for requests about goals. A goal belongs to its tenant, and may name only what that tenant may run."""
+
+import re
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from wsaios.access.caller import Caller
+from wsaios.access.options import check_call, run_options
+from wsaios.access.workflows import stored_name
+from wsaios.api import requests
+from wsaios.kernel.errors import Forbidden, InvalidInput
+from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.goal import DEFAULT_PRIORITY, GoalOptions, GoalView
+from wsaios.kernel.goals.space import strategy_of
+
+_STATE: Final = re.compile(r"(?<![\w.])state\b|(?<![\w)\]])\.state\b")
+"""Matches the variable `state` in an expression, but not a field of that name."""
+
+
+async def add(caller: Caller, request: requests.AddGoal) -> GoalView:
+    """Add a goal whose actions are offered over the network. The state and the templates need a global admin."""
+    own = run_options(caller, {"tenant": request.tenant, "priority": request.priority})
+    highest = caller.quotas.of(own["tenant"]).max_priority
+    priority = DEFAULT_PRIORITY if highest is None else min(DEFAULT_PRIORITY, highest)
+    try:
+        named = {name: value for name in ("metric", "strategies") if (value := request.options.get(name)) is not None}
+        given = msgspec.convert(named, GoalOptions)
+    except msgspec.ValidationError as error:
+        raise InvalidInput("goal", str(error)) from None
+    if not caller.is_global:
+        if not given.strategies:
+            raise Forbidden("all tenants share the optimizer's templates; give the goal its own `strategies`")
+        if given.state_key or _STATE.search(given.metric or ""):
+            raise Forbidden("all tenants share the state; give a metric over `result` or `results` instead")
+    strategies = [await _strategy(caller, each, number) for number, each in enumerate(given.strategies, start=1)]
+    options = request.options | {"strategies": strategies} if strategies else request.options
+    priority = priority if request.priority is None else request.priority
+    return await caller.forward(replace(request, tenant=own["tenant"], priority=priority, options=options))
+
+
+async def act(caller: Caller, request: requests.GoalAct) -> GoalView:
+    """Pause, resume or finish one of the tenant's goals."""
+    await _check(caller, request.goal)
+    return await caller.forward(request)
+
+
+async def cycles(caller: Caller, request: requests.GoalCycles) -> list[Cycle]:
+    """List the cycles of one of the tenant's goals."""
+    await _check(caller, request.goal)
+    return await caller.forward(request)
+
+
+async def _check(caller: Caller, goal: str) -> None:
+    if not goal:
+        raise InvalidInput("goal", "must be the id of a goal")
+    await caller.forward(requests.ListGoals(goal, caller.tenant_filter("")))
+
+
+async def _strategy(caller: Caller, given: dict[str, Any], number: int) -> dict[str, Any]:
+    strategy = strategy_of(given, f"strategy {number}")
+    check_call(caller, strategy.actions, {})
+    return given | {"workflow": await stored_name(caller, strategy.workflow)} if strategy.workflow else given

@@ -1,0 +1,130 @@
+"""``wsaios goal``: add, inspect and control goals."""
+
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from wsaios.cli.connect import open_client
+from wsaios.cli.goal.options import AddOptions
+from wsaios.cli.options import JsonOption, LedgerOption
+from wsaios.cli.struct_options import command_of
+from wsaios.cli.terminal.output import print_json, print_lines, printable
+from wsaios.kernel.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from wsaios.kernel.goals.goal import GoalView
+    from wsaios.sdk.remote.client import Client
+
+GoalArgument = Annotated[str, typer.Argument(metavar="GOAL", help="The id or the description of a goal.")]
+_CHART_CYCLES: Final = 1000
+
+goal = typer.Typer(name="goal", help="Set goals, and see how the scheduler pursues them.", no_args_is_help=True)
+
+
+def _add(given: AddOptions) -> None:
+    """Add a goal, or update the one with the same description. The scheduler that owns the ledger pursues it."""
+    with open_client(given.ledger, as_json=given.as_json) as client:
+        _print(client.goals.get(client.goals.add(given.desc, given.priority, **given.options())), as_json=given.as_json)
+
+
+goal.command("add")(command_of(_add, AddOptions, "add"))
+
+
+@goal.command("list")
+def list_goals(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """List all goals."""
+    from wsaios.cli.goal.views import goal_lines
+
+    with open_client(ledger, as_json=as_json) as client:
+        if as_json:
+            print_json(client.goals.all())
+        else:
+            print_lines(goal_lines(client.goals.all()))
+
+
+@goal.command()
+def show(name: GoalArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Show a goal and its best setting, and draw its metric over the last 1,000 cycles."""
+    from wsaios.cli.goal.views import chart, goal_fields
+
+    with open_client(ledger, as_json=as_json) as client:
+        found = _find(client, name)
+        cycles = client.goal_cycles(found["id"], limit=_CHART_CYCLES)[::-1]
+        if as_json:
+            history = [{"cycle": each.number, "ended_us": each.ended_us, "value": each.value} for each in cycles]
+            print_json({**found, "history": history})
+        else:
+            print_lines([*goal_fields(found), *chart(cycles, found["target"])])
+
+
+@goal.command()
+def explain(
+    name: GoalArgument,
+    number: Annotated[
+        int | None, typer.Option("--cycle", min=1, help="The number of the cycle. Default: the latest.")
+    ] = None,
+    ledger: LedgerOption = None,
+    *,
+    as_json: JsonOption = False,
+) -> None:
+    """Trace a decision to the rules that fired and the measurements behind it."""
+    from wsaios.cli.goal.views import explanation, goal_fields
+    from wsaios.kernel.goals.cycle import WINDOW
+
+    with open_client(ledger, as_json=as_json) as client:
+        found = _find(client, name)
+        wanted = number or found["cycles"]
+        cycles = {each.number: each for each in client.goal_cycles(found["id"], before=wanted + 1, limit=WINDOW + 1)}
+        cycle = cycles.get(wanted)
+        if number and cycle is None:
+            raise InvalidInput("--cycle", f"the ledger has no cycle {number} of this goal; its latest is {found['cycles']}")
+        if as_json:
+            used = sorted({each for evidence in cycle.evidence for each in evidence.cycles} & cycles.keys()) if cycle else []
+            print_json({"goal": found, "cycle": cycle, "measurements": [cycles[each] for each in used]})
+        elif cycle is None:
+            print_lines([*goal_fields(found), "", "It has not completed a cycle yet."])
+        else:
+            now = [] if number or not found["reason"] else ["", f"It is now {found['state']}: {printable(found['reason'])}"]
+            print_lines([*explanation(found, cycle, cycles), *now])
+
+
+@goal.command()
+def pause(name: GoalArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Start no more cycles for a goal. A cycle in progress completes."""
+    _act("pause", name, ledger, as_json=as_json)
+
+
+@goal.command()
+def resume(name: GoalArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """End the pause of a goal."""
+    _act("resume", name, ledger, as_json=as_json)
+
+
+@goal.command()
+def finish(name: GoalArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Abandon a goal. Its cycles stay in the ledger."""
+    _act("finish", name, ledger, as_json=as_json)
+
+
+def _act(verb: str, name: str, ledger: str | None, *, as_json: bool) -> None:
+    with open_client(ledger, as_json=as_json) as client:
+        key = _find(client, name)["id"]
+        getattr(client.goals, verb)(key)
+        _print(client.goals.get(key), as_json=as_json)
+
+
+def _find(client: "Client", name: str) -> "GoalView":
+    found = [each for each in client.goals.all() if name in {each["id"], each["desc"]}]
+    if len(found) != 1:
+        problem = "several tenants have a goal" if found else "there is no goal"
+        raise InvalidInput("GOAL", f"{problem} {name!r}; `wsaios goal list` shows the ids")
+    return found[0]
+
+
+def _print(found: "GoalView", *, as_json: bool) -> None:
+    from wsaios.cli.goal.views import goal_fields
+
+    if as_json:
+        print_json(found)
+    else:
+        print_lines(goal_fields(found))

@@ -1,0 +1,112 @@
+"""The options of ``wsaios goal add``."""
+
+from typing import Annotated, Any
+
+import msgspec
+import typer
+
+from wsaios.cli.options import JsonOption, LedgerOption
+from wsaios.kernel.errors import InvalidInput
+
+
+class AddOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The options of ``wsaios goal add``, one field each."""
+
+    desc: Annotated[str, typer.Argument(metavar="DESCRIPTION", help="What the goal is for. It identifies the goal.")]
+    metric: Annotated[
+        str | None,
+        typer.Option("--metric", metavar="KEY|CEL", help="A state key, or an expression such as result.accuracy."),
+    ] = None
+    direction: Annotated[
+        str | None, typer.Option("--direction", metavar="up|down", help="Which way is better. Default: up.")
+    ] = None
+    target: Annotated[float | None, typer.Option("--target", help="The value at which the goal is reached.")] = None
+    actions: Annotated[
+        list[str] | None,
+        typer.Option("--actions", metavar="NAME,…", help="A strategy: handlers to run in sequence. Repeatable."),
+    ] = None
+    workflow: Annotated[
+        list[str] | None,
+        typer.Option("--workflow", metavar="NAME", help="A strategy: a published workflow. Repeatable."),
+    ] = None
+    param: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--param",
+            metavar="NAME=VALUES",
+            help="A parameter of --actions and --workflow: 1..8, 0.0..1.0, short,long or JSON. Repeatable.",
+        ),
+    ] = None
+    strategy: Annotated[
+        list[str] | None,
+        typer.Option("--strategy", metavar="JSON", help="A strategy with its own params. Repeatable."),
+    ] = None
+    priority: Annotated[int, typer.Option("--priority", help="The priority of its tasks; larger goes first.")] = 5
+    weight: Annotated[
+        float | None, typer.Option("--weight", help="Scales its reward and its share of busy workers. Default: 1.")
+    ] = None
+    cadence_s: Annotated[
+        float | None, typer.Option("--cadence", metavar="SECONDS", help="Minimum time between cycles. Default: 1.")
+    ] = None
+    deadline: Annotated[
+        str | None,
+        typer.Option("--deadline", metavar="TIME", help="When it expires, such as 2026-12-24T18:00:00+01:00."),
+    ] = None
+    budget: Annotated[
+        list[str] | None,
+        typer.Option("--budget", metavar="UNIT=AMOUNT", help="Expire after this many seconds, tokens or this cost."),
+    ] = None
+    sampler: Annotated[
+        str | None, typer.Option("--sampler", metavar="NAME", help="ga, tpe, bandit or random. Default: ga.")
+    ] = None
+    tenant: Annotated[str, typer.Option("--tenant", help="The tenant of the goal and its tasks.")] = "default"
+    others: Annotated[
+        list[str] | None,
+        typer.Option("--set", metavar="OPTION=VALUE", help="Another option, such as time_weight=0 or settle_s=30."),
+    ] = None
+    ledger: LedgerOption = None
+    as_json: JsonOption = False
+
+    def options(self) -> dict[str, Any]:
+        """Return the keyword arguments of `GoalQueue.add`.
+
+        Raises:
+            InvalidInput: an option is malformed.
+        """
+        params = {name: _values(text) for name, text in _pairs("--param", self.param)}
+        strategies = [{"actions": [name.strip() for name in each.split(",")]} for each in self.actions or ()]
+        named: list[dict[str, Any]] = [*strategies, *({"workflow": each} for each in self.workflow or ())]
+        if params and not named:
+            raise InvalidInput("--param", "needs --actions or --workflow")
+        found = {name: getattr(self, name) for name in ("metric", "direction", "target", "weight", "deadline", "sampler")}
+        found["strategies"] = [each | {"params": params} for each in named] + [*map(_value, self.strategy or ())] or None
+        found["budget"] = {name: _value(text) for name, text in _pairs("--budget", self.budget)} or None
+        found |= {name: _value(text) for name, text in _pairs("--set", self.others)}
+        if found.keys() & {"self", "desc", "priority"}:
+            raise InvalidInput("--set", "cannot set the description or the priority")
+        return {"cadence_s": self.cadence_s, "tenant": self.tenant} | {k: v for k, v in found.items() if v is not None}
+
+
+def _pairs(option: str, texts: list[str] | None) -> list[tuple[str, str]]:
+    parts = [text.partition("=") for text in texts or ()]
+    for name, equals, _ in parts:
+        if not (name and equals):
+            raise InvalidInput(option, f"must be NAME=VALUE, not {name + equals!r}")
+    return [(name, value) for name, _, value in parts]
+
+
+def _value(text: str) -> Any:
+    try:
+        return msgspec.json.decode(text)
+    except msgspec.DecodeError:
+        return text
+
+
+def _values(text: str) -> Any:
+    """Parse JSON, a range ``LOW..HIGH`` or choices that are separated by commas."""
+    if (value := _value(text)) is not text:
+        return value
+    low, _, high = map(_value, text.partition(".."))
+    if isinstance(low, int | float) and isinstance(high, int | float):
+        return {"low": low, "high": high}
+    return [_value(each) for each in text.split(",")]

@@ -1,0 +1,133 @@
+"""Goals and their cycles as text."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from statistics import fmean
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.cli.terminal.output import fields, printable, table
+from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.goal import GoalView
+from wsaios.kernel.goals.space import name_of
+from wsaios.kernel.usage import format_cost
+from wsaios.kernel.views import amount, moment
+
+_WIDTH: Final = 60
+_HEIGHT: Final = 8
+_MIN_POINTS: Final = 2
+_MAX_VALUE_CHARS: Final = 60
+
+
+def goal_lines(goals: Iterable[GoalView]) -> Iterator[str]:
+    """Yield a table of goals."""
+    rows = [
+        (each["id"], each["state"], each["priority"], _number(each["value"]), _number(each["target"]), each["cycles"], each["desc"])
+        for each in goals
+    ]
+    yield from table(("id", "state", "priority", "value", "target", "cycles", "description"), rows) if rows else ["no goals"]
+
+
+def goal_fields(goal: GoalView) -> Iterator[str]:
+    """Yield the fields of one goal."""
+    best, spent, options = goal["best"], goal["spent"], goal["options"]
+    target = "" if goal["target"] is None else f" to {_number(goal['target'])}"
+    yield from fields(
+        [
+            ("goal", goal["id"]),
+            ("description", goal["desc"]),
+            ("state", goal["state"]),
+            ("reason", goal["reason"]),
+            ("tenant", goal["tenant"]),
+            ("priority", f"{goal['priority']}, weight {goal['weight']:g}"),
+            ("metric", goal["metric"] and f"{goal['metric']}, {goal['direction']}{target}"),
+            ("value", goal["metric"] and _number(goal["value"])),
+            ("cycles", goal["cycles"]),
+            ("spent", _spent(spent["seconds"], spent["tokens"], spent["cost"])),
+            ("budget", ", ".join(f"{unit} {most:,}" for unit, most in options.get("budget", {}).items())),
+            ("deadline", options.get("deadline")),
+            ("best", best and _setting(name_of(best["actions"], best["workflow"]), best["params"])),
+            ("its reward", best and f"{_number(best['reward'])} over {amount(best['trials'], 'cycle')}"),
+        ]
+    )
+
+
+def chart(cycles: Sequence[Cycle], target: float | None) -> Iterator[str]:
+    """Draw the metric after each cycle, given oldest first. A column shows the mean of the cycles in its time span."""
+    points = [(cycle.ended_us, cycle.value) for cycle in cycles if cycle.value is not None]
+    if len(points) < _MIN_POINTS:
+        return
+    first_us, last_us = points[0][0], points[-1][0]
+    columns: dict[int, list[float]] = {}
+    for at_us, value in points:
+        columns.setdefault((at_us - first_us) * (_WIDTH - 1) // max(1, last_us - first_us), []).append(value)
+    values = [value for _, value in points] + ([] if target is None else [target])
+    low, high = min(values), max(values)
+
+    def row_of(value: float) -> int:
+        return round((high - value) / (high - low) * (_HEIGHT - 1)) if high > low else 0
+
+    rows = [[" "] * _WIDTH for _ in range(row_of(low) + 1)]
+    labels = {0: _number(high), row_of(low): _number(low)}
+    if target is not None:
+        rows[row_of(target)], labels[row_of(target)] = ["-"] * _WIDTH, f"target {_number(target)}"
+    for column, each in columns.items():
+        rows[row_of(fmean(each))][column] = "*"
+    margin = max(map(len, labels.values()))
+    yield ""
+    for number, row in enumerate(rows):
+        yield f"{labels.get(number, ''):>{margin}} |{''.join(row)}".rstrip()
+    yield f"{'':>{margin}} +{'-' * _WIDTH}"
+    yield f"{'':>{margin}}  {_time(first_us):<{_WIDTH // 2}}{_time(last_us):>{_WIDTH // 2}}"
+
+
+def explanation(goal: GoalView, cycle: Cycle, earlier: Mapping[int, Cycle]) -> Iterator[str]:
+    """Yield a cycle's decision, the rules and measurements behind it, and its result."""
+    paid = _number(cycle.gain - cycle.reward)
+    yield from fields(
+        [
+            ("goal", goal["desc"]),
+            ("cycle", f"{cycle.number} of {goal['cycles']}, begun {_time(cycle.begun_us)}"),
+            ("state version", cycle.state_version),
+            ("rules fired", ", ".join(cycle.rules) or "none"),
+            *(("note", note) for note in cycle.notes),
+            ("chose", _setting(name_of(cycle.actions, cycle.workflow), cycle.params)),
+            ("because", cycle.why),
+            ("tasks", ", ".join(cycle.tasks)),
+            ("failed", cycle.error),
+            ("metric", goal["metric"] and f"{_number(cycle.before)} before, {_number(cycle.value)} after"),
+            ("spent", _spent(cycle.seconds, cycle.tokens, cycle.cost)),
+            ("reward", f"{_number(cycle.reward)} = gain {_number(cycle.gain)} - time, tokens and cost {paid}"),
+        ]
+    )
+    if cycle.evidence:
+        yield from ("", "The best settings known at the time:")
+    for each in cycle.evidence:
+        measured = [earlier[number] for number in each.cycles if number in earlier]
+        name = name_of(measured[0].actions, measured[0].workflow) if measured else each.strategy
+        yield printable(f"  {_setting(name, each.params)}: estimated reward {_number(each.reward)}")
+        for one in measured:
+            result = f"failed: {one.error}" if one.error else f"{_number(one.before)} -> {_number(one.value)}"
+            yield printable(f"    cycle {one.number}: {result}, {_spent(one.seconds, one.tokens, one.cost)}")
+
+
+def _setting(name: str, params: Mapping[str, Any]) -> str:
+    shown = ", ".join(f"{key}={_parameter(value)}" for key, value in params.items())
+    return f"{name} ({shown})" if shown else name
+
+
+def _parameter(value: object) -> str:
+    text = _number(value) if isinstance(value, float) else msgspec.json.encode(value).decode()
+    return text if len(text) <= _MAX_VALUE_CHARS else f"{text[:_MAX_VALUE_CHARS]}…"
+
+
+def _spent(seconds: float, tokens: int, cost: float) -> str:
+    return f"{seconds:,.3f} s" + (f", {tokens:,} tokens" if tokens else "") + (f", cost {format_cost(cost)}" if cost else "")
+
+
+def _number(value: float | None) -> str:
+    return "-" if value is None else f"{value:.6g}"
+
+
+def _time(at_us: int) -> str:
+    return f"{moment(at_us):%Y-%m-%d %H:%M:%S} UTC"
