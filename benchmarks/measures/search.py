@@ -1,0 +1,74 @@
+"""Measure how quickly the samplers find good settings, and how a goal's optimizer follows a change."""
+
+import math
+from collections import deque
+from itertools import product
+from random import Random
+from statistics import fmean, median
+from typing import Any, cast
+
+from benchmarks.harness.figures import Values
+from benchmarks.harness.processes import Job
+from wsaios import ParamOptimizer
+from wsaios.kernel.goals.cycle import WINDOW, Cycle
+from wsaios.kernel.goals.goal import GoalOptions, SamplerName
+from wsaios.kernel.goals.space import strategy_of
+from wsaios.ports.search import Question
+from wsaios.search.standalone import Search
+from wsaios.search.suggest import suggest
+
+STYLES = ["plain", "formal", "terse", "lively", "listed"]
+SPACE = {"length": {"low": 1, "high": 16}, "depth": {"low": 1, "high": 10}, "style": STYLES}
+"""800 settings."""
+NOISE = 0.1
+
+
+def measure(job: Job) -> Values:
+    """Run each seed with one sampler. The results are counts, so they do not depend on the machine."""
+    sampler, seeds = cast("SamplerName", job.string("sampler")), range(job.number("seeds"))
+    if job.string("kind") == "trials":
+        return {"trials": [median(trials_to_reach(sampler, seed) for seed in seeds)]}
+    shares = [100 * share_after_change(sampler, seed, job.number("cycles")) for seed in seeds]
+    return {"percent": [fmean(shares)], "worst": [min(shares)]}
+
+
+def trials_to_reach(sampler: SamplerName, seed: int) -> int:
+    """Return the trials until a setting has 95 % of the best value. At most 5 of the 800 settings do."""
+    rng = Random(seed)
+    length, depth = rng.randint(1, 16), rng.randint(1, 10)
+    styles = dict(zip(rng.sample(STYLES, len(STYLES)), (1.0, 0.8, 0.7, 0.6, 0.5), strict=True))
+
+    def value(params: dict[str, Any]) -> float:
+        distance = ((params["length"] - length) / 6) ** 2 + ((params["depth"] - depth) / 4) ** 2
+        return styles[params["style"]] * math.exp(-distance)
+
+    grid = product(range(1, 17), range(1, 11), STYLES)
+    if sum(value(dict(zip(SPACE, each, strict=True))) >= 0.95 for each in grid) > 5:
+        raise AssertionError("too many settings are good")
+    search, trials = Search(SPACE, sampler, seed=seed), 1
+    while (found := value(params := search.ask())) < 0.95:
+        search.tell(params, found)
+        trials += 1
+    return trials
+
+
+def share_after_change(sampler: SamplerName, seed: int, count: int) -> float:
+    """Return the share of the last quarter's cycles on the setting that became the best half-way.
+
+    There are 3 strategies with 2 settings each, and a cycle adds its noisy gain to the metric. With an even seed, the
+    best and the worst setting swap. With an odd one, the worst overtakes the best, whose gain gives no hint of that.
+    """
+    rng, optimizer, options = Random(seed), ParamOptimizer(), GoalOptions(metric="total")
+    strategies = [strategy_of({"actions": [name], "params": {"mode": ["a", "b"]}}, name) for name in "xyz"]
+    settings = rng.sample([(each.key, mode) for each in strategies for mode in "ab"], 6)
+    gains = dict(zip(settings, (1.0, 0.7, 0.6, 0.5, 0.4, 0.2), strict=True))
+    cycles: deque[Cycle] = deque(maxlen=WINDOW)
+    total, chosen = 0.0, []
+    for number in range(count):
+        if number == count // 2:
+            gains |= {settings[-1]: 1.4} if seed % 2 else {settings[-1]: 1.0, settings[0]: 0.2}
+        setting = suggest(Question(strategies, optimizer.estimate(list(cycles), options, 0.0), sampler, 10), rng)
+        chosen.append((setting.strategy, setting.params["mode"]))
+        before, total = total, total + rng.gauss(gains[chosen[-1]], NOISE)
+        cycles.append(Cycle(number=number, strategy=setting.strategy, params=setting.params, before=before, value=total))
+    return fmean(each == settings[-1] for each in chosen[count * 3 // 4 :])

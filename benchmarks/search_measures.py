@@ -1,0 +1,26 @@
+"""The measures of the samplers that goals use."""
+
+from benchmarks.harness.figures import Baseline, Figure, Measure
+
+
+def search_measures(*, quick: bool) -> list[Measure]:
+    """List the measures."""
+    seeds, cycles = (1, 40) if quick else (20, 200)
+    names = ("random", "bandit") if quick else ("random", "ga", "tpe", "bandit")
+    return [*(_trials(name, seeds) for name in names), *(_drift(name, seeds, cycles) for name in names[1:])]
+
+
+def _trials(sampler: str, seeds: int) -> Measure:
+    baseline = None if sampler == "random" else Baseline("random search", "search.random", "trials")
+    title = f"trials to reach 95 % of the best of 800 settings, median of {seeds} seeds: {sampler}"
+    size: dict[str, int | str] = {"kind": "trials", "sampler": sampler, "seeds": seeds}
+    return Measure(f"search.{sampler}", "search", (Figure("trials", title, "", baseline),), size, durable=False, repeats_itself=True)
+
+
+def _drift(sampler: str, seeds: int, cycles: int) -> Measure:
+    figures = (
+        Figure("percent", f"last quarter of {cycles} cycles on the setting that became best half-way: {sampler}", "%"),
+        Figure("worst", f"the same for the worst of {seeds} seeds", "%", detail=True),
+    )
+    size: dict[str, int | str] = {"kind": "drift", "sampler": sampler, "seeds": seeds, "cycles": cycles}
+    return Measure(f"drift.{sampler}", "search", figures, size, durable=False, repeats_itself=True)

@@ -1,0 +1,43 @@
+"""Goals over REST."""
+
+import pytest
+
+from tests.integration.service.helpers import ok, problem, unique
+
+ADD = [{"actions": ["add"], "params": {"a": [1, 5]}}]
+
+
+def test_a_tenant_adds_follows_and_finishes_a_goal(served):
+    tenant = unique()
+    http = served.client(served.new_key(tenant, "operator"))
+    body = {"desc": "Sum", "metric": "result", "target": 6, "cadence_s": 0.001, "sampler": "bandit", "strategies": ADD}
+    path = f"/goals/{ok(http.post('/goals', json=body), 201)['id']}"
+    while (goal := ok(http.get(path)))["state"] == "active":
+        assert not goal["reason"]
+    assert (goal["state"], goal["tenant"], goal["best"]["params"]) == ("reached", tenant, {"a": 5})
+    page = ok(http.get(f"{path}/cycles", params={"limit": 1}))
+    assert (page["items"][0]["value"], page["next"]) == (6, str(goal["cycles"]))
+    assert ok(http.get(f"/tasks/{page['items'][0]['tasks'][0]}"))["tenant"] == tenant
+    assert [ok(http.post(f"{path}/{verb}"))["state"] for verb in ("pause", "finish")] == ["paused", "abandoned"]
+    problem(http.post(f"{path}/resume"), 409)
+    assert [each["id"] for each in ok(http.get("/goals"))["items"]] == [goal["id"]]
+
+
+@pytest.mark.parametrize(
+    "body, status",
+    [
+        ({"strategies": [{"actions": ["os:getcwd"]}]}, 422),
+        ({"strategies": [{"actions": ["add", "wsaios.callback"]}]}, 422),
+        ({"strategies": [{"workflow": "other:flow"}]}, 404),
+        ({"strategies": ADD, "metric": "site.score"}, 403),
+        ({"strategies": ADD, "metric": "result + size(state)"}, 403),
+        ({"strategies": ADD, "metric": "result + (.state.a)"}, 403),
+        ({"metric": "result"}, 403),
+        ({"strategies": ADD, "metric": "result +"}, 422),
+        ({"strategies": ADD, "weigth": 2}, 422),
+    ],
+)
+def test_a_tenant_can_use_neither_unoffered_names_nor_the_shared_state(served, body, status):
+    http = served.client(served.new_key(unique(), "operator"))
+    problem(http.post("/goals", json={"desc": "Refused", **body}), status)
+    assert ok(http.get("/goals"))["items"] == []
