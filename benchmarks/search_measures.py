@@ -14,7 +14,14 @@ def _trials(sampler: str, seeds: int) -> Measure:
     baseline = None if sampler == "random" else Baseline("random search", "search.random", "trials")
     title = f"trials to reach 95 % of the best of 800 settings, median of {seeds} seeds: {sampler}"
     size: dict[str, int | str] = {"kind": "trials", "sampler": sampler, "seeds": seeds}
-    return Measure(f"search.{sampler}", "search", (Figure("trials", title, "", baseline),), size, durable=False, repeats_itself=True)
+    return Measure(
+        f"search.{sampler}",
+        "search",
+        (Figure("trials", title, "", baseline),),
+        size,
+        durable=False,
+        repeats_itself=True,
+    )
 
 
 def _drift(sampler: str, seeds: int, cycles: int) -> Measure:

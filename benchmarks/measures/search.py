@@ -70,5 +70,7 @@ def share_after_change(sampler: SamplerName, seed: int, count: int) -> float:
         setting = suggest(Question(strategies, optimizer.estimate(list(cycles), options, 0.0), sampler, 10), rng)
         chosen.append((setting.strategy, setting.params["mode"]))
         before, total = total, total + rng.gauss(gains[chosen[-1]], NOISE)
-        cycles.append(Cycle(number=number, strategy=setting.strategy, params=setting.params, before=before, value=total))
+        cycles.append(
+            Cycle(number=number, strategy=setting.strategy, params=setting.params, before=before, value=total)
+        )
     return fmean(each == settings[-1] for each in chosen[count * 3 // 4 :])

@@ -1,5 +1,6 @@
 """The port to the samplers, which choose the next setting to try. They use randomness and may be slow."""
 
+import math
 from typing import Any, Protocol
 
 import msgspec
@@ -16,6 +17,7 @@ class Estimate(msgspec.Struct, frozen=True):
         weight: The sum of the weights in that mean; a trial that just ended has weight 1.
         trials: The numbers of its trials, oldest first.
         value: The mean of the metric in those of its trials that succeeded.
+        latest: The reward of its latest trial.
     """
 
     strategy: str
@@ -24,6 +26,7 @@ class Estimate(msgspec.Struct, frozen=True):
     weight: float
     trials: list[int]
     value: float | None = None
+    latest: float = -math.inf
 
 
 class Question(msgspec.Struct, frozen=True):

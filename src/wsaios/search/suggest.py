@@ -32,9 +32,12 @@ def suggest(question: Question, rng: random.Random, pending: Collection[bytes] =
     for strategy in question.strategies if question.repeats else ():
         if strategy.key not in tried:
             return Suggestion(*_random_setting(strategy, rng), "this strategy has no recent measurement")
+    for each in estimates[1:] if question.repeats else ():
+        if each.latest > max(estimates[0].reward, estimates[0].latest):
+            return Suggestion(each.strategy, each.params, "its latest result beat the best setting")
     known = {setting_key(each.strategy, each.params) for each in estimates}.union(pending)
     complete = len(known) >= sum(map(_count, question.strategies))
-    if question.repeats and (len(known) == complete or rng.random() >= _exploration(question, complete=complete)):
+    if question.repeats and ((complete and len(known) == 1) or rng.random() >= _exploration(question, complete=complete)):
         return Suggestion(estimates[0].strategy, estimates[0].params, "it has the best estimated reward")
     if complete and estimates:
         return _measure_again(question, rng)
@@ -66,7 +69,8 @@ def sampler_of(name: str) -> Sampler:
 def _exploration(question: Question, *, complete: bool) -> float:
     """Return the probability of exploring. It falls with the trials per parameter, but never to 0."""
     if complete:
-        return MIN_EXPLORATION
+        # Half of the bandit's turns go to the oldest measurement, which it would otherwise neglect.
+        return MIN_EXPLORATION * (2 if question.sampler == "bandit" else 1)
     trials = sum(len(each.trials) for each in question.estimates)
     wanted = question.size * max(1, sum(map(_dimensions, question.strategies)))
     return min(MAX_EXPLORATION, max(MIN_EXPLORATION, wanted / trials))

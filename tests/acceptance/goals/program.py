@@ -18,7 +18,12 @@ async def main(url, cycles):
         return length
 
     steps = {"only": {"call": "grade", "args": {"length": "${ input.length }"}}}
-    flow = {"name": "flow", "input": {"length": {"type": "integer"}}, "steps": steps, "output": "${ steps.only.result }"}
+    flow = {
+        "name": "flow",
+        "input": {"length": {"type": "integer"}},
+        "steps": steps,
+        "output": "${ steps.only.result }",
+    }
     params = {"length": {"low": 1, "high": 9}}
     options = {"metric": "result", "cadence_s": 0.001, "sampler": "bandit"}
     async with scheduler:

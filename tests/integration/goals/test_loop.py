@@ -220,7 +220,9 @@ async def test_goals_share_one_slot_by_priority_and_weight(ledger):
         return 0
 
     options = {"metric": "result", "strategies": [{"actions": ["work"]}], "cadence_s": 1e-6}
-    goals = [scheduler.goals.add(*each[:2], weight=each[2], **options) for each in (("a", 0, 1), ("b", 0, 3), ("c", 5, 1))]
+    goals = [
+        scheduler.goals.add(*each[:2], weight=each[2], **options) for each in (("a", 0, 1), ("b", 0, 3), ("c", 5, 1))
+    ]
     async with scheduler:
         await until(scheduler, goals[0], lambda each: each["cycles"] >= 8)
         used = [(await scheduler.goal_cycles(goal, limit=1000)) for goal in goals]

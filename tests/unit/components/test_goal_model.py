@@ -26,13 +26,13 @@ class QueueAgainstList(RuleBasedStateMachine):
         self.queue = GoalQueue(sink=lambda change: self.stored.update({change.key: change.value}))
         self.queue.load(list(self.stored.items()))
 
-    @rule(desc=st.sampled_from("abcd"), priority=st.integers(0, 2), target=st.none() | st.integers(0, 2))
-    def add(self, desc, priority, target):
-        goal = self.queue.add(desc, priority, **({} if target is None else {"metric": "m", "target": target}))
+    @rule(desc=st.sampled_from("abcd"), priority=st.integers(0, 2), level=st.none() | st.integers(0, 2))
+    def add(self, desc, priority, level):
+        goal = self.queue.add(desc, priority, **({} if level is None else {"metric": "m", "target": level}))
         known = self.model.get(goal, {"state": "active", "target": None})
         if known["state"] in ENDED:
             known = self.model.pop(goal) | {"state": "active"}
-        self.model[goal] = known | {"priority": priority} | ({} if target is None else {"target": target})
+        self.model[goal] = known | {"priority": priority} | ({} if level is None else {"target": level})
 
     @precondition(lambda self: self.model)
     @rule(data=st.data(), verb=st.sampled_from(["pause", "resume", "finish", "reached", "expired"]))

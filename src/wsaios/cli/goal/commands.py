@@ -77,14 +77,24 @@ def explain(
         cycles = {each.number: each for each in client.goal_cycles(found["id"], before=wanted + 1, limit=WINDOW + 1)}
         cycle = cycles.get(wanted)
         if number and cycle is None:
-            raise InvalidInput("--cycle", f"the ledger has no cycle {number} of this goal; its latest is {found['cycles']}")
+            raise InvalidInput(
+                "--cycle", f"the ledger has no cycle {number} of this goal; its latest is {found['cycles']}"
+            )
         if as_json:
-            used = sorted({each for evidence in cycle.evidence for each in evidence.cycles} & cycles.keys()) if cycle else []
+            used = (
+                sorted({each for evidence in cycle.evidence for each in evidence.cycles} & cycles.keys())
+                if cycle
+                else []
+            )
             print_json({"goal": found, "cycle": cycle, "measurements": [cycles[each] for each in used]})
         elif cycle is None:
             print_lines([*goal_fields(found), "", "It has not completed a cycle yet."])
         else:
-            now = [] if number or not found["reason"] else ["", f"It is now {found['state']}: {printable(found['reason'])}"]
+            now = (
+                []
+                if number or not found["reason"]
+                else ["", f"It is now {found['state']}: {printable(found['reason'])}"]
+            )
             print_lines([*explanation(found, cycle, cycles), *now])
 
 

@@ -78,8 +78,12 @@ class AddOptions(msgspec.Struct, frozen=True, kw_only=True):
         named: list[dict[str, Any]] = [*strategies, *({"workflow": each} for each in self.workflow or ())]
         if params and not named:
             raise InvalidInput("--param", "needs --actions or --workflow")
-        found = {name: getattr(self, name) for name in ("metric", "direction", "target", "weight", "deadline", "sampler")}
-        found["strategies"] = [each | {"params": params} for each in named] + [*map(_value, self.strategy or ())] or None
+        found = {
+            name: getattr(self, name) for name in ("metric", "direction", "target", "weight", "deadline", "sampler")
+        }
+        found["strategies"] = [each | {"params": params} for each in named] + [
+            *map(_value, self.strategy or ())
+        ] or None
         found["budget"] = {name: _value(text) for name, text in _pairs("--budget", self.budget)} or None
         found |= {name: _value(text) for name, text in _pairs("--set", self.others)}
         if found.keys() & {"self", "desc", "priority"}:

@@ -22,10 +22,20 @@ _MAX_VALUE_CHARS: Final = 60
 def goal_lines(goals: Iterable[GoalView]) -> Iterator[str]:
     """Yield a table of goals."""
     rows = [
-        (each["id"], each["state"], each["priority"], _number(each["value"]), _number(each["target"]), each["cycles"], each["desc"])
+        (
+            each["id"],
+            each["state"],
+            each["priority"],
+            _number(each["value"]),
+            _number(each["target"]),
+            each["cycles"],
+            each["desc"],
+        )
         for each in goals
     ]
-    yield from table(("id", "state", "priority", "value", "target", "cycles", "description"), rows) if rows else ["no goals"]
+    yield from (
+        table(("id", "state", "priority", "value", "target", "cycles", "description"), rows) if rows else ["no goals"]
+    )
 
 
 def goal_fields(goal: GoalView) -> Iterator[str]:
@@ -122,7 +132,11 @@ def _parameter(value: object) -> str:
 
 
 def _spent(seconds: float, tokens: int, cost: float) -> str:
-    return f"{seconds:,.3f} s" + (f", {tokens:,} tokens" if tokens else "") + (f", cost {format_cost(cost)}" if cost else "")
+    return (
+        f"{seconds:,.3f} s"
+        + (f", {tokens:,} tokens" if tokens else "")
+        + (f", cost {format_cost(cost)}" if cost else "")
+    )
 
 
 def _number(value: float | None) -> str:

@@ -51,7 +51,8 @@ def _estimate(cycles: Sequence[Cycle], rewards: Sequence[float], places: list[in
     own = [cycles[place] for place in places]
     values = [cycle.value for cycle in own if cycle.value is not None and not cycle.error]
     reward, numbers = fmean([rewards[place] for place in places], weights), [cycle.number for cycle in own]
-    return Estimate(own[0].strategy, own[0].params, reward, sum(weights), numbers, fmean(values) if values else None)
+    value = fmean(values) if values else None
+    return Estimate(own[0].strategy, own[0].params, reward, sum(weights), numbers, value, rewards[places[-1]])
 
 
 def _is_cumulative(cycles: Sequence[Cycle], keys: Sequence[bytes]) -> bool:
