@@ -5,7 +5,7 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from wsaios.access import settings, tasks, triggers, workflows
+from wsaios.access import goals, settings, tasks, triggers, workflows
 from wsaios.access.caller import Caller, Kind
 from wsaios.access.identity import Role
 from wsaios.api import requests
@@ -119,6 +119,10 @@ RULES: Final[dict[type, Rule]] = {
     requests.TriggerAct: Rule(Role.OPERATOR, triggers.act, lambda each: (f"{each.verb} trigger", each.name)),
     requests.ListTriggers: Rule(Role.VIEWER, triggers.views),
     requests.EmitEvent: Rule(Role.SUBMITTER, triggers.emit),
+    requests.AddGoal: Rule(Role.OPERATOR, goals.add, lambda each: ("add goal", each.desc[:200])),
+    requests.GoalAct: Rule(Role.OPERATOR, goals.act, lambda each: (f"{each.verb} goal", each.goal)),
+    requests.ListGoals: Rule(Role.VIEWER, of_tenant),
+    requests.GoalCycles: Rule(Role.VIEWER, goals.cycles),
     requests.OrderBy: Rule(Role.VIEWER, settings.order_by, _ordered),
     requests.LimitBy: Rule(Role.VIEWER, settings.limit, _limited),
     requests.OverviewOf: Rule(Role.VIEWER, of_tenant),

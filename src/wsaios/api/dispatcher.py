@@ -11,6 +11,7 @@ from wsaios.api.requests import (
     MAX_NUMBER,
     A,
     ActOn,
+    AddGoal,
     BatchAbort,
     BatchEnd,
     BatchFind,
@@ -30,9 +31,12 @@ from wsaios.api.requests import (
     FollowOpen,
     GetRecords,
     GetUsage,
+    GoalAct,
+    GoalCycles,
     HistoryOf,
     LimitBy,
     ListBatches,
+    ListGoals,
     ListRuns,
     ListTasks,
     ListTriggers,
@@ -149,6 +153,12 @@ class Dispatcher:
             ListTriggers: lambda request: service.triggers.views(request.name),
             CallComponent: lambda request: service.component_calls.call(request.call),
             StateHistory: self._state_history,
+            AddGoal: lambda request: service.goals.add(
+                request.desc, request.priority, request.cadence_s, request.tenant, request.options
+            ),
+            GoalAct: lambda request: service.goals.act(request.verb, request.goal),
+            ListGoals: lambda request: service.goals.views(request.goal, request.tenant),
+            GoalCycles: lambda request: service.goals.cycles(request.goal, request.before, request.limit),
             PutRecords: lambda request: service.records.write(request.edits),
             GetRecords: lambda request: service.records.get(request.collection, request.keys),
             ScanRecords: lambda request: service.records.scan(

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final, Generic, Lite
 
 import msgspec
 
+from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.goal import GoalVerb, GoalView
 from wsaios.kernel.limit import Limit, LimitView
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.record import Record, RecordChange
@@ -514,6 +516,39 @@ class StateHistory(Read[bytes], frozen=True, tag="state_history"):
     """Return the JSON of a state key's `StateChange` list, newest first."""
 
     key: str
+
+
+class AddGoal(Write[GoalView], frozen=True, tag="goal_add"):
+    """Add a goal, or update the one with this description and tenant. None means the default."""
+
+    creates_ledger: ClassVar[bool] = True
+    desc: str
+    priority: int | None
+    cadence_s: float | None
+    tenant: str | None
+    options: dict[str, Any]
+
+
+class GoalAct(Write[GoalView], frozen=True, tag="goal_act"):
+    """Pause, resume or finish a goal."""
+
+    verb: GoalVerb
+    goal: str
+
+
+class ListGoals(Write[list[GoalView]], frozen=True, tag="goals"):
+    """List the goals of a tenant (empty: all), or the one with the id `goal`. It needs the core, like a write."""
+
+    goal: str = ""
+    tenant: str = ""
+
+
+class GoalCycles(Read[list[Cycle]], frozen=True, tag="goal_cycles"):
+    """List a goal's cycles with a number below `before` (0: any), newest first."""
+
+    goal: str
+    before: int
+    limit: int
 
 
 class PutRecords(Write[None], frozen=True, tag="records_put"):

@@ -129,6 +129,7 @@ class Wiring:
         self.engine.call_state = lambda call: call.answer(self.components)
         if self.remote is not None:
             self.remote.loop, self.service.workers.source = self.loop, self.remote
+        self.service.goals.queue = self.components.goals
         self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log)
         self.lifecycle = Lifecycle(self.loop, engine, reader, self.pruning, settings.grace_s)
         self._missing_handlers = MissingHandlerLog(self.loop, self.log)

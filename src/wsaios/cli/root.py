@@ -10,6 +10,7 @@ from wsaios.cli.access import audit, key
 from wsaios.cli.batch.commands import batch
 from wsaios.cli.doctor import doctor
 from wsaios.cli.exit_codes import UNEXPECTED
+from wsaios.cli.goal.commands import goal
 from wsaios.cli.ledger import ledger_app
 from wsaios.cli.limit import limit
 from wsaios.cli.model import model
@@ -40,6 +41,7 @@ workflow.add_typer(runs)
 workflow.add_typer(published)
 app.add_typer(workflow)
 app.add_typer(trigger)
+app.add_typer(goal)
 app.add_typer(state)
 app.add_typer(ledger_app)
 app.command()(work)

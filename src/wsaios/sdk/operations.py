@@ -11,6 +11,7 @@ from wsaios.api import requests
 from wsaios.api.requests import A, Request, TimedWait
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import Limit, LimitView
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
@@ -295,6 +296,13 @@ class Operations(ABC):
         """Run the failed steps of a finished run again, as `Run.retry` does."""
         scope = Scope("run", number_of(run_id, "run"), from_step or "")
         return str(await self._send(requests.ActOn("replay", scope, "")))
+
+    async def goal_cycles(self, goal: str, *, before: int | None = None, limit: int = 100) -> list[Cycle]:
+        """List up to `limit` (1 to 1000) finished cycles of a goal, newest first; an unknown goal has none.
+
+        For the next page, pass the last cycle's number as `before`. The ledger keeps each goal's latest 10,000 cycles.
+        """
+        return await self._send(requests.GoalCycles(goal, before or 0, limit))
 
     async def emit(self, name: str, data: object = None) -> str:
         """Send an event to all current triggers and waiting steps, and return its id.

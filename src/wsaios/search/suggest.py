@@ -28,16 +28,13 @@ def suggest(question: Question, rng: random.Random, pending: Collection[bytes] =
     """
     estimates = question.estimates
     sampler = sampler_of(question.sampler) if any(map(_dimensions, question.strategies)) else None
-    tried = {each.strategy for each in estimates}
-    for strategy in question.strategies if question.repeats else ():
-        if strategy.key not in tried:
-            return Suggestion(*_random_setting(strategy, rng), "this strategy has no recent measurement")
-    for each in estimates[1:] if question.repeats else ():
-        if each.latest > max(estimates[0].reward, estimates[0].latest):
-            return Suggestion(each.strategy, each.params, "its latest result beat the best setting")
+    if question.repeats and (first := _overdue(question, rng)):
+        return first
     known = {setting_key(each.strategy, each.params) for each in estimates}.union(pending)
     complete = len(known) >= sum(map(_count, question.strategies))
-    if question.repeats and ((complete and len(known) == 1) or rng.random() >= _exploration(question, complete=complete)):
+    if question.repeats and (
+        (complete and len(known) == 1) or rng.random() >= _exploration(question, complete=complete)
+    ):
         return Suggestion(estimates[0].strategy, estimates[0].params, "it has the best estimated reward")
     if complete and estimates:
         return _measure_again(question, rng)
@@ -64,6 +61,19 @@ def sampler_of(name: str) -> Sampler:
     except ImportError as error:
         raise MissingExtra(f"Optuna, which the sampler {name!r} needs,", "optimize") from error
     return optuna_samplers.genetic if name == "ga" else optuna_samplers.tpe
+
+
+def _overdue(question: Question, rng: random.Random) -> Suggestion | None:
+    """Return a setting of an untried strategy, or one that seems to have improved, or None."""
+    estimates = question.estimates
+    tried = {each.strategy for each in estimates}
+    for strategy in question.strategies:
+        if strategy.key not in tried:
+            return Suggestion(*_random_setting(strategy, rng), "this strategy has no recent measurement")
+    for each in estimates[1:]:
+        if each.latest > max(estimates[0].reward, estimates[0].latest):
+            return Suggestion(each.strategy, each.params, "its latest result beat the best setting")
+    return None
 
 
 def _exploration(question: Question, *, complete: bool) -> float:

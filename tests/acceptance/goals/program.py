@@ -17,7 +17,7 @@ async def main(url, cycles):
     async def grade(length):
         return length
 
-    steps = {"only": {"call": "grade", "args": {"length": "${ input.length }"}}}
+    steps = [{"id": "only", "handler": "grade", "args": {"length": "${ input.length }"}}]
     flow = {
         "name": "flow",
         "input": {"length": {"type": "integer"}},

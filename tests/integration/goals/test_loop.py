@@ -174,7 +174,7 @@ async def test_a_cycle_that_never_ends_is_cancelled_and_the_goal_goes_on(schedul
 async def test_a_workflow_is_a_strategy_and_its_parameters_are_its_input(scheduler):
     strategies = [{"workflow": "twice", "params": {"n": [1, 5]}}]
     goal = scheduler.goals.add("Flow", metric="result.sum", target=10, strategies=strategies, **FAST)
-    steps = {name: {"call": "add", "args": {"amount": "${ input.n }"}} for name in "ab"}
+    steps = [{"id": name, "handler": "add", "args": {"amount": "${ input.n }"}} for name in "ab"]
     output = {"sum": "${ steps.a.result.amount + steps.b.result.amount }"}
     await scheduler.publish({"name": "twice", "input": {"n": {"type": "integer"}}, "steps": steps, "output": output})
     assert (await in_state(scheduler, goal, "reached"))["best"]["params"] == {"n": 5}

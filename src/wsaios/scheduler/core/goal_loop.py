@@ -1,7 +1,6 @@
 """The goal loop: for each active goal, choose a setting, run it, measure the metric and record the cycle."""
 
-import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from heapq import heappop, heappush
 from typing import Any, Final
@@ -86,7 +85,7 @@ class GoalLoop:
                 goal, question, suggestion = answers.pop(0)
                 if goal in self._tracked and self._tracked[goal].question is question:
                     self._decide(self._tracked[goal], suggestion)
-            for goal in self._shares.admit(self._slots, self._holds_slot) if self._shares.waiting else ():
+            for goal in self._shares.admit(self._has_room) if self._shares.waiting else ():
                 self._decide(self._tracked[goal])
                 busy = True
         return changes
@@ -208,6 +207,9 @@ class GoalLoop:
         """Time out or finish a plan if it is due. Otherwise return when to review it again, if there is such a time."""
         now_us, timeout_s, cycle = self._table.now_us, tracked.timeout_s, plan.cycle
         if not plan.ended_us:
+            spec = self._table.executor.handlers.get(plan.actions[0]) if plan.actions else None
+            tracked.lane = "" if spec is None else spec.lane
+            self._shares.hold(plan.goal, tracked.lane)
             until_us = None if timeout_s is None else plan.begun_us + int(timeout_s * 1e6)
             if until_us is None or now_us < until_us:
                 return until_us
@@ -274,16 +276,17 @@ class GoalLoop:
                 (each.wake_us, key) for key, each in self._tracked.items() if each.wake_us is not None
             )
 
-    def _slots(self, lane: str) -> float:
-        return self._table.executor.slots.slots(lane) if lane in self._table.executor.lanes else math.inf
-
-    def _holds_slot(self, key: str) -> bool:
-        """Return whether a goal that was admitted uses a slot or is about to."""
-        plan = self._plans.of.get(key)
-        if plan is None:
+    def _has_room(self, lane: str, admitted: Collection[str]) -> bool:
+        """Return whether the goals that were admitted to a lane leave a slot for another."""
+        table, slots = self._table, self._table.executor.slots
+        if lane not in table.executor.lanes or len(admitted) < slots.slots(lane):
             return True
-        task = self._table.tasks.get(plan.task)
-        if task is None or task.state != State.READY:
-            return task is not None and task.state == State.RUNNING
-        # A task that is still ready after its first step waits for other work, and must not hold back other goals.
-        return task.body.accepted_us == self._table.now_us
+        plans = [self._plans.of[key] for key in admitted if key in self._plans.of]
+        tasks = [table.tasks[plan.task] for plan in plans if plan.task in table.tasks]
+        running = sum(task.state == State.RUNNING for task in tasks)
+        ready = [task for task in tasks if task.state == State.READY]
+        if slots.slots(lane) - slots.free(lane) > running:
+            # A task that is queued behind other work must not hold back goals of a higher priority than that work.
+            ready = [task for task in ready if task.body.accepted_us == table.now_us]
+        # A goal without a plan waits for its sampler.
+        return len(admitted) - len(plans) + running + len(ready) < slots.slots(lane)

@@ -7,8 +7,8 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput, UnknownGoal
 from wsaios.kernel.goals.cycle import CYCLES, Cycle, cycle_key
-from wsaios.kernel.goals.goal import GoalVerb, GoalView
-from wsaios.kernel.task import NAME_LENGTH
+from wsaios.kernel.goals.goal import DEFAULT_PRIORITY, GoalVerb, GoalView
+from wsaios.kernel.task import DEFAULT_TENANT, NAME_LENGTH
 from wsaios.planning.calls import check_integer
 from wsaios.ports.components import Goals
 from wsaios.ports.events import Barrier
@@ -29,11 +29,15 @@ class GoalService:
         self.queue: Goals | None = None
 
     async def add(
-        self, desc: str, priority: int, cadence_s: float | None, tenant: str, options: Mapping[str, Any]
+        self, desc: str, priority: int | None, cadence_s: float | None, tenant: str | None, options: Mapping[str, Any]
     ) -> GoalView:
         """Add or update a goal; see `GoalQueue.add`."""
         if repeated := options.keys() & {"self", "desc", "priority", "cadence_s", "tenant"}:
             raise InvalidInput(f"goal {min(repeated)}", "is not an option")
+        priority, tenant = (
+            DEFAULT_PRIORITY if priority is None else priority,
+            DEFAULT_TENANT if tenant is None else tenant,
+        )
         goal = self._goals().add(desc, priority, cadence_s=cadence_s, tenant=tenant, **options)
         return await self._committed(goal)
 

@@ -17,6 +17,7 @@ from wsaios.ports.ledger import Reads, Totals
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.component_calls import ComponentCallService
 from wsaios.scheduler.service.control import ControlService
+from wsaios.scheduler.service.goals import GoalService
 from wsaios.scheduler.service.inspect import Inspector, Read
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.records import RecordService
@@ -70,6 +71,7 @@ class Service:
         self.component_calls = ComponentCallService(loop, reads, read)
         self.workers = WorkerService()
         self.records = RecordService(loop, reads, read, clock)
+        self.goals = GoalService(loop, self.records)
         check = self.workflows.versions.check_start
         self.triggers = TriggerService(posted, limits.payload_bytes, parsers, check, specs.get)
 

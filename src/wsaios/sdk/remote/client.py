@@ -34,6 +34,7 @@ from wsaios.sdk.remote.blocking import (
     blocking,
 )
 from wsaios.sdk.remote.encoding import chunked, chunked_async, plain
+from wsaios.sdk.remote.goals import BlockingGoals, RemoteGoals
 from wsaios.sdk.remote.owner_lookup import live_owner
 from wsaios.sdk.triggers import Triggers
 from wsaios.transport.connect import OpenUpload, Transport, open_upload, transport_for
@@ -70,6 +71,7 @@ class AsyncClient(Operations):
         self._tokens = count(1)
         self._calls = TaskBuilder(MAX_FRAME_BYTES - _MARGIN_BYTES)
         self.triggers = Triggers(self.asked)
+        self.goals = RemoteGoals(self.asked)
         self.state = StateClient(self.asked)
         self.relations = RelationsClient(self.asked)
 
@@ -279,6 +281,7 @@ class Client(Blocking[AsyncClient]):
         self.state = StateAccess(lambda call: self._wait(self._inner.asked(requests.CallComponent(call))))
         self.relations = BlockingRelations(self._inner.relations, self._loop_thread)
         self.triggers = BlockingTriggers(self._inner.triggers, self._loop_thread)
+        self.goals = BlockingGoals(self._inner.goals, self._loop_thread)
 
     def __enter__(self) -> Self:
         return self
@@ -365,5 +368,6 @@ class Client(Blocking[AsyncClient]):
     workers = blocking(AsyncClient.workers)
     drain_worker = blocking(AsyncClient.drain_worker)
     overview = blocking(AsyncClient.overview)
+    goal_cycles = blocking(AsyncClient.goal_cycles)
     emit = blocking(AsyncClient.emit)
     flush = blocking(AsyncClient.flush)

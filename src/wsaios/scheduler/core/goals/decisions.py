@@ -138,7 +138,6 @@ class Decisions:
         )
         inputs: dict[str, Any] = {name: {} for name in ("result", "results") if name in metric.inputs}
         own = bool(tracked.strategies)
-        tracked.lane = self._table.executor.handlers[strategy.actions[0]].lane if strategy.actions else ""
         self._announce(tracked, candidates)
         self._plans.start(
             GoalPlan(goal.id, goal.tenant, goal.priority, strategy.actions, now_us, cycle=cycle, own=own, inputs=inputs)

@@ -1,6 +1,6 @@
 """The order in which goals start cycles when their lane has fewer slots than they need."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Final
 
 from wsaios.kernel.goals.goal import Goal
@@ -27,15 +27,23 @@ class Shares:
         self._used[goal.id] = max(self._used.get(goal.id, 0.0), self._clock.get(lane, 0.0))
         self.waiting[goal.id] = goal, lane
 
-    def admit(self, slots: Callable[[str], float], holds: Callable[[str], bool]) -> Iterator[str]:
-        """Yield the goals that may start now. `holds` returns whether an admitted goal still needs its slot."""
+    def admit(self, has_room: Callable[[str, Collection[str]], bool]) -> Iterator[str]:
+        """Yield the goals that may start now. `has_room` takes a lane and the goals that were admitted to it."""
+        full: set[str] = set()
         for goal, lane in sorted(self.waiting.values(), key=self._order):
-            holders, most = self._holders.setdefault(lane, {}), slots(lane)
-            if len(holders) < most or sum(map(holds, holders)) < most:
+            holders = self._holders.setdefault(lane, {})
+            if lane in full or not has_room(lane, holders):
+                full.add(lane)
+            else:
                 del self.waiting[goal.id]
                 holders[goal.id] = None
                 self._clock[lane] = max(self._clock.get(lane, 0.0), self._used[goal.id])
                 yield goal.id
+
+    def hold(self, goal: str, lane: str) -> None:
+        """Note the lane of a cycle in progress, which is known only once its strategy is chosen."""
+        self.release(goal)
+        self._holders.setdefault(lane, {})[goal] = None
 
     def release(self, goal: str) -> None:
         """Note that a goal neither waits for a slot nor holds one."""
