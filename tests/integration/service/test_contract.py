@@ -65,6 +65,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
     tenant, name = unique("owner"), unique("secret")
     owner, other = (served.client(served.new_key(each, "admin")) for each in (tenant, unique()))
     trigger = {"when": {"on": "event", "event": name}, "start": {"start": "task", "handler": "echo"}}
+    goal = {"desc": "mine", "strategies": [{"workflow": "never published"}]}
     ok(owner.post("/workflows", json=waiting_workflow(name)), 201)
     ok(owner.put(f"/triggers/{name}", json=trigger))
     ok(served.http.patch("/limits", json={"limits": [{"on": f"tenant:{tenant}", "running": {"tasks": 9}}]}))
@@ -73,11 +74,21 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         "batch_id": ok(owner.post("/batches", json={"handler": "echo", "rows": [{}], "delay_s": 3600}), 201)["id"],
         "run_id": ok(owner.post("/runs", json={"workflow": name}), 201)["id"],
         "key_id": ok(owner.post("/keys", json={"role": "viewer"}), 201)["id"],
+        "goal_id": ok(owner.post("/goals", json=goal | {"desc": name}), 201)["id"],
         "name": name,
     }
 
     def owners_view():
-        paths = ("/tasks", "/batches", "/runs", "/runs/{run_id}/steps", "/triggers", "/workflows/{name}", "/keys")
+        paths = (
+            "/tasks",
+            "/batches",
+            "/runs",
+            "/runs/{run_id}/steps",
+            "/triggers",
+            "/goals",
+            "/workflows/{name}",
+            "/keys",
+        )
         return [ok(owner.get(path.format(**secrets))) for path in paths] + [ok(served.http.get("/overview"))["paused"]]
 
     # A request that names the owner's objects wherever its route can, and the statuses that it may get.
@@ -91,6 +102,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         "signal_runs": ({"event": name}, {200}),
         "signal_run": ({"event": name}, {404}),
         "declare_trigger": (trigger | {"start": {"start": "workflow", "workflow": name}}, {404}),
+        "add_goal": (goal | {"tenant": tenant}, {403}),
         "set_limits": ({"limits": [{"on": f"tenant:{tenant}"}]}, {403}),
         "set_policy": ({"policy": "fcfs"}, {403}),
         "create_key": ({"tenant": tenant, "role": "admin"}, {403}),
