@@ -1,0 +1,30 @@
+"""The measures of a remote lane on Celery and Redis."""
+
+from benchmarks.harness.figures import Baseline, Figure, Measure
+
+
+def remote_measures(*, quick: bool) -> list[Measure]:
+    """List the measures. Each has its baseline in the same run."""
+    overhead = (
+        Figure("per_s", "no-op tasks through a Celery lane", "/s", Baseline("plain Celery", key="plain_per_s")),
+        Figure(
+            "trip_ms", "one task's round trip through a Celery lane", "ms", Baseline("plain Celery", key="plain_ms")
+        ),
+        Figure("plain_per_s", "plain Celery with a result backend", "/s", detail=True),
+        Figure("plain_ms", "its round trip", "ms", detail=True),
+    )
+    workers = 2 if quick else 16
+    scaling = (
+        Figure("per_s", f"100 ms tasks on {workers} workers", "/s", Baseline(f"{workers} × one worker", key="ideal")),
+        Figure("ideal", f"{workers} × one worker", "/s", detail=True),
+    )
+    balance = (
+        Figure("makespan_s", "makespan on workers of speed 1, 1 and 4", "s", Baseline("the ideal", key="ideal_s")),
+        Figure("ideal_s", "the ideal makespan", "s", detail=True),
+    )
+    n, rounds = (500, 2) if quick else (50_000, 30)
+    return [
+        Measure("remote.overhead", "remote", overhead, {"what": "overhead", "n": n}),
+        Measure("remote.scaling", "remote", scaling, {"what": "scaling", "workers": workers, "rounds": rounds}),
+        Measure("remote.balance", "remote", balance, {"what": "balance", "rounds": rounds}),
+    ]

@@ -1,0 +1,166 @@
+"""The protocol between a `RemoteEngine` and a `Worker`, over a transport in memory."""
+
+import asyncio
+from collections import Counter
+
+import pytest
+
+from tests.conformance.engine.remote import Wire, WorkerEnd, no_load
+from wsaios.config.lanes import RemoteLane
+from wsaios.engines.local import Handlers, LocalEngine
+from wsaios.engines.remote.engine import Ownership, RemoteEngine
+from wsaios.engines.remote.messages import Offer, Registration
+from wsaios.engines.remote.worker import Worker
+from wsaios.kernel.task import HandlerSpec, LaneSpec
+from wsaios.ports.engine import Attempt, Ended, Work, WorkerLost
+
+
+async def until(check):
+    async with asyncio.timeout(60):
+        while not check():  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+
+
+class Lane:
+    """One worker, whose handler waits for `gate`, and the owners that come and go."""
+
+    def __init__(self, faults=0.0, seed=0):
+        self.wire, self.gate, self.runs, self.cancelled = Wire(faults, seed), asyncio.Event(), Counter(), []
+        self.config = RemoteLane("celery", heartbeat_s=0.01, missed_heartbeats=10_000, adopt_s=60)
+        handlers = Handlers()
+        handlers.add("h", self._handler)
+        engine = LocalEngine(handlers, {"default": LaneSpec("default", 8)})
+        offer = Registration(8, {"h": Offer(HandlerSpec("h", ""))})
+        options = {"lanes": {"h": "default"}, "registration": lambda: offer, "measure": no_load}
+        self.worker = Worker("w", "lane", self.config, WorkerEnd(self.wire), engine, **options)
+        self.owners = []
+
+    async def __aenter__(self):
+        self._run = asyncio.create_task(self.worker.run())
+        return self
+
+    async def __aexit__(self, *_):
+        self.worker.drain(0)
+        await self._run
+        for owner in self.owners:
+            self.wire.receivers[None] = len
+            await owner.stop()
+
+    async def _handler(self, n):
+        self.runs[n] += 1
+        try:
+            await self.gate.wait()
+        except asyncio.CancelledError:
+            self.cancelled.append(n)
+            raise
+        return n
+
+    async def owner(self, ownership, *, commits=True, config=None, joins=True):
+        """Start an owner, which displaces the previous one as a listener. Its reports are in `reports`."""
+        engine = RemoteEngine("lane", config or self.config, self)
+        engine.ownership, engine.reports = ownership, []
+        self.owners.append(engine)
+
+        def sink(reports):
+            engine.reports += reports
+            durable = asyncio.get_running_loop().create_future()
+            if commits:
+                durable.set_result(None)
+            return durable
+
+        await engine.start(sink)
+        await until(lambda: engine.workers() or not joins)
+        return engine
+
+    async def open(self, deliver):
+        heard = asyncio.Event()
+        await self.wire.open(lambda message: (deliver(message), heard.set()))
+        await heard.wait()
+
+    def __getattr__(self, name):
+        return getattr(self.wire, name)
+
+
+def works(*numbers):
+    return [Work("h", "lane", [Attempt(n, 1, 1, 0, b'{"n":%d}' % n, "")]) for n in numbers]
+
+
+def ended(engine):
+    return sorted(each.task for each in engine.reports if isinstance(each, Ended))
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_each_call_runs_and_ends_once_although_messages_are_lost_and_repeated(seed):
+    async with Lane(0.2, seed) as lane:
+        lane.gate.set()
+        owner = await lane.owner(Ownership("ledger"))
+        await owner.submit(works(*range(60)))
+        assert await owner.drain(60)
+        assert (ended(owner), lane.runs) == (list(range(60)), Counter(range(60)))
+
+
+async def test_outcomes_that_were_not_committed_reach_the_next_owner():
+    async with Lane() as lane:
+        lane.gate.set()
+        first = await lane.owner(Ownership("ledger", 1), commits=False)
+        await first.submit(works(1, 2))
+        assert await first.drain(60)
+        second = await lane.owner(Ownership("ledger", 2, [(1, 1)]))
+        assert await second.drain(60)
+        assert (second.adopted, ended(second), lane.runs) == ([[(1, 1)]], [1], {1: 1, 2: 1})
+
+
+async def test_a_new_owner_cancels_what_its_ledger_does_not_record_and_the_old_one_is_not_obeyed():
+    async with Lane() as lane:
+        first = await lane.owner(Ownership("ledger", 1))
+        await first.submit(works(1, 2))
+        await until(lambda: len(lane.runs) == 2)
+        second = await lane.owner(Ownership("ledger", 2, [(1, 1), (9, 1)]))
+        await first.submit(works(3))
+        await until(lambda: lane.cancelled)
+        await second.submit(works(4))
+        lane.gate.set()
+        assert await second.drain(60)
+        assert (lane.cancelled, ended(second), set(lane.runs)) == ([2], [1, 4], {1, 2, 4})
+
+
+async def test_a_worker_serves_another_ledger_only_after_its_owner_has_left():
+    async with Lane() as lane:
+        first = await lane.owner(Ownership("one", 1))
+        await first.submit(works(1))
+        await until(lambda: lane.runs)
+        hasty = RemoteLane("celery", heartbeat_s=0.01, missed_heartbeats=10_000, adopt_s=0.05)
+        second = await lane.owner(Ownership("two", 5, [(1, 1)]), config=hasty, joins=False)
+        assert (second.workers(), lane.cancelled) == ([], [])
+        listening = lane.wire.receivers[None]
+        await first.stop()
+        lane.wire.receivers[None] = listening
+        await until(second.workers)
+        assert (lane.cancelled, second.adopted) == ([1], [])
+
+
+async def test_no_worker_is_lost_while_the_broker_is_unreachable():
+    async with Lane() as lane:
+        owner = await lane.owner(Ownership("ledger"), config=RemoteLane("celery", heartbeat_s=0.01, adopt_s=60))
+        lane.wire.connected = False
+        await until(owner.workers)
+        await owner.submit(works(1))
+        await until(lambda: lane.runs)
+        lane.wire.faults = 1.0
+        await asyncio.sleep(0.1)
+        assert not owner.reports
+        lane.wire.connected = True
+        await until(lambda: owner.reports)
+        assert owner.reports == [WorkerLost([(1, 1)], "worker w missed 3 heartbeats")]
+        lane.wire.connected, lane.wire.faults = False, 0.0
+        await until(lambda: lane.cancelled)
+
+
+async def test_a_call_that_outlasts_the_grace_period_is_reported_as_lost():
+    async with Lane() as lane:
+        owner = await lane.owner(Ownership("ledger"))
+        await owner.submit(works(1))
+        await until(lambda: lane.runs)
+        lane.worker.drain(0.01)
+        await until(lambda: not owner.workers())
+        assert owner.reports == [WorkerLost([(1, 1)], "worker w was stopped")]
