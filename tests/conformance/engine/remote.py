@@ -84,13 +84,16 @@ class JoiningRouter(Router):
 class RemoteRig(LocalRig):
     """Over a broker if one is given, and otherwise over a `Wire`."""
 
-    def __init__(self, faults=0.0, **settings):
+    # With two slots, each pair of calls takes a round trip.
+    burst = 500
+
+    def __init__(self, **settings):
         super().__init__()
         handlers, engines, self._workers = self.engine._handlers, {}, []  # noqa: SLF001
         config = RemoteLane(**{"engine": "celery", "heartbeat_s": 0.02, "missed_heartbeats": 10_000} | settings)
         cluster = secrets.token_hex(4)
         for lane, spec in LANES.items():
-            wire = Wire(faults)
+            wire = Wire()
             ends = (wire, WorkerEnd(wire))
             if settings:
                 ends = [end(f"{cluster}.{lane}", config, silent) for end in transports_of(config)]

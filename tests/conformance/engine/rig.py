@@ -57,6 +57,7 @@ class Rig(ABC):
     """
 
     exact = True
+    burst = 10_000
     engine: Engine
 
     def __init__(self) -> None:

@@ -95,8 +95,8 @@ async def test_nothing_submitted_is_nothing_done(rig: Rig) -> None:
 
 
 @pytest.mark.slow
-async def test_a_burst_of_ten_thousand_ends_once_each(rig: Rig, lane: str) -> None:
-    wanted = await rig.submit(*[rig.work("echo", lane, number) for number in range(10_000)])
+async def test_a_large_burst_ends_once_each(rig: Rig, lane: str) -> None:
+    wanted = await rig.submit(*[rig.work("echo", lane, number) for number in range(rig.burst)])
     rig.calm()
     assert await rig.engine.drain(60)
     assert sum(rig.final(ref) is not None for ref in wanted) == len(wanted)

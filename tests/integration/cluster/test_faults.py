@@ -79,10 +79,27 @@ async def test_a_new_owner_adopts_a_hundred_attempts(cluster, how):
         more = await scheduler.submit("double", {"number": 1})
         assert await more.result() == 2
         cluster.release("late")
-        view = await scheduler.batch(batch.id).wait()
+        view = await scheduler.wait(batch.id)
         assert view.ended == {"succeeded": 100}
         assert (await scheduler.usage())[0].tokens == 500
     assert sorted(cluster.calls()) == sorted(names)
+
+
+async def test_a_standby_on_postgres_takes_over_a_running_attempt_and_its_limits(cluster, postgres):
+    cluster.worker("--slots", 2)
+    ledger = postgres.fresh()
+    first, second = cluster.scheduler(ledger), cluster.scheduler(ledger)
+    async with first, second:
+        await joined(second)
+        task = await second.submit("hold", {"name": "go"}, concurrency_key="one")
+        await until(cluster.calls)
+        await first.stop()
+        await until(lambda: not second.on_standby)
+        behind = await second.submit("double", {"number": 1}, concurrency_key="one")
+        assert (await second.why(behind)).waits_for == "limit"
+        cluster.release("go")
+        assert ((await task.result())["found"], await behind.result()) == (None, 2)
+    assert cluster.calls() == ["go"]
 
 
 async def test_a_broker_that_restarts_empty_loses_nothing(tmp_path):

@@ -122,6 +122,10 @@ async def test_the_server_offers_workers_handlers_and_lists_and_drains_workers(c
         assert http.post("/tasks", json={"handler": "jobs:shout", "arguments": {"text": 1}}).status_code == 422
         async with wsaios.AsyncClient(cluster.ledger) as client:
             assert await (await client.submit("model/echo", {"prompt": "hi"})).result() == "worker: hi"
+        chat = {"model": "echo", "messages": [{"role": "user", "content": "hi"}], "stream": True}
+        events = http.post(f"{served.url}/v1/chat/completions", json=chat).text.split("\n\n")
+        chunks = [json.loads(each.removeprefix("data: ")) for each in events if each.startswith("data: {")]
+        assert "".join(each["choices"][0]["delta"].get("content") or "" for each in chunks) == "worker: hi"
         await until(lambda: http.get("/workers").json()["items"][0]["loaded"] == ["model/echo"])
         assert served.client(served.new_key("acme", "admin")).get("/workers").status_code == 403
         assert http.post("/workers/nobody/drain").status_code == 404

@@ -131,7 +131,8 @@ def run(
         str | None,
         typer.Option(
             "--lane",
-            help="Lane: default, thread or process. If omitted: default for coroutines, thread for plain functions.",
+            help="Lane: default, thread, process, or one in the configuration file. "
+            "If omitted: default for coroutines, thread for plain functions.",
         ),
     ] = None,
     batch_size: Annotated[
