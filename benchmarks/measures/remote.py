@@ -22,7 +22,10 @@ _SLEEP_S: Final = 0.1
 _PLAIN_APP: Final = """
 from celery import Celery
 app = Celery("plain", broker={url!r}, backend={url!r})
-app.task(lambda i: i, name="noop")
+
+@app.task(name="noop")
+def noop(i):
+    return i
 """
 
 
