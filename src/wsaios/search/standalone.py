@@ -34,8 +34,8 @@ class Search:
     ) -> None:
         if sampler not in get_args(SamplerName):
             raise InvalidInput("sampler", f"must be one of {', '.join(get_args(SamplerName))}, not {sampler!r}")
-        if not isinstance(size, int) or size < _MIN_SIZE:
-            raise InvalidInput("size", f"must be an integer of at least {_MIN_SIZE}, not {size!r}")
+        if size < _MIN_SIZE:
+            raise InvalidInput("size", f"must be at least {_MIN_SIZE}, not {size!r}")
         sampler_of(sampler)
         self._strategy = Strategy("space", [], "", space_of(dict(space), "space"))
         self._sampler: SamplerName = sampler

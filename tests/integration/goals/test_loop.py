@@ -226,6 +226,7 @@ async def test_goals_share_one_slot_by_priority_and_weight(ledger):
     async with scheduler:
         await until(scheduler, goals[0], lambda each: each["cycles"] >= 8)
         used = [(await scheduler.goal_cycles(goal, limit=1000)) for goal in goals]
+    used = [[cycle for cycle in cycles if cycle.ended_us <= used[0][0].ended_us] for cycles in used]
     # Fair queueing keeps the time per share within one cycle of each goal. The first cycles queue for the slot.
     per_share = [sum(cycle.seconds for cycle in cycles) / share for cycles, share in zip(used, (1, 3, 6), strict=True)]
     longest = max(cycle.seconds for cycles in used for cycle in cycles)

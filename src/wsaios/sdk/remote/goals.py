@@ -20,6 +20,7 @@ class RemoteGoals:
 
     async def add(
         self,
+        /,
         desc: str,
         priority: int = DEFAULT_PRIORITY,
         *,
