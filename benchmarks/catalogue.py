@@ -67,7 +67,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += search_measures(quick=quick)
     measures.append(_local_model(quick=quick))
     measures += [_rate_limit(*case, 2 if quick else 30) for case in _RATE_LIMITS]
-    measures.append(_service(512 if quick else 40_000))
+    measures += [_service(512 if quick else 40_000), _round_trip(quick=quick), _sequential(400 if quick else 6_000)]
     measures += [_online(kind, 200 if quick else 10_000) for kind in ("local", "server")]
     measures.append(_openai_batch(200 if quick else 50_000))
     measures.append(_simulator(2_000 if quick else 1_000_000))
@@ -282,6 +282,29 @@ def _service(n: int) -> Measure:
         Figure("empty_per_s", "GET /healthz, 64 connections", "/s", detail=True),
     )
     return Measure("service.post", "service", figures, {"n": n, "connections": 64})
+
+
+def _round_trip(*, quick: bool) -> Measure:
+    label, peer = "submit → result over HTTP, 255 in flight", "FastAPI, Celery and Redis"
+    figures = (
+        Figure("per_s", label, "/s", Baseline(peer, key="peer_per_s")),
+        Figure("p99_ms", f"{label}, p99", "ms", Baseline(peer, key="peer_p99_ms")),
+        Figure("cpu_us", "server CPU time per task", "µs", Baseline(peer, key="peer_cpu_us"), detail=True),
+        Figure("peer_per_s", peer, "/s", detail=True),
+        Figure("peer_p99_ms", f"{peer}, p99", "ms", detail=True),
+        Figure("peer_cpu_us", f"{peer}, CPU time per task", "µs", detail=True),
+    )
+    n, peer_n = (1_000, 500) if quick else (16_000, 4_000)
+    return Measure("service.round_trip", "round_trip", figures, {"n": n, "peer_n": peer_n, "callers": 255})
+
+
+def _sequential(n: int) -> Measure:
+    peer = Baseline("Huey on SQLite", key="peer_per_s")
+    figures = (
+        Figure("per_s", "acknowledgements to one sequential Client.submit caller", "/s", peer),
+        Figure("peer_per_s", "Huey on SQLite, a sync per commit", "/s", detail=True),
+    )
+    return Measure("service.sequential", "sequential", figures, {"n": n})
 
 
 def _online(kind: str, n: int) -> Measure:

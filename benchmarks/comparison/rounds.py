@@ -13,7 +13,7 @@ import msgspec
 from benchmarks.comparison.bar_chart import render_svg
 from benchmarks.comparison.report import page
 from benchmarks.comparison.results import Row, compare
-from benchmarks.comparison.runner import PEERS, Outcome, run
+from benchmarks.comparison.runner import Outcome, install_peers, run
 from benchmarks.comparison.systems import System
 from benchmarks.harness.machine import ROOT, Machine, machine
 from benchmarks.harness.processes import BenchmarkFailed
@@ -85,12 +85,11 @@ def _prepare(systems: list[System]) -> dict[str, str]:
     peers = [system.name for system in systems if not system.ours]
     if not peers:
         return {}
-    setup = subprocess.run(
-        [str(ROOT / "tools" / "peers.sh"), sys.executable, str(PEERS)], stdout=sys.stderr, check=False
-    )
-    if not setup.returncode:
-        return {}
-    return dict.fromkeys(peers, f"tools/peers.sh could not create {PEERS.name}; see its output above")
+    try:
+        install_peers()
+    except BenchmarkFailed as error:
+        return dict.fromkeys(peers, str(error))
+    return {}
 
 
 def _log(line: str) -> None:

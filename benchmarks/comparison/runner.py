@@ -57,6 +57,17 @@ class Snapshot(msgspec.Struct):
     busy_s: float | None
 
 
+def install_peers() -> None:
+    """Create the peers' virtual environment, unless it is up to date.
+
+    Raises:
+        BenchmarkFailed: the installation failed.
+    """
+    command = [str(ROOT / "tools" / "peers.sh"), sys.executable, str(PEERS)]
+    if subprocess.run(command, stdout=sys.stderr, check=False).returncode:
+        raise BenchmarkFailed(f"tools/peers.sh could not create {PEERS.name}; see its output above")
+
+
 def run(system: System, folder: Path, servers: Servers, *, timeout_s: float) -> Outcome:
     """Run `system` once in the empty directory `folder`.
 

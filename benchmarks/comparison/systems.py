@@ -41,6 +41,8 @@ class System(msgspec.Struct, frozen=True):
 
 
 CALLERS: Final = 1_000
+CELERY_WORKER: Final = ("celery", "-A", "benchmarks.peers.celery_app", "worker", "-c", "2", "-l", "ERROR")
+CELERY_PREFETCH: Final = 64
 _ONE: Final = "1 caller"
 _CALLERS: Final = f"{CALLERS:,} callers"
 _MANY: Final = "one batch, batch.wait"
@@ -124,7 +126,6 @@ def _peers() -> list[System]:
     huey = ("huey_consumer", "benchmarks.peers.huey_app.huey", "-k", "process", "-w", "2", "-q")
     # On SQLite an idle worker is not notified; it polls.
     polling = (*huey, "-d", "0.01", "-m", "0.05")
-    celery = ("celery", "-A", "benchmarks.peers.celery_app", "worker", "-c", "2", "-l", "ERROR")
     procrastinate = ("procrastinate", "--log-level", "error", "-a", "benchmarks.peers.procrastinate_app.app")
     # With LISTEN, the server would notify every worker of every job.
     work = (*procrastinate, "worker", "--concurrency", "10", "--no-listen-notify", "-p", "0.05")
@@ -150,8 +151,8 @@ def _peers() -> list[System]:
             4_000,
             "redis",
             "celery_app",
-            worker=celery,
-            config={"prefetch": 64},
+            worker=CELERY_WORKER,
+            config={"prefetch": CELERY_PREFETCH},
             compared_to=callers,
         ),
         System(

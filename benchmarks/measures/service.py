@@ -17,7 +17,7 @@ from benchmarks.harness.loops import run
 from benchmarks.harness.processes import Job
 
 _ADMIN_KEY: Final = "the-admin-key-of-the-benchmark-0123456789"
-_HANDLER: Final = "benchmarks.measures.throughput:noop"
+HANDLER: Final = "benchmarks.measures.throughput:noop"
 _ROUNDS: Final = 4
 _LENGTH: Final = re.compile(rb"content-length: (\d+)")
 
@@ -27,9 +27,9 @@ def measure(job: Job) -> Values:
 
     The tasks run while the requests arrive, and the caller is a submitter of an ordinary tenant.
     """
-    with served(job, "--handler", _HANDLER) as admin:
+    with served(job, "--handler", HANDLER) as admin:
         key = admin.post("/api/v1/keys", json={"tenant": "bench", "role": "submitter"}).json()["key"]
-        body = f'{{"handler": "{_HANDLER}", "arguments": {{"i": 1}}}}'
+        body = f'{{"handler": "{HANDLER}", "arguments": {{"i": 1}}}}'
         head = f"HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {key}\r\n"
         empty = f"GET /healthz {head}\r\n".encode()
         post = f"POST /api/v1/tasks {head}Content-Length: {len(body)}\r\n\r\n{body}".encode()
@@ -65,17 +65,22 @@ def served(job: Job, *arguments: str) -> Iterator[httpx.Client]:
             server.terminate()
 
 
+async def read_answer(reader: asyncio.StreamReader, status: bytes) -> bytes:
+    """Read one HTTP response, check its status, and return its body."""
+    head = await reader.readuntil(b"\r\n\r\n")
+    length = _LENGTH.search(head)
+    if length is None or head[9:12] != status:
+        raise AssertionError(f"expected status {status.decode()}, got {head!r}")
+    return await reader.readexactly(int(length[1]))
+
+
 async def _load(port: int, request: bytes, status: bytes, connections: int, each: int) -> float:
     """Return the seconds that `each` requests on every connection take. An HTTP library would be the bottleneck."""
 
     async def send(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         for _ in range(each):
             writer.write(request)
-            head = await reader.readuntil(b"\r\n\r\n")
-            length = _LENGTH.search(head)
-            if length is None or head[9:12] != status:
-                raise AssertionError(f"expected status {status.decode()}, got {head!r}")
-            await reader.readexactly(int(length[1]))
+            await read_answer(reader, status)
         writer.close()
 
     streams = [await asyncio.open_connection("127.0.0.1", port) for _ in range(connections)]
