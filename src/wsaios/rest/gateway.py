@@ -14,8 +14,9 @@ from wsaios.api.updates import FeedSource
 from wsaios.planning.inputs.mapping import ColumnMapping
 from wsaios.rest.openai_jobs.runner import BatchRunner
 from wsaios.scheduler.runtime.log import Log
+from wsaios.tables.options import TableOptions
 
-ReadTable = Callable[[IO[bytes], str, str, ColumnMapping], Iterable[dict[str, Any]]]
+ReadTable = Callable[[IO[bytes], str, str, ColumnMapping, TableOptions], Iterable[dict[str, Any]]]
 """Takes a file, its name and a handler. The rows can be iterated repeatedly, which blocks."""
 WriteTable = Callable[[Sequence[str], IO[bytes], Path], None]
 """Writes these columns of a JSON Lines file to a path, in the format of its extension. Blocks."""

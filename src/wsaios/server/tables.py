@@ -16,6 +16,7 @@ from wsaios.planning.inputs.typed_cells import TypedCells
 from wsaios.sdk.batch.output import table as output
 from wsaios.sdk.batch.output.formats import writer_for
 from wsaios.tables.content import Content
+from wsaios.tables.options import TableOptions
 from wsaios.tables.table import Table
 
 MAX_ROWS: Final = 1_000_000
@@ -28,7 +29,15 @@ class UploadedRows:
     Creating it and iterating both block, and raise `InputError` for a file that cannot become a batch.
     """
 
-    def __init__(self, handlers: Handlers, file: IO[bytes], name: str, handler: str, mapping: ColumnMapping) -> None:
+    def __init__(
+        self,
+        handlers: Handlers,
+        file: IO[bytes],
+        name: str,
+        handler: str,
+        mapping: ColumnMapping,
+        options: TableOptions,
+    ) -> None:
         found = handlers.get(handler)
         if found is None:
             raise UnknownHandler(handler)
@@ -36,7 +45,7 @@ class UploadedRows:
         _check_expanded_size(content)
         required = frozenset(() if found.batched else found.required)
         wanted = wanted_columns(mapping, None, required, found.accepts, None)
-        self._table = Table(content, name, wanted=wanted, text_column=text_column(wanted, None))
+        self._table = Table(content, name, options, wanted=wanted, text_column=text_column(wanted, None))
         self._selection = RowSelection(name, self._table.kind, mapping, required=required, accepted=found.accepts)
         taken = arguments_taken(found.function, found.context, batched=found.batched)
         row = row_type(found.function) if found.batched else Any

@@ -86,6 +86,18 @@ def test_a_bad_upload_says_why(http, name, content, fields, says):
     assert says in problem(upload(http, name, content, **fields), 422)["detail"]
 
 
+def test_an_upload_can_say_how_its_file_is_written(http):
+    content = "title\nwho!what\nZoë!a,b\n".encode("cp437")
+    batch = ok(
+        upload(http, "rows", content, handler="echo", format="csv", encoding="cp437", delimiter="!", header_line="2"),
+        201,
+    )
+    assert results(http, batch) == [{"who": "Zoë", "what": "a,b"}]
+    for field in ("format", "encoding", "delimiter", "decimal", "header_line"):
+        refused = problem(upload(http, "a.csv", "a\n1\n", handler="echo", **{field: "nonsense"}), 422)
+        assert field in refused["detail"].replace("-", "_")
+
+
 def test_concurrent_requests_with_one_key_make_one_batch(http):
     def post(a):
         return http.post("/batches", json={"handler": "add", "rows": [{"a": a}]}, headers={"Idempotency-Key": key})

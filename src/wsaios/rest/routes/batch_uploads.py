@@ -21,6 +21,7 @@ from wsaios.rest import bodies
 from wsaios.rest.models import Accepted, TaskOptions
 from wsaios.rest.parameters import Name, idempotency_key, token_of
 from wsaios.rest.routing import Call, Routes
+from wsaios.tables.options import TableOptions
 
 routes: Final = Routes("batches")
 MAX_JSON_ROWS: Final = 100_000
@@ -28,7 +29,8 @@ _CHUNK_ROWS: Final = 500
 _CHUNK_BYTES: Final = 1 << 20
 _DIGEST: Final = "request_digest"
 _KEY_LOCKS: Final["WeakValueDictionary[str, asyncio.Lock]"] = WeakValueDictionary()
-_FORM: Final = {
+_READING: Final = TableOptions.__struct_fields__
+_FORM: Final[dict[str, Any]] = {
     "type": "object",
     "required": ["file", "handler"],
     "additionalProperties": False,
@@ -37,6 +39,7 @@ _FORM: Final = {
         "handler": {"type": "string"},
         "map": {"type": "array", "items": {"type": "string"}, "description": "`argument=column`, once for each."},
         "options": {"type": "string", "description": "A JSON object: `name`, `keep`, and the options of a task."},
+        **{name: {"type": "string", "description": "As for `batch run`; detected if left out."} for name in _READING},
     },
 }
 
@@ -79,18 +82,30 @@ async def upload_batch(call: Call) -> AcceptedBatch:
     form = await bodies.form(call.request, bodies.UPLOAD_BYTES)
     try:
         file, handler = form.get("file"), "".join(_texts(form, "handler")[-1:])
-        unknown = form.keys() - {"file", "handler", "map", "options"}
+        unknown = form.keys() - _FORM["properties"].keys()
         if unknown or not handler or not isinstance(file, UploadFile):
-            raise InvalidInput("form", "needs a file named `file` and `handler`, and may have `map` and `options`")
+            raise InvalidInput(
+                "form", f"needs a file named `file` and `handler`, and may have map, options, {', '.join(_READING)}"
+            )
         if not call.guard.offers(handler):
             raise UnknownHandler(handler)
         options = _OPTIONS.decode("".join(_texts(form, "options")[-1:]).encode(errors="replace"))
         mapping = ColumnMapping.parse(_texts(form, "map"))
-        rows = await asyncio.to_thread(call.gateway.read_table, file.file, file.filename or "", handler, mapping)
+        rows = await asyncio.to_thread(
+            call.gateway.read_table, file.file, file.filename or "", handler, mapping, _reading(form)
+        )
         await asyncio.to_thread(call.gateway.catalog.check_rows, handler, rows)
         return await _submit(call, handler, options, rows)
     finally:
         await form.close()
+
+
+def _reading(form: FormData) -> TableOptions:
+    given = {name: text for name in _READING for text in _texts(form, name) if text}
+    try:
+        return msgspec.convert(given, TableOptions, strict=False)
+    except msgspec.ValidationError as error:
+        raise InvalidInput("form", str(error)) from error
 
 
 def _texts(form: FormData, name: str) -> list[str]:
