@@ -16,13 +16,21 @@ from wsaios.api.compatibility import is_compatible
 from wsaios.api.errors import encode_error
 from wsaios.api.http_frames import IDLE_S, MEDIA_TYPE, framed, frames_in
 from wsaios.api.messages import Closing, Done, Failed
-from wsaios.kernel.errors import InvalidInput, NotRunning, Unacknowledged, WrongVersion, WsaiosError
+from wsaios.kernel.errors import (
+    InvalidInput,
+    NotRunning,
+    RunFailed,
+    TaskFailed,
+    Unacknowledged,
+    WrongVersion,
+    WsaiosError,
+)
 from wsaios.kernel.task import Batch, BatchState
 from wsaios.kernel.version import __version__
 from wsaios.rest import bodies
 from wsaios.rest.problems import headers_of, is_private, problem_of, status_of
 from wsaios.rest.routes.batch_uploads import upload_once
-from wsaios.rest.routing import Call, Routes, bearer_of
+from wsaios.rest.routing import Call, Routes
 
 _PAGE: Final = 2000
 _UNAVAILABLE: Final = 503
@@ -86,8 +94,13 @@ def _done(value: object) -> bytes:
 async def _within_idle_time(call: Call, request: requests.Request[Any]) -> bytes:
     """Return the frame that answers a wait, or none if the work has not finished yet."""
     answer = b""
-    async with call.gateway.waits.at_most(IDLE_S):
-        answer = _done(await call.guard.ask(request))
+    try:
+        async with call.gateway.waits.at_most(IDLE_S):
+            answer = _done(await call.guard.ask(request))
+    except (TaskFailed, RunFailed):
+        await call.authenticate_again()
+        raise
+    await call.authenticate_again()
     return answer or (_STOPPING if call.gateway.waits.closed else b"")
 
 
@@ -109,8 +122,6 @@ async def _pages(call: Call, opening: requests.FollowOpen) -> AsyncIterator[byte
         while (frame := await _within_idle_time(call, requests.FollowNext(handle, _PAGE))) != last:
             if frame == _STOPPING:
                 raise NotRunning
-            # A stream can outlive its key.
-            await call.gateway.access.authenticate(bearer_of(call.request))
             yield frame or _done([])
     except WsaiosError as error:
         yield _error_frame(error)

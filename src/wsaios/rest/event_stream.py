@@ -12,7 +12,7 @@ from starlette.types import Receive, Scope, Send
 from wsaios.api.updates import Kind, Update, updates
 from wsaios.kernel.errors import WsaiosError
 from wsaios.rest.problems import problem_of
-from wsaios.rest.routing import Call, bearer_of
+from wsaios.rest.routing import Call
 
 MEDIA_TYPE: Final = "text/event-stream"
 PRODUCES: Final = {MEDIA_TYPE: str}
@@ -51,12 +51,10 @@ class _EventStream(Response):
         async def write(data: bytes) -> None:
             await send({"type": "http.response.body", "body": data, "more_body": True})
 
-        call = self._call
         await write(_event("update", self._first))
         try:
             async for update in self._rest:
-                # A stream can outlive its key.
-                await call.gateway.access.authenticate(bearer_of(call.request))
+                await self._call.authenticate_again()
                 await write(b": keep-alive\n\n" if update is None else _event("update", update))
         except WsaiosError as error:
             await write(_event("error", problem_of(error)))

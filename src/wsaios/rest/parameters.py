@@ -58,11 +58,13 @@ def number_in(field: str, text: str, kind: Prefix) -> int:
 
 async def wait_for(call: Call, end: Request[Any], seconds: float) -> Any:
     """Return the answer to a request that waits; None if the work failed or has not finished within `seconds`."""
+    answer = None
     if seconds:
         async with call.gateway.waits.at_most(seconds):
             with suppress(TaskFailed, RunFailed):
-                return await call.guard.ask(end)
-    return None
+                answer = await call.guard.ask(end)
+        await call.authenticate_again()
+    return answer
 
 
 def idempotency_key(call: Call) -> str | None:

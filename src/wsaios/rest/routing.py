@@ -16,7 +16,7 @@ import msgspec
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.routing import Route, compile_path
-from starlette.types import Receive, Scope, Send
+from starlette.types import Message, Receive, Scope, Send
 
 from wsaios.access.guard import Guard
 from wsaios.access.identity import Identity, Role
@@ -46,6 +46,10 @@ class Call:
         """Set the Location header to a path under /api/v1, and return it, with the prefix of any mount."""
         location = self.headers["Location"] = f"{self.request.scope.get('root_path', '')}{API}{path}"
         return location
+
+    async def authenticate_again(self) -> None:
+        """Raise `Unauthenticated` if the credential was revoked or has expired while the request was open."""
+        await self.gateway.access.authenticate(bearer_of(self.request))
 
 
 @dataclass
@@ -161,8 +165,17 @@ class Endpoint:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer a request."""
+
+        async def receive_checked() -> Message:
+            message = await receive()
+            if message["type"] == "http.request" and not message.get("more_body"):
+                # A caller can hold back the end of a body until after its key was revoked.
+                await self._gateway.access.authenticate(bearer_of(request))
+            return message
+
+        request = Request(scope, receive_checked)
         try:
-            response = await self._answer(Request(scope, receive))
+            response = await self._answer(request)
         except ClientDisconnect:
             return
         except Exception as error:  # noqa: BLE001  # every failure gets an answer in the protocol's own form

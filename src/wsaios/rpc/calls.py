@@ -12,7 +12,7 @@ from wsaios.api.catalog import Catalog
 from wsaios.api.updates import FeedSource, Kind, Update, updates
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode
-from wsaios.rpc.interceptors import Metadata
+from wsaios.rpc.interceptors import Metadata, bearer_of
 from wsaios.scheduler.runtime.log import Log
 
 M = TypeVar("M", bound=Message)
@@ -45,6 +45,10 @@ class Call(NamedTuple):
     backend: Backend
     guard: Guard
     metadata: Metadata
+
+    async def authenticate_again(self) -> None:
+        """Raise `Unauthenticated` if the credential was revoked or has expired while the call was open."""
+        await self.backend.access.authenticate(bearer_of(self.metadata))
 
     async def current(self, work: Work) -> Update:
         """Return the state of some work now."""

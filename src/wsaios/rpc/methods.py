@@ -80,6 +80,7 @@ async def get(call: Call, request: pb.GetRequest) -> pb.GetResponse:
         async with call.backend.at_most(request.wait_s):
             with suppress(TaskFailed, RunFailed):
                 await call.guard.ask(_END[kind](number))
+        await call.authenticate_again()
     update = await call.current(work)
     answer = pb.GetResponse(**fields_of(update))
     if kind == "batch" or not update.ended:

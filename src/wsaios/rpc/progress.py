@@ -11,7 +11,6 @@ from wsaios.api.updates import Update, updates
 from wsaios.kernel.errors import InvalidInput, NotPossible
 from wsaios.ports.events import Scope, Verb
 from wsaios.rpc.calls import Call, Work, fields_of, parsed, work_of
-from wsaios.rpc.interceptors import bearer_of
 from wsaios.rpc.v1 import workflow_pb2 as pb
 
 MAX_WATCHED: Final = 1000
@@ -51,7 +50,7 @@ class _Stream:
     async def read(self) -> None:
         first = True
         while (data := await self._context.read()) is not grpc.aio.EOF:
-            await self._authenticate()
+            await self._call.authenticate_again()
             # The interceptor has counted the first request, when the stream was opened.
             if not first:
                 await self._call.backend.access.throttle(self._call.guard.identity)
@@ -83,15 +82,11 @@ class _Stream:
     async def _watch(self, work: Work) -> None:
         async with aclosing(updates(self._call.guard, self._call.backend.feed, *work, _RECHECK_S)) as found:
             async for update in found:
-                await self._authenticate()
+                await self._call.authenticate_again()
                 if update is not None:
                     if update.ended:
                         self._watched.discard(work)
                     await self._send(update)
-
-    async def _authenticate(self) -> None:
-        """Check the credential again, because a stream can outlive it."""
-        await self._call.backend.access.authenticate(bearer_of(self._call.metadata))
 
     async def _send(self, update: Update, refusal: str = "") -> None:
         async with self._writing:

@@ -200,6 +200,22 @@ def test_a_disconnect_in_a_stream_stops_the_provider_and_is_charged(server, clie
     assert name.encode() not in stored(server)
 
 
+def test_a_call_whose_key_is_revoked_gets_no_more_of_its_answer(server, provider):
+    import openai  # noqa: PLC0415  # slow to import
+
+    made, name = ok(server.http.post("/keys", json={"tenant": unique(), "role": "submitter"}), 201), unique()
+    with client_of(server, made["key"], max_retries=0) as client, ThreadPoolExecutor(1) as pool:
+        whole = pool.submit(ask, client, f"hold {name}")
+        provider.signal("held", name).wait()
+        with ask(client, f"hold {name}", stream=True) as stream:
+            ok(server.http.delete(f"/keys/{made['id']}"))
+            provider.signal("release", name).set()
+            with pytest.raises(openai.APIError, match="revoked"):
+                list(stream)
+        with pytest.raises(openai.AuthenticationError):
+            whole.result()
+
+
 def test_a_reader_who_falls_behind_gets_an_error_and_holds_nothing(client, rest, provider):
     import openai  # noqa: PLC0415  # slow to import
 

@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from importlib.resources import files
 from pathlib import Path
 
@@ -188,6 +189,18 @@ def test_a_stream_ends_when_its_key_is_revoked(served, channel, admin):
         with refused("UNAUTHENTICATED"):
             list(updates)
     admin.call("Cancel", pb.CancelRequest(task_id=task))
+
+
+def test_a_wait_gives_no_result_once_its_key_is_revoked(served, channel, admin):
+    made, gate = ok(served.http.post("/keys", json={"tenant": "default", "role": "viewer"}), 201), unique()
+    task = admin.submit("gated", gate=gate)
+    with ThreadPoolExecutor(1) as pool:
+        answer = pool.submit(Caller(channel, made["key"]).get, task)
+        admin.get(task, wait_s=0.1)
+        served.http.delete(f"/keys/{made['id']}").raise_for_status()
+        admin.submit("release", gate=gate)
+        with refused("UNAUTHENTICATED"):
+            answer.result()
 
 
 def test_every_method_declares_a_role():

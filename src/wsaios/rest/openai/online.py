@@ -52,7 +52,7 @@ async def openai_create_embeddings(call: Call, body: dict[str, Any]) -> Response
 async def _answer(call: Call, url: str, body: dict[str, Any]) -> Response:
     """Wait for the first chunk before sending a status, so that an early failure gets its own."""
     online = _checked(call, url, body)
-    chunks = call.gateway.online.answer(call.guard, online)
+    chunks = _while_authenticated(call, call.gateway.online.answer(call.guard, online))
     try:
         first = await _unless_disconnected(call.request.receive, anext(chunks))
     except TaskFailed as error:
@@ -63,6 +63,13 @@ async def _answer(call: Call, url: str, body: dict[str, Any]) -> Response:
         return _ChunkStream(first, chunks)
     await chunks.aclose()
     return Response(status_code=_CLIENT_LEFT) if first is None else Response(first[0], media_type=_JSON)
+
+
+async def _while_authenticated(call: Call, source: Chunks) -> Chunks:
+    async with aclosing(source):
+        async for chunks in source:
+            await call.authenticate_again()
+            yield chunks
 
 
 def _checked(call: Call, url: str, body: dict[str, Any]) -> OnlineCall:
