@@ -19,7 +19,9 @@ def remote_measures(*, quick: bool) -> list[Measure]:
         Figure("ideal", f"{workers} × one worker", "/s", detail=True),
     )
     balance = (
-        Figure("makespan_s", "makespan on workers of speed 1, 1 and 4", "s", Baseline("the ideal", key="ideal_s")),
+        Figure(
+            "makespan_s", "makespan, workers of 400, 400 and 100 ms a task", "s", Baseline("the ideal", key="ideal_s")
+        ),
         Figure("ideal_s", "the ideal makespan", "s", detail=True),
     )
     n, rounds = (500, 2) if quick else (50_000, 30)

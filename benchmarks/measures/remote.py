@@ -45,7 +45,9 @@ async def _cluster(job: Job, speeds: Sequence[int], slots: int) -> AsyncIterator
     with ExitStack() as stack:
         async with wsaios.Scheduler(job.ledger(), config=Path(job.folder, "wsaios.toml")) as scheduler:
             for speed in speeds:
-                stack.enter_context(WorkerProcess(job.folder, *options, env={"SLEEP_S": str(_SLEEP_S / speed)}))
+                stack.enter_context(
+                    WorkerProcess(job.folder, *options, env={"SLEEP_S": str(_SLEEP_S * max(speeds) / speed)})
+                )
             async with asyncio.timeout(120):
                 while len((await scheduler.workers()).items) < len(speeds):  # noqa: ASYNC110
                     await asyncio.sleep(0.05)
@@ -118,4 +120,4 @@ async def _balance(job: Job) -> Values:
     speeds, rounds = (1, 1, 4), job.number("rounds")
     async with _cluster(job, speeds, _SLOTS) as scheduler:
         makespan_s = await _bulk_s(scheduler, _SLEEP, sum(speeds) * _SLOTS * rounds)
-    return {"makespan_s": [makespan_s], "ideal_s": [rounds * _SLEEP_S]}
+    return {"makespan_s": [makespan_s], "ideal_s": [rounds * _SLEEP_S * max(speeds)]}

@@ -48,6 +48,8 @@ def lane(request: pytest.FixtureRequest) -> str:
 
 def _rig(request: pytest.FixtureRequest) -> Rig:
     if request.param in BROKERS:
+        if request.node.callspec.params.get("lane") == "process":
+            pytest.skip("a transport treats all lanes alike, and `remote` covers this one")
         return RemoteRig(**request.getfixturevalue(request.param))
     return (EXACT | FAULTY)[request.param]()
 
