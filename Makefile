@@ -47,6 +47,7 @@ demo: $(DEMO_READY) ## index Python's standard library and answer three question
 test-setup: setup
 	@tools/postgres.sh
 	@tools/redis.sh
+	@tools/etcd.sh
 	@tools/grpcurl.sh $(VENV)
 # Tests start many processes. If Python may not write bytecode, each would compile the package again.
 	@$(PY) -m compileall -q src tests benchmarks

@@ -129,6 +129,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.BatchRelease: NEVER,
     requests.CallComponent: Rule(Role.ADMIN, only_global, _called),
     requests.StateHistory: Rule(Role.ADMIN, only_global),
+    requests.LockAct: Rule(Role.SUBMITTER, of_tenant),
     requests.GetRecords: NEVER,
     requests.ScanRecords: NEVER,
     requests.PutRecords: NEVER,

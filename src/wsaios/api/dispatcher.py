@@ -41,6 +41,7 @@ from wsaios.api.requests import (
     ListTasks,
     ListTriggers,
     ListWorkers,
+    LockAct,
     OrderBy,
     OverviewOf,
     PublishedOf,
@@ -68,7 +69,7 @@ from wsaios.api.requests import (
 from wsaios.api.streams import BatchFeed, CompletionStream, arguments_of
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import Batch, BatchState
+from wsaios.kernel.task import DEFAULT_TENANT, Batch, BatchState
 from wsaios.kernel.views import BatchView, RowResult, RunView, Status
 from wsaios.planning.calls import check_integer, check_name
 from wsaios.ports.events import Closed
@@ -159,6 +160,9 @@ class Dispatcher:
             GoalAct: lambda request: service.goals.act(request.verb, request.goal),
             ListGoals: lambda request: service.goals.views(request.goal, request.tenant),
             GoalCycles: lambda request: service.goals.cycles(request.goal, request.before, request.limit),
+            LockAct: lambda request: service.locks.act(
+                request.verb, request.tenant or DEFAULT_TENANT, request.name, request.holder, request.lease_s
+            ),
             PutRecords: lambda request: service.records.write(request.edits),
             GetRecords: lambda request: service.records.get(request.collection, request.keys),
             ScanRecords: lambda request: service.records.scan(

@@ -551,6 +551,17 @@ class GoalCycles(Read[list[Cycle]], frozen=True, tag="goal_cycles"):
     limit: int
 
 
+class LockAct(Write[int], frozen=True, tag="lock"):
+    """Acquire, renew or release a lock without waiting. Return the fencing token of `holder`, or 0 if it has none."""
+
+    creates_ledger: ClassVar[bool] = True
+    verb: Literal["acquire", "renew", "release"]
+    name: str
+    holder: Token
+    lease_s: float
+    tenant: str = ""
+
+
 class PutRecords(Write[None], frozen=True, tag="records_put"):
     """Store and delete records in one commit."""
 

@@ -8,6 +8,7 @@ import typer
 
 from wsaios.cli.access import audit, key
 from wsaios.cli.batch.commands import batch
+from wsaios.cli.cluster import cluster
 from wsaios.cli.doctor import doctor
 from wsaios.cli.exit_codes import UNEXPECTED
 from wsaios.cli.goal.commands import goal
@@ -47,6 +48,7 @@ app.add_typer(ledger_app)
 app.command()(work)
 app.command()(serve)
 app.add_typer(worker)
+app.add_typer(cluster)
 app.command()(emit)
 app.add_typer(limit)
 app.add_typer(model)

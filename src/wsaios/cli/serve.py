@@ -1,6 +1,8 @@
 """``wsaios serve``: run a scheduler behind its network API."""
 
 import os
+import re
+import socket
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -52,6 +54,10 @@ def serve(  # one argument for each option
         bool,
         typer.Option("--standby", help="If the ledger has an owner, forward to it. The default on PostgreSQL."),
     ] = False,
+    advertise: Annotated[
+        str | None,
+        typer.Option("--advertise", metavar="URL", help="The URL to register in etcd. If omitted: the one served."),
+    ] = None,
     ledger: LedgerOption = None,
     config: ConfigOption = None,
 ) -> None:
@@ -87,6 +93,7 @@ def serve(  # one argument for each option
                 await scheduler.watch_rules(origin / rules)
             server = Server(scheduler)
             listeners: list[run.Listener] = [HttpListener(server, host, port, tls)]
+            _advertise(scheduler, advertise, listeners[0].address)
             if grpc_port is not None:
                 from wsaios.server.grpc import GrpcListener
 
@@ -102,6 +109,18 @@ def serve(  # one argument for each option
             await run.serve(server, listeners, started)
 
         run_loop(main())
+
+
+def _advertise(scheduler: "Scheduler", given: str | None, served: str) -> None:
+    from wsaios.config.cluster import check_url
+
+    membership = scheduler._membership  # noqa: SLF001  # not part of the public API
+    if membership is not None:
+        # Other machines cannot connect to the address that stands for all interfaces.
+        own = re.sub(r"(?<=//)(0\.0\.0\.0|\[::\]|)(?=:)", socket.gethostname(), served)
+        membership.address = check_url("--advertise", given or own)
+    elif given is not None:
+        raise InvalidInput("--advertise", "needs a [cluster] table in the configuration file")
 
 
 def _scheduler(origin: Path, app: str | None, ledger: str | None, config: str | None, *, standby: bool) -> "Scheduler":

@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.config.access import AccessConfig, access_config
+from wsaios.config.cluster import ClusterConfig, cluster_config
 from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.documents import read_document
 from wsaios.config.lanes import LaneConfig, lanes_config
@@ -27,6 +28,7 @@ class Config(msgspec.Struct, frozen=True):
     prices: dict[str, Price] = {}
     access: AccessConfig = msgspec.field(default_factory=AccessConfig)
     lanes: dict[str, LaneConfig] = {}
+    cluster: ClusterConfig | None = None
 
 
 def read_config(path: str | Path | None, folder: Path) -> Config:
@@ -75,5 +77,6 @@ _SECTIONS: Final[dict[str, Callable[[str, object], Any]]] = {
     "model_pool": _model_pool,
     "prices": _prices,
     "lanes": lanes_config,
+    "cluster": cluster_config,
 }
 """The parser of each top-level table. Each is a field of `Config`."""

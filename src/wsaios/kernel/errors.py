@@ -24,11 +24,13 @@ WsaiosError
 │   ├── LedgerOwned        another running scheduler owns the ledger
 │   ├── LedgerTooNew · LedgerBroken · LedgerUnavailable
 │   ├── WrongVersion       the client and the scheduler use incompatible protocols
+│   ├── ClusterUnavailable no member of etcd answers with a quorum
 │   └── MissingExtra · ModelUnavailable
 ├── Unacknowledged         the write may or may not be committed; retry with the same idempotency key
 ├── Interrupted            the scheduler or ledger became unavailable during a batch upload; no row was accepted
 ├── NotRunning             the scheduler has not started, was stopped, or shut itself down
 │   └── NoOwner            the request needs a running scheduler, and there is none
+├── LockLost               a lock's lease ended before its block did
 ├── IllegalTransition      a bug in WSAIOS
 └── Fenced                 another scheduler has taken over the ledger; this one gives up ownership
 """
@@ -348,6 +350,14 @@ class LedgerBroken(OperatorError):
         self.reason = reason
 
 
+class ClusterUnavailable(OperatorError):
+    """No member of etcd can be reached, or etcd has lost its quorum. `reason` names each member's problem."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"etcd is unavailable: {reason}")
+        self.reason = reason
+
+
 class LedgerUnavailable(OperatorError):
     """The ledger cannot be opened, read or written at the moment.
 
@@ -455,6 +465,14 @@ class NoOwner(NotRunning):
         WsaiosError.__init__(self, message)
         self.ledger = ledger
         self.what = what
+
+
+class LockLost(WsaiosError):
+    """The lease of the lock `name` could not be renewed in time, so another holder may have acquired it."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(f"the lease of the lock {name!r} ended before its block did; another holder may have it now")
+        self.name = name
 
 
 class Interrupted(WsaiosError):

@@ -49,8 +49,8 @@ class Location(NamedTuple):
 
 
 def is_service(url: str) -> bool:
-    """Return whether this is the URL of `wsaios serve`, which only a client can use."""
-    return url.lower().startswith(("http://", "https://"))
+    """Return whether this leads to `wsaios serve`, directly or through etcd, which only a client can use."""
+    return url.lower().startswith(("http://", "https://", "etcd://", "etcds://"))
 
 
 def locate(path_or_url: str | os.PathLike[str]) -> Location:

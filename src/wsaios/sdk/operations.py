@@ -1,7 +1,9 @@
 """The operations that `Scheduler` and `AsyncClient` share, each written once as a request."""
 
+import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from datetime import date, datetime
 from typing import Any
 
@@ -24,6 +26,7 @@ from wsaios.planning.calls import check_name
 from wsaios.ports.events import Scope
 from wsaios.ports.workers import WorkerList, WorkerView
 from wsaios.sdk.identifiers import Handle, number_of, scope_of
+from wsaios.sdk.locks import LEASE_S, HeldLock, LockHolder
 
 
 class Operations(ABC):
@@ -46,6 +49,28 @@ class Operations(ABC):
     @abstractmethod
     async def result(self, task_id: str | Handle, *, timeout_s: float | None = None) -> Any:
         """Wait for a task and return its result."""
+
+    async def _pause(self, pause_s: float, /) -> None:
+        await asyncio.sleep(pause_s)
+
+    def lock(
+        self, name: str, *, lease_s: float = LEASE_S, timeout_s: float | None = None, tenant: str | None = None
+    ) -> AbstractAsyncContextManager[HeldLock]:
+        """Hold a lock that all processes on this ledger share: ``async with scheduler.lock("report") as lock:``.
+
+        `lock.token` is a fencing token: it is larger than that of every earlier holder. The lock is not reentrant.
+
+        Args:
+            name: the lock's name.
+            lease_s: how long the lock outlives a holder that has died. It is renewed while the block runs.
+            timeout_s: how long to wait while another holder has it; 0 tries once, and None waits without a limit.
+            tenant: whose lock it is. Defaults to the tenant of a service's key, or else to ``"default"``.
+
+        Raises:
+            TimeoutError: `timeout_s` passed.
+            LockLost: the lease could not be renewed in time; the block was cancelled.
+        """
+        return LockHolder(self._send, name, lease_s, tenant).holding(timeout_s, self._pause)
 
     async def status(self, task_id: str) -> Status:
         """Return the current status of a task."""

@@ -19,6 +19,7 @@ from wsaios.scheduler.service.component_calls import ComponentCallService
 from wsaios.scheduler.service.control import ControlService
 from wsaios.scheduler.service.goals import GoalService
 from wsaios.scheduler.service.inspect import Inspector, Read
+from wsaios.scheduler.service.locks import LockService
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.records import RecordService
 from wsaios.scheduler.service.settings import SettingsService
@@ -72,6 +73,7 @@ class Service:
         self.workers = WorkerService()
         self.records = RecordService(loop, reads, read, clock)
         self.goals = GoalService(loop, self.records)
+        self.locks = LockService(loop, self.records, clock)
         check = self.workflows.versions.check_start
         self.triggers = TriggerService(posted, limits.payload_bytes, parsers, check, specs.get)
 

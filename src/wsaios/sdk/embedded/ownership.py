@@ -17,6 +17,7 @@ class Ownership:
     """Starts and stops everything that runs only while this scheduler owns the ledger."""
 
     def __init__(self, url: str, wiring: Wiring, resolver: HandlerResolver, declarations: Declarations) -> None:
+        self.epoch = 0
         self._url = url
         self._wiring = wiring
         self._resolver = resolver
@@ -33,6 +34,7 @@ class Ownership:
         """
         self._resolver.open()
         opening = await self._wiring.start(self._wiring.settings.who, self._declarations.specs())
+        self.epoch = opening.epoch
         try:
             await self._resolver.resolve({run.version for run in opening.runs})
             await self._declarations.begin()

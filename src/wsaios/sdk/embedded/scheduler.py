@@ -5,7 +5,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 import msgspec
 
@@ -77,6 +77,10 @@ from wsaios.sdk.models.registry import Models, declaration
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.triggers import Declarations, Triggers
 from wsaios.sdk.workflows import check_arguments
+
+if TYPE_CHECKING:
+    from wsaios.cluster.members import Health, Role
+    from wsaios.cluster.membership import Membership
 
 F = TypeVar("F", bound=Callable[..., Any])
 _HANDLER_WAIT_S: Final = 1.0
@@ -174,6 +178,11 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         self._resolver = HandlerResolver(recall)
         self._startup = Startup(self._wiring.lifecycle)
         self._ownership = Ownership(self.url, self._wiring, self._resolver, self._declarations)
+        self._membership: Membership | None = None
+        if configured.cluster is not None and chosen.serves:
+            from wsaios.cluster import membership  # noqa: PLC0415  # httpx is slow to import
+
+            self._membership = membership.Membership(configured.cluster, self._describe, self._wiring.log)
         self._rule_folders: list[RuleFolder] = []
         self._folders = FolderWatcher(self, self._wiring.log)
         self._wiring.loop.waiters.begun = self._resolver.begun
@@ -412,7 +421,9 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         STARTED.add(self)
         self._wiring.loop.waiters.listen(self._count_closed, waits=False)
         lease_s = self._wiring.settings.lease_s
-        standby = Standby(self.url, self._ownership, self._wiring.log, lease_s) if self._can_stand_by else None
+        standby = None
+        if self._can_stand_by:
+            standby = Standby(self.url, self._ownership, self._wiring.log, lease_s, self._membership)
         try:
             await (self._ownership.take() if standby is None else standby.begin())
         except BaseException:
@@ -420,7 +431,17 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             self.home.unbind()
             raise
         self.standby, self._started = standby, True
+        if self._membership is not None:
+            self._membership.join()
         self._models.preload()
+
+    def _describe(self) -> "tuple[Role, Health, int]":
+        """Return this scheduler's role, health and epoch, for its record in etcd."""
+        health: Health = "drained" if self._wiring.lifecycle.drained else "healthy"
+        if self.standby is not None and self.standby.waiting:
+            return "standby", health if self.standby.reaches_ledger else "no ledger", 0
+        running = self._wiring.loop.running() and self._wiring.loop.core is not None
+        return "leader", health if running else "no ledger", self._ownership.epoch
 
     def _ready(self, plan: WorkflowPlan) -> None:
         """Check that a workflow can run here, and register the handlers that it calls."""
@@ -438,7 +459,11 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             await self.standby.close()
         await self._folders.close()
         await self._resolver.close()
-        await self._ownership.end()
+        try:
+            await self._ownership.end()
+        finally:
+            if self._membership is not None:
+                await self._membership.leave()
         while self._rule_folders:
             await self._rule_folders.pop().close()
         await self._api.close()
@@ -618,6 +643,11 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
     async def _wait(self, request: TimedWait, timeout_s: float | None, /) -> Any:
         with releasing_slot():
             return await self._dispatcher.wait(request, timeout_s)
+
+    @on_scheduler_loop
+    async def _pause(self, pause_s: float, /) -> None:
+        with releasing_slot():
+            await asyncio.sleep(pause_s)
 
     @on_scheduler_loop
     async def _send_to_triggers(self, request: Request[A], /) -> A:

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from functools import wraps
-from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypeVar
 
 import msgspec
 
@@ -16,6 +16,9 @@ from wsaios.scheduler.service.id_set import IdSet
 from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.handles import Batch, Task, ranges_of
 from wsaios.sdk.remote.client import AsyncClient
+
+if TYPE_CHECKING:
+    from wsaios.cluster.membership import Membership
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -78,13 +81,17 @@ class Standby:
     """Polls the ledger's lock or lease, and acquires the ledger when it is free.
 
     An owner that was replaced, because it hung for longer than its lease, becomes a standby too. A `drained` standby
-    never takes over, since it would start no work.
+    never takes over, since it would start no work. In a cluster, the elected standby goes first.
     """
 
-    def __init__(self, url: str, ownership: Ownership, log: Log, lease_s: float) -> None:
+    def __init__(
+        self, url: str, ownership: Ownership, log: Log, lease_s: float, membership: "Membership | None" = None
+    ) -> None:
         self.client = AsyncClient(url)
         self.client._expect_owner()  # noqa: SLF001  # internal: a user's client raises NoOwner instead
         self.waiting = self.taking_over = self.drained = False
+        self.reaches_ledger = True
+        self._membership = membership
         self._ledger = _watch_of(url, lease_s)
         self._ownership = ownership
         self._log = log
@@ -131,10 +138,16 @@ class Standby:
 
     async def _watch(self) -> None:
         self._ledger.begin()
+        owned_s = time.monotonic()
         while True:
             pause_s = POLL_S
             try:
                 free = await self._ledger.free()
+                self.reaches_ledger = True
+                if not free:
+                    owned_s = time.monotonic()
+                elif self._membership is not None:
+                    free = self._membership.may_take_over(time.monotonic() - owned_s)
                 # A failure to announce itself or to load the facts must not prevent a takeover.
                 await asyncio.gather(self._announce(), return_exceptions=True)
                 if free or time.monotonic() >= self._next_s:
@@ -146,11 +159,11 @@ class Standby:
                 # Another standby acquired the ledger first.
                 pass
             except LedgerUnavailable:
-                pause_s = _UNAVAILABLE_RETRY_S
+                self.reaches_ledger, pause_s = False, _UNAVAILABLE_RETRY_S
             except Exception as error:  # noqa: BLE001  # only this loop retries
                 reason = str(error) if isinstance(error, WsaiosError) else f"{type(error).__name__}: {error}"
                 self._log.error("a scheduler on standby cannot take over", reason=reason, again_in_s=_ERROR_RETRY_S)
-                pause_s = _ERROR_RETRY_S
+                self.reaches_ledger, pause_s = False, _ERROR_RETRY_S
             await asyncio.sleep(pause_s)
 
     async def _take_over(self) -> None:

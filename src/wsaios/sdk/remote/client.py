@@ -2,8 +2,17 @@
 
 import asyncio
 import os
-from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable, Iterable, Iterator, Mapping
-from contextlib import aclosing
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterable,
+    AsyncIterator,
+    Callable,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from contextlib import aclosing, contextmanager
 from itertools import count
 from types import TracebackType
 from typing import Any, Final, Self, cast
@@ -13,7 +22,7 @@ import msgspec
 from wsaios.api import requests
 from wsaios.api.component_clients import RelationsClient, StateClient
 from wsaios.bootstrap.ledgers import ledger_url
-from wsaios.kernel.errors import InvalidInput, NotPossible
+from wsaios.kernel.errors import InvalidInput, LockLost, NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.views import UNOWNED, Why
 from wsaios.ledger.location import is_service
@@ -23,6 +32,7 @@ from wsaios.scheduler.service.timeouts import wait_with_timeout
 from wsaios.sdk.definitions import Definition, name_in, plan_from
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
+from wsaios.sdk.locks import LEASE_S, HeldLock, LockHolder
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.blocking import (
     Blocking,
@@ -54,7 +64,8 @@ class AsyncClient(Operations):
     directly, and writes own it for one commit. On PostgreSQL, requests go through the database.
 
     Args:
-        ledger: the ledger address, as for `Scheduler`, or the ``http://`` or ``https://`` URL of `wsaios serve`.
+        ledger: the ledger address, as for `Scheduler`, or the ``http://`` or ``https://`` URL of `wsaios serve`. With
+            a list of such URLs, or ``etcd://HOST:PORT,HOST:PORT/NAME`` to discover them, the client fails over.
         retry_s: how long a request waits for a scheduler that has gone away to come back.
         api_key: the key or JWT for a service. Default: ``WSAIOS_API_KEY``.
 
@@ -63,8 +74,10 @@ class AsyncClient(Operations):
         Unauthenticated: there is no key for a service.
     """
 
-    def __init__(self, ledger: str | None = None, *, retry_s: float = RETRY_S, api_key: str | None = None) -> None:
-        self.url = ledger_url(ledger)
+    def __init__(
+        self, ledger: str | Sequence[str] | None = None, *, retry_s: float = RETRY_S, api_key: str | None = None
+    ) -> None:
+        self.url = ledger_url(_joined(ledger))
         self._connect: Callable[[], Transport] = lambda: transport_for(self.url, retry_s, api_key)
         self._transports = {os.getpid(): self._connect()}
         self._loops: dict[int, asyncio.AbstractEventLoop] = {}
@@ -262,6 +275,15 @@ class AsyncClient(Operations):
         return f"{self._transport.session}-{next(self._tokens)}"
 
 
+def _joined(ledger: str | Sequence[str] | None) -> str | None:
+    """Return a list of service URLs as one address, and anything else as it is."""
+    if isinstance(ledger, str) or not isinstance(ledger, Sequence):
+        return ledger
+    if not ledger or not all(str(url).lower().startswith(("http://", "https://")) for url in ledger):
+        raise InvalidInput("ledger", "a list must hold one or more http:// or https:// URLs of `wsaios serve`")
+    return ",".join(map(str, ledger))
+
+
 def _subject(request: requests.TimedWait) -> str:
     """Return the id of the work that a request waits for."""
     if isinstance(request, requests.ResultOf):
@@ -276,7 +298,9 @@ class Client(Blocking[AsyncClient]):
     can share one client.
     """
 
-    def __init__(self, ledger: str | None = None, *, retry_s: float = RETRY_S, api_key: str | None = None) -> None:
+    def __init__(
+        self, ledger: str | Sequence[str] | None = None, *, retry_s: float = RETRY_S, api_key: str | None = None
+    ) -> None:
         super().__init__(AsyncClient(ledger, retry_s=retry_s, api_key=api_key))
         self.state = StateAccess(lambda call: self._wait(self._inner.asked(requests.CallComponent(call))))
         self.relations = BlockingRelations(self._inner.relations, self._loop_thread)
@@ -337,6 +361,23 @@ class Client(Blocking[AsyncClient]):
         for page in self._loop_thread.iterate(self._inner.pages(inner)):
             for task in page:
                 yield BlockingTask(task, self._loop_thread)
+
+    @contextmanager
+    def lock(
+        self, name: str, *, lease_s: float = LEASE_S, timeout_s: float | None = None, tenant: str | None = None
+    ) -> Iterator[HeldLock]:
+        """Hold a lock during a ``with`` block; see `AsyncClient.lock`.
+
+        The block cannot be cancelled, so `LockLost` is raised at its end. Check `lock.held` in a long block.
+        """
+        holder = LockHolder(self._inner.asked, name, lease_s, tenant)
+        self._wait(holder.acquire(timeout_s))
+        try:
+            yield holder
+            if not holder.held:
+                raise LockLost(name)
+        finally:
+            self._wait(holder.release())
 
     result = blocking(AsyncClient.result)
     status = blocking(AsyncClient.status)

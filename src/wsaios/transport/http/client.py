@@ -18,7 +18,7 @@ from wsaios.api.requests import A, BatchOpen, Flush, FollowOpen, Ranges, Request
 from wsaios.kernel.errors import InvalidInput, NoOwner, QuotaExceeded, RateLimited, Unauthenticated, WsaiosError
 from wsaios.kernel.task import Batch
 from wsaios.scheduler.service.id_set import IdSet
-from wsaios.transport.http.connection import Connection
+from wsaios.transport.http.failover import Failover
 from wsaios.transport.retry import ConnectionLost, RetryState, already_applied
 
 _REQUESTS_AT_ONCE: Final = 64
@@ -35,7 +35,7 @@ class HttpClient:
 
     def __init__(self, url: str, retry_s: float, api_key: str | None) -> None:
         self.session = token_hex(8)
-        self._connection = Connection(url, api_key)
+        self._connection = Failover(url, api_key)
         self._retry_s = retry_s
         self._requests = asyncio.Semaphore(_REQUESTS_AT_ONCE)
         self._waits = asyncio.Semaphore(_WAITS_AT_ONCE)
@@ -65,7 +65,7 @@ class HttpClient:
         while True:
             try:
                 async with self._waits if request.waits else self._requests:
-                    values = [value async for value in self._connection.post(body())]
+                    values = [value async for value in self._connection.post(body)]
                 if values:
                     return decoder.decode(values[0])
                 retry = self._retry(writes=request.writes, waits=request.waits, no_deadline=no_deadline)
@@ -87,7 +87,7 @@ class HttpClient:
         retry = self._retry(waits=True)
         while pending.left:
             try:
-                async with aclosing(self._connection.post(body)) as pages:
+                async with aclosing(self._connection.post(lambda: body)) as pages:
                     async for page in pages:
                         retry = self._retry(waits=True)
                         if fresh := [each for each in _PAGE.decode(page) if pending.mark(each[0])]:

@@ -44,11 +44,7 @@ class Connection:
             InvalidInput, Unauthenticated: one of them cannot be used.
         """
         self.name = _checked(url)
-        key = (os.environ.get(KEY_VARIABLE, "") if api_key is None else api_key).strip()
-        if not key:
-            raise Unauthenticated(f"{self.name} needs a key; set {KEY_VARIABLE}, or pass api_key= to the client")
-        if not _KEY.fullmatch(key):
-            raise InvalidInput(KEY_VARIABLE if api_key is None else "api_key", "must be one line of ASCII characters")
+        key = checked_key(self.name, api_key)
         self._headers = {
             "Authorization": f"Bearer {key}",
             "Content-Type": http_frames.MEDIA_TYPE,
@@ -125,6 +121,16 @@ class Connection:
             reason = os.strerror(number) if number > 0 else error.strerror or "timed out"
             return NoOwner(self.name, f"cannot connect ({reason})")
         return ConnectionLost(f"the connection ended without an answer ({type(error).__name__})")
+
+
+def checked_key(name: str, api_key: str | None) -> str:
+    """Return the key for the service `name`: the given one, or else that of the environment."""
+    key = (os.environ.get(KEY_VARIABLE, "") if api_key is None else api_key).strip()
+    if not key:
+        raise Unauthenticated(f"{name} needs a key; set {KEY_VARIABLE}, or pass api_key= to the client")
+    if not _KEY.fullmatch(key):
+        raise InvalidInput(KEY_VARIABLE if api_key is None else "api_key", "must be one line of ASCII characters")
+    return key
 
 
 async def _prefix(content: aiohttp.StreamReader) -> bytes:

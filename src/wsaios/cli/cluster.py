@@ -1,0 +1,61 @@
+"""``wsaios cluster``: show the schedulers that are registered in etcd."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import typer
+
+from wsaios.cli.errors import reporting_errors
+from wsaios.cli.exit_codes import TRY_AGAIN
+from wsaios.cli.options import ConfigOption, JsonOption
+from wsaios.cli.terminal.output import plain, print_json, print_lines
+from wsaios.kernel.errors import InputError
+
+if TYPE_CHECKING:
+    from wsaios.cluster.status import ClusterStatus
+
+cluster = typer.Typer(name="cluster", help="Show the schedulers that are registered in etcd.", no_args_is_help=True)
+
+
+@cluster.command()
+def status(config: ConfigOption = None, *, as_json: JsonOption = False) -> None:
+    """Show the members, the leader, and the health of etcd. Exits with 75 if no leader is known."""
+    with reporting_errors(as_json=as_json):
+        import asyncio
+
+        from wsaios.cluster.status import cluster_status
+        from wsaios.config.file import FILE_NAME, read_config
+
+        configured = read_config(config, Path.cwd()).cluster
+        if configured is None:
+            raise InputError(config or FILE_NAME, "", 'names no cluster; add [cluster] etcd = ["http://HOST:2379"]')
+        found = asyncio.run(cluster_status(configured))
+    if as_json:
+        print_json(plain(found))
+    else:
+        print_lines(_lines(found))
+    if found.leader is None:
+        raise typer.Exit(TRY_AGAIN)
+
+
+def _lines(found: "ClusterStatus") -> list[str]:
+    leader = f"leader {found.leader}" if found.leader else "no leader is registered"
+    lines = [f"cluster {found.name}: {leader if found.quorum else 'members unknown, because etcd has no quorum'}"]
+    roles = {found.successor: "standby, next", found.leader: "leader"}
+    members = [
+        (each.id, roles.get(each.id, "replaced" if each.role == "leader" else each.role), each.health, each.address)
+        for each in found.members
+    ]
+    if members:
+        lines += ["", *_aligned([("MEMBER", "ROLE", "HEALTH", "ADDRESS"), *members])]
+    return [
+        *lines,
+        "",
+        *_aligned([("ETCD", "HEALTH"), *((each.url, each.problem or "healthy") for each in found.etcd)]),
+    ]
+
+
+def _aligned(rows: list[tuple[str | None, ...]]) -> list[str]:
+    cells = [[cell or "-" for cell in row] for row in rows]
+    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
+    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in cells]

@@ -1,0 +1,1 @@
+"""Coordination of schedulers through etcd: membership, the election of a successor, and discovery."""

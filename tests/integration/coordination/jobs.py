@@ -1,0 +1,2 @@
+async def double(n: int) -> int:
+    return 2 * n
