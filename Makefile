@@ -4,7 +4,7 @@ SHELL := /bin/sh
 
 VENV := .venv
 PY := $(VENV)/bin/python
-CODE := src tests tools $(wildcard demo benchmarks)
+CODE := src tests tools $(wildcard demo examples benchmarks)
 PINS := pyproject.toml constraints/versions.txt tools/setup.sh
 DEMO_READY := $(VENV)/.demo-ready
 READY := $(VENV)/.ready
@@ -113,4 +113,4 @@ docs: $(READY) ## generate docs/reference from the docstrings
 
 clean: ## remove build output, caches and the demo's files, but not .venv
 	rm -rf build dist .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis demo/work benchmarks/results
-	find src tests tools $(wildcard demo benchmarks) -name __pycache__ -type d -prune -exec rm -rf {} +
+	find src tests tools $(wildcard demo examples benchmarks) -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -5,6 +5,7 @@ from typing import Final
 
 from benchmarks.comparison.systems import System
 from benchmarks.component_measures import component_measures
+from benchmarks.example_measures import example_measures
 from benchmarks.harness.figures import FDATASYNC, Baseline, Figure, Measure
 from benchmarks.prompt_measures import prompt_measures
 from benchmarks.remote_measures import remote_measures
@@ -63,6 +64,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += [_definitions(form, n // 100 if quick else n) for form, n in (("json", 100_000), ("yaml", 10_000))]
     measures += component_measures(quick=quick)
     measures += prompt_measures(quick=quick)
+    measures += example_measures(quick=quick)
     measures += remote_measures(quick=quick)
     measures += search_measures(quick=quick)
     measures.append(_local_model(quick=quick))

@@ -22,6 +22,7 @@ from wsaios.cli.state import state
 from wsaios.cli.task import task
 from wsaios.cli.terminal.streams import prepare
 from wsaios.cli.trigger.commands import emit, trigger
+from wsaios.cli.tune.command import tune
 from wsaios.cli.usage import usage
 from wsaios.cli.work import work
 from wsaios.cli.worker import worker
@@ -57,6 +58,7 @@ app.command()(policy)
 app.add_typer(key)
 app.command()(audit)
 app.command()(simulate)
+app.command()(tune)
 app.command()(doctor)
 
 

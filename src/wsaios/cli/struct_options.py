@@ -2,7 +2,7 @@
 
 import inspect
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any, TypeVar, get_type_hints
 
 import msgspec
 
@@ -17,7 +17,7 @@ def command_of(run: Callable[[T], None], kind: type[T], name: str) -> Callable[.
 
     by_name = inspect.Parameter.KEYWORD_ONLY
     # msgspec's field info drops the `Annotated` metadata that typer needs.
-    hints = inspect.get_annotations(kind)
+    hints = get_type_hints(kind, include_extras=True)
     found = [
         inspect.Parameter(
             field.name,

@@ -15,8 +15,8 @@ from wsaios.cli.table_options import (
 )
 
 
-class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The options of ``wsaios simulate``, one field each."""
+class ReplayOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The options that describe a trace and the scheduler that replays it, shared with ``wsaios tune``."""
 
     trace: Annotated[
         str | None,
@@ -29,15 +29,6 @@ class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
     from_ledger: Annotated[
         str | None, typer.Option("--from-ledger", metavar="LEDGER", help="Replay a ledger's finished tasks instead.")
     ] = None
-    policy: Annotated[
-        str,
-        typer.Option(
-            "--policy",
-            metavar="P[,P…]",
-            help="Policies to compare: names from `wsaios policy`, optionally with parameters (priority:point_s=60). "
-            "With --from-ledger, `recorded` is the ledger's own policy.",
-        ),
-    ] = "fcfs,priority"
     slots: Annotated[
         str,
         typer.Option("--slots", metavar="N[,LANE=N…]", help="Slots in the default lane, and in any additional lanes."),
@@ -78,10 +69,6 @@ class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
     speed: Annotated[float, typer.Option("--speed", min=0.001, max=1e6, help="Multiply the arrival rate by this.")] = (
         1.0
     )
-    slo_ms: Annotated[
-        float | None,
-        typer.Option("--slo-ms", min=0.0, help="Report the share of requests completed within this many ms."),
-    ] = None
     fair_share: Annotated[bool, typer.Option("--fair-share", help="Share slots fairly between tenants.")] = False
     weight: Annotated[
         list[str] | None,
@@ -128,5 +115,23 @@ class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
         ),
     ] = None
     seed: Annotated[int, typer.Option("--seed", help="Random seed. The same seed gives identical output.")] = 0
-    out: Annotated[str | None, typer.Option("--out", metavar="FILE", help="Write an HTML report with charts.")] = None
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON on one line.")] = False
+
+
+class SimulateOptions(ReplayOptions, frozen=True, kw_only=True):
+    """The options of ``wsaios simulate``, one field each."""
+
+    policy: Annotated[
+        str,
+        typer.Option(
+            "--policy",
+            metavar="P[,P…]",
+            help="Policies to compare: names from `wsaios policy`, optionally with parameters (priority:point_s=60). "
+            "With --from-ledger, `recorded` is the ledger's own policy.",
+        ),
+    ] = "fcfs,priority"
+    slo_ms: Annotated[
+        float | None,
+        typer.Option("--slo-ms", min=0.0, help="Report the share of requests completed within this many ms."),
+    ] = None
+    out: Annotated[str | None, typer.Option("--out", metavar="FILE", help="Write an HTML report with charts.")] = None

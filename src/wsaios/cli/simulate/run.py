@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from wsaios.cli.errors import exit_with_error, reporting_errors
-from wsaios.cli.simulate.options import SimulateOptions
+from wsaios.cli.simulate.options import ReplayOptions, SimulateOptions
 from wsaios.cli.simulate.settings import RECORDED, lanes_of, orderings_of, setting_of, trace_options
 from wsaios.cli.terminal.output import print_json, print_lines, table
 from wsaios.cli.terminal.progress import Progress, progress_for
@@ -33,9 +33,9 @@ def simulate(request: SimulateOptions) -> None:
     with reporting_errors(as_json=request.as_json):
         if request.out is not None:
             _check_report_path(request.out)
-        reading = trace_options(request)
-        trace = adjusted(_trace(request, reading), reading)
-        orderings = {name: _feasible(name, each, trace) for name, each in orderings_of(request, trace).items()}
+        trace = trace_of(request)
+        named = orderings_of(request, request.policy, trace)
+        orderings = {name: _feasible(name, each, trace) for name, each in named.items()}
         setting = setting_of(request, trace)
         progress = progress_for(quiet=request.as_json)
         try:
@@ -93,7 +93,13 @@ def _runs(
         yield Replay(trace, ordering, setting).run(advance)
 
 
-def _trace(request: SimulateOptions, reading: TraceOptions) -> Trace:
+def trace_of(request: ReplayOptions) -> Trace:
+    """Read the trace from its file or ledger, and apply the options that change it."""
+    reading = trace_options(request)
+    return adjusted(_trace(request, reading), reading)
+
+
+def _trace(request: ReplayOptions, reading: TraceOptions) -> Trace:
     if request.trace is not None and request.from_ledger is None:
         from wsaios.simulation.trace_files import read_trace
         from wsaios.tables.options import TableOptions

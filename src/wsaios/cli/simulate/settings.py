@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from wsaios.cli.simulate.options import SimulateOptions
+from wsaios.cli.simulate.options import ReplayOptions
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import EACH, TASKS, Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
@@ -27,18 +27,19 @@ _MAX_SLOTS: Final = 1_000_000
 _FORMATS: Final = {
     "--lane": "HANDLER=LANE, as in embed=gpu",
     "--batch-size": "HANDLER=NUMBER, as in embed=32",
+    "--max-batch-size": "HANDLER=NUMBER, as in embed=32",
     "--slots": "NUMBER or LANE=NUMBER, as in gpu=2",
     "--reserve": "CLASS=NUMBER or LANE:CLASS=NUMBER, as in interactive=2",
 }
 
 
-def orderings_of(request: SimulateOptions, trace: Trace) -> dict[str, Ordering]:
+def orderings_of(request: ReplayOptions, policies: str, trace: Trace) -> dict[str, Ordering]:
     """Return the orderings to compare, by name. Fair sharing uses the given weights, or else the ledger's.
 
     Raises:
         InvalidInput: a policy, parameter or tenant is unknown, or no policy is given.
     """
-    names = [name.strip() for name in _POLICY_SEPARATOR.split(request.policy) if name.strip()]
+    names = [name.strip() for name in _POLICY_SEPARATOR.split(policies) if name.strip()]
     if not names:
         raise InvalidInput("--policy", "name at least one policy, such as fcfs,priority")
     recorded = trace.ordering or Ordering()
@@ -65,7 +66,7 @@ def _policy(text: str) -> AnyPolicy | None:
         raise InvalidInput(f"--policy {text:.80}", error.reason) from None
 
 
-def lanes_of(request: SimulateOptions) -> dict[str, int]:
+def lanes_of(request: ReplayOptions) -> dict[str, int]:
     """Return the number of slots of each lane.
 
     Raises:
@@ -76,7 +77,7 @@ def lanes_of(request: SimulateOptions) -> dict[str, int]:
     return {LANE: _SLOTS, **given}
 
 
-def setting_of(request: SimulateOptions, trace: Trace) -> ReplaySettings:
+def setting_of(request: ReplayOptions, trace: Trace) -> ReplaySettings:
     """Return the replay settings: lanes, the lane of each handler, and the limits from the ledger and the options.
 
     Raises:
@@ -93,11 +94,7 @@ def setting_of(request: SimulateOptions, trace: Trace) -> ReplaySettings:
     for handler, lane in handler_lanes.items():
         _check_known("--lane", "handler", handler, known["handler"])
         _check_known("--lane", "lane", lane, lanes)
-    sizes = _pairs(
-        "--batch-size", request.batch_size, lambda text: int(_number("--batch-size", text, 1, MAX_BATCH_SIZE))
-    )
-    for handler in sizes:
-        _check_known("--batch-size", "handler", handler, known["handler"])
+    sizes = batch_sizes_of("--batch-size", request.batch_size, trace)
     limits, keys = {limit.on: limit for limit in trace.limits}, set()
     for limit in _limits(request.limit or ()):
         kind, _, which = limit.on.partition(":")
@@ -112,6 +109,18 @@ def setting_of(request: SimulateOptions, trace: Trace) -> ReplaySettings:
     return ReplaySettings(
         slots, request.seed, request.preempt, lanes, handler_lanes, bounds, frozenset(keys), kept, sizes, wait_us
     )
+
+
+def batch_sizes_of(option: str, texts: Iterable[str] | None, trace: Trace) -> dict[str, int]:
+    """Parse the values of an option that gives a number of rows per handler.
+
+    Raises:
+        InvalidInput: a handler is unknown, or a number is invalid.
+    """
+    sizes = _pairs(option, texts, lambda text: int(_number(option, text, 1, MAX_BATCH_SIZE)))
+    for handler in sizes:
+        _check_known(option, "handler", handler, {job.handler for job in trace.jobs})
+    return sizes
 
 
 def _reserved_slots(texts: Iterable[str] | None, lanes: Mapping[str, int]) -> dict[str, dict[str, int]]:
@@ -145,7 +154,7 @@ def _check_known(option: str, kind: str, name: str, known: Collection[str]) -> N
         raise InvalidInput(option, f"there is no {kind} {name!r:.80}; known {kind}s: {listed(sorted(known))}")
 
 
-def trace_options(request: SimulateOptions) -> TraceOptions:
+def trace_options(request: ReplayOptions) -> TraceOptions:
     """Return the options for reading the trace.
 
     Raises:
