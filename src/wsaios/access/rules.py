@@ -115,6 +115,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.PublishOn: Rule(Role.OPERATOR, workflows.publish, lambda each: ("publish", workflows.name_in(each))),
     requests.RouteOn: Rule(Role.OPERATOR, workflows.route, lambda each: ("route", f"{each.name} {each.shares}")),
     requests.PublishedOf: Rule(Role.VIEWER, workflows.published),
+    requests.ListPublished: Rule(Role.VIEWER, workflows.all_published),
     requests.DeclareTrigger: Rule(Role.OPERATOR, triggers.declare, lambda each: ("declare trigger", each.spec.name)),
     requests.TriggerAct: Rule(Role.OPERATOR, triggers.act, lambda each: (f"{each.verb} trigger", each.name)),
     requests.ListTriggers: Rule(Role.VIEWER, triggers.views),

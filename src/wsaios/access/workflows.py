@@ -93,6 +93,14 @@ async def published(caller: Caller, request: requests.PublishedOf) -> Published:
     return replace(found, name=request.name)
 
 
+async def all_published(caller: Caller, request: requests.ListPublished) -> list[Published]:
+    """List the tenant's workflows, and the shared ones that have other names."""
+    found = await caller.forward(request)
+    visible = {each.name: each for each in found if ":" not in each.name}
+    visible |= {each.name.removeprefix(caller.prefix): each for each in found if each.name.startswith(caller.prefix)}
+    return [replace(visible[name], name=name) for name in sorted(visible)]
+
+
 async def route(caller: Caller, request: requests.RouteOn) -> Published:
     """Split the runs of one of the tenant's own workflows between its versions."""
     name = await stored_name(caller, request.name)

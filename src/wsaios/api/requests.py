@@ -275,6 +275,10 @@ class PublishedOf(Read[Published], frozen=True, tag="published"):
     name: str
 
 
+class ListPublished(Read[list[Published]], frozen=True, tag="all_published"):
+    """Return every published workflow, ordered by name."""
+
+
 class RunEnd(Wait[RunView], frozen=True, tag="run_end"):
     """Wait for a run to finish and return its status."""
 

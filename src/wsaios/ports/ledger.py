@@ -139,6 +139,12 @@ class FactOf(msgspec.Struct, frozen=True, tag=True):
     key: str
 
 
+class FactsOf(msgspec.Struct, frozen=True, tag=True):
+    """A query for the values of all facts of one component, in no defined order."""
+
+    component: str
+
+
 class FactLog(msgspec.Struct, frozen=True, tag=True):
     """A query for the logged values of one fact, oldest first, as (value or None if it was removed, time in µs)."""
 
@@ -186,6 +192,7 @@ Query = (
     | ResultsOf
     | DefinitionOf
     | FactOf
+    | FactsOf
     | FactLog
     | PausedKeys
     | RecordsByKey

@@ -25,6 +25,7 @@ from wsaios.ports.ledger import (
     ExpiringAfter,
     FactLog,
     FactOf,
+    FactsOf,
     IdempotencyOf,
     LiveAfter,
     PausedKeys,
@@ -135,6 +136,11 @@ def _fact(tables: Tables, query: FactOf) -> Answer:
     return Answer(facts=[] if found is None else [msgspec.json.decode(found[0])])
 
 
+def _facts(tables: Tables, query: FactsOf) -> Answer:
+    found = (fact for (component, _), fact in tables.facts.items() if component == query.component)
+    return Answer(facts=[msgspec.json.decode(fact[0]) for fact in found])
+
+
 def _fact_log(tables: Tables, query: FactLog) -> Answer:
     rows = [row for place, row in sorted(tables.fact_log.items()) if place[:2] == (query.component, query.key)]
     return Answer(facts=[(msgspec.json.decode(text or "null"), at_us) for text, at_us in rows])
@@ -175,6 +181,7 @@ _QUERY_HANDLERS: Final[dict[type, Callable[[Tables, Any], Answer]]] = {
     ResultsOf: _results,
     DefinitionOf: _definition,
     FactOf: _fact,
+    FactsOf: _facts,
     FactLog: _fact_log,
     PausedKeys: _paused,
     RecordsByKey: _records_by_key,

@@ -8,7 +8,7 @@ from wsaios.kernel.errors import NotRunning, WsaiosError
 from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure
-from wsaios.ports.ledger import ById, DefinitionOf, FactOf, Payload, ResultsOf, RunsBefore, RunsById, StepsOf
+from wsaios.ports.ledger import ById, DefinitionOf, FactOf, FactsOf, Payload, ResultsOf, RunsBefore, RunsById, StepsOf
 
 VERSION = "a" * 64
 DEFINITION = StoredDefinition(VERSION, "reports", NOW_US, b'{"name":"reports","steps":[]}\x00\xff')
@@ -172,3 +172,4 @@ def test_one_fact_is_told_as_it_is_now(desk: Desk) -> None:
     assert desk.ask(FactOf("workflow", "é\x00")).facts == [{"a": [1, "\x00"]}]
     assert desk.ask(FactOf("workflow", "gone")).facts == []
     assert desk.ask(FactOf("state", "gone")).facts == [2]
+    assert desk.ask(FactsOf("workflow")).facts == [{"a": [1, "\x00"]}]

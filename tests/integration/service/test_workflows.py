@@ -105,3 +105,17 @@ def test_limits_and_the_policy_are_stored(http):
     problem(http.patch("/policy", json={"policy": "luck"}), 422)
     assert ok(http.get("/overview"))["owned"]
     assert http.post("/flush").status_code == 204
+
+
+def test_a_tenant_lists_its_own_and_the_shared_workflows(served, http):
+    tenant, (both, own, shared) = unique(), sorted(unique() for _ in range(3))
+    mine, other = (served.client(served.new_key(each, "operator")) for each in (tenant, unique()))
+    for client, name in ((http, shared), (http, both), (mine, own), (mine, both)):
+        ok(client.post("/workflows", json=workflow(name)), 201)
+
+    def listed(client):
+        return [each for each in all_pages(client, "/workflows", limit=2) if each["name"].endswith((both, own, shared))]
+
+    assert listed(mine) == [ok(mine.get(f"/workflows/{name}")) for name in (both, own, shared)]
+    assert [each["name"] for each in listed(other)] == [both, shared]
+    assert {each["name"] for each in listed(http)} == {both, shared, f"{tenant}:{both}", f"{tenant}:{own}"}

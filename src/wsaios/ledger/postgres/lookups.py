@@ -26,6 +26,7 @@ from wsaios.ports.ledger import (
     ExpiringAfter,
     FactLog,
     FactOf,
+    FactsOf,
     IdempotencyOf,
     LiveAfter,
     PausedKeys,
@@ -141,6 +142,11 @@ class PostgresLookups:
     async def _(self, query: FactLog) -> Answer:
         rows = await self._session.rows("fact_log_of", component=query.component.encode(), key=query.key.encode())
         return Answer(facts=[(msgspec.json.decode(text or "null"), at_us) for text, at_us in rows])
+
+    @answer.register
+    async def _(self, query: FactsOf) -> Answer:
+        rows = await self._session.rows("facts_of", component=query.component.encode())
+        return Answer(facts=[msgspec.json.decode(text) for (text,) in rows])
 
     @answer.register
     async def _(self, query: FactOf) -> Answer:

@@ -25,6 +25,7 @@ from wsaios.ports.ledger import (
     ExpiringAfter,
     FactLog,
     FactOf,
+    FactsOf,
     IdempotencyOf,
     IdempotencyRow,
     LiveAfter,
@@ -171,6 +172,11 @@ class SqliteLookups:
     def _(self, query: FactLog) -> Answer:
         rows = self._cursor.execute(self._sql["fact_log_of"], asdict(query))
         return Answer(facts=[(msgspec.json.decode(text or "null"), at_us) for text, at_us in rows])
+
+    @answer.register
+    def _(self, query: FactsOf) -> Answer:
+        rows = self._cursor.execute(self._sql["facts_of"], asdict(query))
+        return Answer(facts=[msgspec.json.decode(text) for (text,) in rows])
 
     @answer.register
     def _(self, query: FactOf) -> Answer:

@@ -82,6 +82,13 @@ async def publish_workflow(call: Call, note: Filter = "") -> NewVersion:
     return NewVersion(plan.name, number, plan.version)
 
 
+@routes.add("GET", "/workflows", Role.VIEWER)
+async def list_workflows(call: Call, *, cursor: Filter = "", limit: PageSize = PAGE_SIZE) -> Page[Published]:
+    """List the published workflows, ordered by name."""
+    found = [each for each in await call.guard.ask(requests.ListPublished()) if each.name > cursor]
+    return page(found[:limit], limit, lambda each: each.name)
+
+
 @routes.add("GET", "/workflows/{name}", Role.VIEWER)
 async def get_workflow(call: Call, name: Name) -> Published:
     """Get the versions of a workflow, and which of them new runs use."""

@@ -16,7 +16,7 @@ from wsaios.planning.triggers.targets import known_of
 from wsaios.planning.workflow.inputs import check_given, with_run_options
 from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.ports.events import Event, Publish, Route
-from wsaios.ports.ledger import FactOf, IdempotencyOf, Reads, RunsById
+from wsaios.ports.ledger import FactOf, FactsOf, IdempotencyOf, Reads, RunsById
 from wsaios.scheduler.core.tasks.admission import CLIENT, RUN
 from wsaios.scheduler.core.workflows.catalog import ALL, WORKFLOW
 
@@ -81,6 +81,11 @@ class VersionService:
         if not facts:
             raise UnknownWorkflow(workflow_name)
         return msgspec.convert(facts[0], Published, strict=False)
+
+    async def all_published(self) -> list[Published]:
+        """Return every published workflow, ordered by name."""
+        facts = (await self._read(self._reads.asked, FactsOf(WORKFLOW))).facts
+        return sorted(msgspec.convert(facts, list[Published], strict=False), key=lambda each: each.name)
 
     async def check_start(self, spec: TriggerSpec) -> None:
         """Reject a trigger whose workflow does not exist or does not accept the trigger's input.

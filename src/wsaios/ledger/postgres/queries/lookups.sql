@@ -182,6 +182,11 @@ ORDER BY key DESC LIMIT :limit::bigint;
 -- Parameters: component, key
 SELECT value, at_us FROM fact_log WHERE component = :component::bytea AND digest = sha256(:key::bytea) ORDER BY version;
 
+-- name: facts_of
+-- Select the values of a component's facts as JSON strings.
+-- Parameters: component
+SELECT value FROM fact WHERE component = :component::bytea AND value IS NOT NULL;
+
 -- name: fact_of
 -- Select the value of one fact as a JSON string.
 -- Parameters: component, key

@@ -247,6 +247,11 @@ ORDER BY key DESC LIMIT :limit;
 -- Parameters: component, key
 SELECT value, at_us FROM fact_log WHERE component = :component AND key = :key ORDER BY version;
 
+-- name: facts_of
+-- Select the values of a component's facts as JSON strings.
+-- Parameters: component
+SELECT value FROM fact WHERE component = :component AND value IS NOT NULL;
+
 -- name: fact_of
 -- Select the value of one fact as a JSON string.
 -- Parameters: component, key
