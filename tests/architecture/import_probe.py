@@ -15,7 +15,8 @@ import threading
 from pathlib import Path
 
 FOREIGN = ("KMP_DUPLICATE_LIB_OK",)  # threadpoolctl sets it for the OpenMP of other libraries
-LIBRARIES = ("openpyxl",)  # their own imports read system files; only adapters that need them import them
+# Their own imports read system files; only adapters that need them import them.
+LIBRARIES = ("openpyxl", "celery.worker.consumer", "psutil")
 CODE = (".py", ".pyc", ".so", ".pth")
 REFUSED = (
     "socket.",

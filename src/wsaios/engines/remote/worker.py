@@ -73,7 +73,6 @@ class Worker:
         self._lanes = lanes
         self._registration = registration
         self._measure = measure
-        self._warn = warn
         self._codec = Codec(lane, config.secret(), Command, warn)
         self._link: Link[Joined | Sequence[Report]] = Link()
         self._ledger = ""
