@@ -1,0 +1,101 @@
+"""Serve the dashboard with live work: tasks, batches, workflow runs and a goal. Ctrl-C stops it and deletes its data.
+
+The model `simulated` is no language model. It waits a moment, answers in capitals and sometimes fails.
+"""
+
+import asyncio
+import math
+import os
+import random
+import secrets
+import sys
+from itertools import count
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from wsaios import Limit, ModelInput, ModelOutput, Scheduler
+from wsaios.server import run
+from wsaios.server.app import Server
+from wsaios.server.http import HttpListener
+
+PROMPTS = Path(__file__).with_name("prompts.csv")
+FAILING_SHARE = 0.02
+REVIEW = {
+    "name": "publish-article",
+    "steps": [
+        {"id": "fetch", "handler": "fetch_page", "args": {"page": 1}},
+        {"id": "summarize", "handler": "model/simulated", "args": {"prompt": "Summarize."}, "depends_on": ["fetch"]},
+        {"id": "check_links", "handler": "fetch_page", "args": {"page": 2}, "depends_on": ["fetch"]},
+        {"id": "review", "wait_for": {"event": "approval"}, "depends_on": ["summarize", "check_links"]},
+        {"id": "publish", "handler": "fetch_page", "args": {"page": 3}, "depends_on": ["review"]},
+    ],
+}
+
+
+class SimulatedModel:
+    """Stands in for a language model, so that the demo needs no download and no account."""
+
+    async def generate(self, inputs: list[ModelInput]) -> list[ModelOutput]:
+        """Answer each prompt in capitals, and count its words as tokens."""
+        await asyncio.sleep(random.uniform(0.1, 0.5))
+        if random.random() < FAILING_SHARE:
+            message = "the simulated model refused this prompt"
+            raise ValueError(message)
+        return [ModelOutput(each.text.upper(), "stop", *[len(each.text.split())] * 2) for each in inputs]
+
+
+async def fetch_page(page: int) -> dict[str, int]:
+    """Take as long as a download might, and sometimes time out."""
+    await asyncio.sleep(random.uniform(0.1, 0.7))
+    if random.random() < FAILING_SHARE:
+        message = f"page {page} did not answer"
+        raise TimeoutError(message)
+    return {"page": page}
+
+
+async def try_threshold(threshold: float) -> dict[str, float]:
+    """Return a score that is highest at a threshold of 0.7."""
+    return {"score": 1 - abs(threshold - 0.7)}
+
+
+async def submit_work(scheduler: Scheduler) -> None:
+    """Submit tasks at a rate that rises and falls, and now and then a batch and a workflow run."""
+    await scheduler.set_limits([Limit("handler:fetch_page", running={"tasks": 8})])
+    for second in count():
+        for page in range(round(16 + 12 * math.sin(second / 6))):
+            await scheduler.submit("fetch_page", {"page": page})
+        if second % 30 == 0:
+            await scheduler.submit_many("model/simulated", [{"prompt": f"Classify review {n}."} for n in range(300)])
+        if second % 300 == 0:
+            await scheduler.run_workflow(REVIEW)
+        await asyncio.sleep(1)
+
+
+async def main(folder: str, port: int) -> None:
+    """Serve until SIGINT or SIGTERM."""
+    key = os.environ.setdefault("WSAIOS_API_KEY", secrets.token_urlsafe(32))
+    scheduler = Scheduler(f"sqlite:///{folder}/demo.db")
+    scheduler.add_handler("fetch_page", fetch_page, max_attempts=1)
+    scheduler.add_handler("try_threshold", try_threshold)
+    scheduler.add_model("simulated", SimulatedModel, batch_size=1, running=4, price={"input": 2.5, "output": 10})
+    strategy = {"actions": ["try_threshold"], "params": {"threshold": {"low": 0.0, "high": 1.0}}}
+    scheduler.goals.add("Find the best threshold", 5, cadence_s=2, metric="result.score", strategies=[strategy])
+    server = Server(scheduler)
+    listener = HttpListener(server, "127.0.0.1", port, None)
+    work: list[asyncio.Task[None]] = []
+
+    async def started() -> None:
+        work.append(asyncio.create_task(submit_work(scheduler)))
+        print(f"Open {listener.address}/ui/ and sign in with {key}")
+        print(f"Under “New batch”, try {PROMPTS}. Ctrl-C stops.", flush=True)
+
+    try:
+        await run.serve(server, [listener], started)
+    finally:
+        for task in work:
+            task.cancel()
+
+
+if __name__ == "__main__":
+    with TemporaryDirectory(prefix="wsaios-demo-") as temporary:
+        asyncio.run(main(temporary, int(sys.argv[1]) if sys.argv[1:] else 8420))

@@ -1,0 +1,1 @@
+"""The dashboard: static files that use the REST API from a browser."""

@@ -1,0 +1,51 @@
+"""Serve the dashboard's files. They hold no data, so they need no credential."""
+
+from pathlib import Path
+from typing import Final
+
+from starlette.requests import Request
+from starlette.responses import RedirectResponse, Response
+from starlette.routing import BaseRoute, Mount, Route
+from starlette.staticfiles import StaticFiles
+from starlette.types import Scope
+
+FOLDER: Final = Path(__file__).with_name("static")
+_POLICY: Final = (
+    "default-src 'none'",
+    "script-src 'self'",
+    "style-src 'self'",
+    "img-src 'self'",
+    "connect-src 'self'",
+    "base-uri 'none'",
+    "form-action 'none'",
+    "frame-ancestors 'none'",
+    # With these two, the browser refuses to parse any string as HTML.
+    "require-trusted-types-for 'script'",
+    "trusted-types 'none'",
+)
+_HEADERS: Final = {
+    "Content-Security-Policy": "; ".join(_POLICY),
+    "X-Content-Type-Options": "nosniff",
+    "Referrer-Policy": "no-referrer",
+    # The file names carry no version, so a browser must ask whether its copy is current.
+    "Cache-Control": "no-cache",
+}
+
+
+class _Files(StaticFiles):
+    async def get_response(self, path: str, scope: Scope) -> Response:
+        response = await super().get_response(path, scope)
+        response.headers.update(_HEADERS)
+        if path.endswith(".js"):
+            # Some systems map .js to text/plain, which a browser refuses for a module.
+            response.headers["Content-Type"] = "text/javascript; charset=utf-8"
+        return response
+
+
+def dashboard_routes() -> list[BaseRoute]:
+    """Return the routes of ``/ui/``. All addresses are relative, so the app can be mounted anywhere."""
+    return [Route("/ui", _add_slash), Mount("/ui", _Files(directory=FOLDER, html=True))]
+
+
+async def _add_slash(_request: Request) -> Response:
+    return RedirectResponse("ui/")

@@ -1,0 +1,38 @@
+// Build and update elements. A string always becomes a text node, never markup.
+
+const present = (value) => value !== null && value !== undefined && value !== false && value !== "";
+const flat = (children) => children.flat(Infinity).filter(present);
+
+function fill(element, attributes, children) {
+  for (const [name, value] of Object.entries(attributes)) {
+    if (name.startsWith("on")) element.addEventListener(name.slice(2), value);
+    // The Content-Security-Policy forbids the style attribute, but not its properties.
+    else if (name === "style") Object.assign(element.style, value);
+    else if (value === "" || present(value)) element.setAttribute(name, value);
+  }
+  element.append(...flat(children));
+  return element;
+}
+
+export const h = (tag, attributes = {}, ...children) => fill(document.createElement(tag), attributes, children);
+
+export const svg = (tag, attributes = {}, ...children) =>
+  fill(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, children);
+
+const CONTAINERS = new Set(["DIV", "SECTION", "HEADER", "TABLE", "TBODY", "TR", "DL"]);
+
+/** Give `parent` these child elements. Unchanged ones stay, so that focus, selection and scrolling survive. */
+export function update(parent, ...children) {
+  const wanted = flat(children);
+  wanted.forEach((next, index) => {
+    const old = parent.childNodes[index];
+    if (!old) parent.append(next);
+    else if (old.isEqualNode(next)) return;
+    else if (CONTAINERS.has(old.nodeName) && old.cloneNode().isEqualNode(next.cloneNode())) update(old, [...next.childNodes]);
+    else old.replaceWith(next);
+  });
+  while (parent.childNodes.length > wanted.length) parent.lastChild.remove();
+}
+
+/** Draw the current page again from the start. */
+export const refresh = () => dispatchEvent(new Event("wsaios:refresh"));

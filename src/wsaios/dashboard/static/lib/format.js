@@ -1,0 +1,33 @@
+// Format numbers, times and values for display.
+import { language } from "./language.js";
+
+const NONE = "–";
+
+export const number = (value, digits = 2) =>
+  value == null ? NONE : value.toLocaleString(language(), Math.abs(value) < 1 ? { maximumSignificantDigits: 3 } : { maximumFractionDigits: digits });
+
+export const percent = (share) => (share == null ? NONE : `${Math.round(share * 100)}%`);
+
+export function duration(seconds) {
+  if (seconds == null) return NONE;
+  if (seconds < 1) return `${Math.round(seconds * 1000)} ms`;
+  if (seconds < 120) return `${number(seconds, 1)} s`;
+  return seconds < 7200 ? `${number(seconds / 60, 1)} min` : `${number(seconds / 3600, 1)} h`;
+}
+
+export const secondsBetween = (start, end) => (start && end ? (new Date(end) - new Date(start)) / 1000 : null);
+
+export const clock = (at) => new Date(at).toLocaleTimeString(language(), { hourCycle: "h23" });
+
+export const moment = (at) =>
+  at ? `${new Date(at).toLocaleDateString(language(), { month: "short", day: "numeric" })} ${clock(at)}` : NONE;
+
+export const text = (value, indent) => (typeof value === "string" ? value : JSON.stringify(value, null, indent));
+
+export const shortened = (words, length = 200) => (words.length > length ? `${words.slice(0, length)}…` : words);
+
+export const pairs = (object) => Object.entries(object ?? {}).map(([name, value]) => `${name}=${text(value)}`).join(", ");
+
+export const failure = (error) => (error ? `${error.kind}: ${error.message}` : "");
+
+export const sum = (values) => values.reduce((total, value) => total + (value ?? 0), 0);

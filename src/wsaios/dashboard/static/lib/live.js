@@ -1,0 +1,71 @@
+// Keep a page current, by polling or through Server-Sent Events.
+import { request } from "./api.js";
+import { hideNotice, showError } from "./notice.js";
+
+const POLL_MS = 2000;
+// Pausing for ten times as long as a refresh took keeps a large ledger or a busy server from being asked too often.
+const PAUSE_FACTOR = 10;
+
+const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+
+async function visible() {
+  while (document.hidden) await new Promise((resolve) => document.addEventListener("visibilitychange", resolve, { once: true }));
+}
+
+/** Run `step` until it returns true or the page is left. A temporary error is shown, and the step is tried again. */
+async function repeat(signal, step) {
+  let shownError = null;
+  while (!signal.aborted) {
+    try {
+      const finished = await step(() => shownError && hideNotice(shownError));
+      if (finished) return;
+    } catch (error) {
+      if (signal.aborted) return;
+      if (!error.temporary) throw error;
+      showError((shownError = error));
+      await sleep(Math.max(POLL_MS, error.retryAfterS * 1000));
+    }
+    await visible();
+  }
+}
+
+async function drawAndPause(draw, recovered, leastMs) {
+  const began = performance.now();
+  await draw();
+  recovered();
+  await sleep(Math.max(leastMs, (performance.now() - began) * PAUSE_FACTOR));
+}
+
+export const poll = (signal, draw) => repeat(signal, (recovered) => drawAndPause(draw, recovered, POLL_MS));
+
+/** Call `onUpdate` for each event of a stream. EventSource cannot send a header, so this reads it with fetch. */
+async function readUpdates(path, signal, onUpdate) {
+  const reader = (await request(path, { signal })).body.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const events = (rest + chunk.value).split("\n\n");
+    rest = events.pop();
+    if (events.some((event) => event.startsWith("event: update\n"))) onUpdate();
+  }
+}
+
+/**
+ * Draw a task, a batch or a run whenever its stream reports a change, and every few seconds for what the stream leaves
+ * out, such as the place in a queue. `draw` returns true when the work has finished.
+ */
+export function follow(path, signal, draw) {
+  let stream = null;
+  let wake = () => {};
+  return repeat(signal, async (recovered) => {
+    const changed = new Promise((resolve) => (wake = resolve));
+    const began = performance.now();
+    const finished = await draw();
+    recovered();
+    if (finished) return true;
+    const tookMs = performance.now() - began;
+    // A broken stream is opened again after the next drawing, which also reports the error.
+    stream ??= readUpdates(`${path}/updates`, signal, () => wake()).catch(() => {}).finally(() => (stream = null));
+    await Promise.all([sleep(Math.max(250, tookMs * 2)), Promise.race([changed, sleep(Math.max(5000, tookMs * PAUSE_FACTOR))])]);
+    return false;
+  });
+}

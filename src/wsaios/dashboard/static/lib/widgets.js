@@ -1,0 +1,71 @@
+// The parts that pages are made of.
+import { post } from "./api.js";
+import { h, refresh } from "./dom.js";
+import { failure } from "./format.js";
+import { t } from "./language.js";
+import { hideNotice, showError } from "./notice.js";
+
+export const heading = (title, state, ...actions) =>
+  h("header", {}, h("h1", {}, title), state && badge(state), h("div", { class: "actions" }, actions));
+
+export const card = (title, ...content) => h("section", { class: "card" }, title && h("h2", {}, title), content);
+
+export const empty = (title, hint) => h("div", { class: "empty" }, h("strong", {}, title), hint && h("p", {}, hint));
+
+export const note = (words) => h("p", { class: "note" }, words);
+
+export const badge = (state) => h("span", { class: "badge", "data-state": state }, t(state));
+
+export const link = (section, id, label) =>
+  id && h("a", { href: `#/${section}/${encodeURIComponent(id)}`, class: label ? null : "id" }, label ?? id);
+
+export const tiles = (...entries) =>
+  h("div", { class: "tiles" }, entries.map(([label, value, href]) =>
+    h(href ? "a" : "div", { class: "card tile", href }, h("span", {}, label), h("strong", {}, value))));
+
+/** List [label, value] entries, without those that have no value. */
+export const facts = (...entries) =>
+  h("dl", {}, entries.filter(([, value]) => value || value === 0).map(([label, value]) =>
+    h("div", {}, h("dt", {}, label), h("dd", {}, value))));
+
+export const failureCard = (error) =>
+  error && card(t("Error"), h("pre", { class: "error" }, failure(error)), error.traceback && h("pre", {}, error.traceback));
+
+/** Show `rows` in columns of [label, cell, class], or `otherwise` if there are none. */
+export function table(rows, columns, otherwise) {
+  if (!rows.length) return otherwise;
+  const head = h("tr", {}, columns.map(([label, , kind]) => h("th", { class: kind, scope: "col" }, label)));
+  const body = rows.map((row) => h("tr", {}, columns.map(([, cell, kind]) => h("td", { class: kind }, cell(row)))));
+  return h("div", { class: "scroll" }, h("table", {}, h("thead", {}, head), h("tbody", {}, body)));
+}
+
+/** Show counts by state as parts of one bar. */
+export const bar = (counts, total) =>
+  h("div", { class: "bar" }, Object.entries(counts).map(([state, count]) =>
+    h("span", { "data-state": state, title: t(state), style: { width: `${(100 * count) / (total || 1)}%` } })));
+
+/** Return a listener that disables the button while `work` runs, and shows its error. */
+export const busy = (work) => async (event) => {
+  event.preventDefault();
+  const control = event.submitter ?? event.currentTarget;
+  control.disabled = true;
+  hideNotice();
+  await work().catch(showError);
+  control.disabled = false;
+};
+
+/** Return a button that posts to `path`, after `question` if there is one, and then draws the page again. */
+export function action(label, path, { body, question, kind } = {}) {
+  const onclick = busy(async () => {
+    if (question && !confirm(question)) return;
+    await post(path, body);
+    refresh();
+  });
+  return h("button", { onclick, class: kind, "data-path": path }, label);
+}
+
+/** Return the buttons that pause, resume and cancel unfinished work. */
+export const controls = (path, paused) => [
+  paused ? action(t("Resume"), `${path}/resume`) : action(t("Pause"), `${path}/pause`),
+  action(t("Cancel"), `${path}/cancel`, { question: t("Cancel this work?"), kind: "danger" }),
+];

@@ -1,0 +1,82 @@
+// Show the page that the address names, inside the navigation.
+import { credential } from "./lib/api.js";
+import { h } from "./lib/dom.js";
+import { language, switchLanguage, t } from "./lib/language.js";
+import { hideNotice, showError } from "./lib/notice.js";
+import { empty } from "./lib/widgets.js";
+import { batchList, batchPage } from "./pages/batches.js";
+import { goalList, goalPage } from "./pages/goals.js";
+import { overviewPage } from "./pages/overview.js";
+import { limitList, modelList, usagePage, workerList } from "./pages/resources.js";
+import { runList, runPage } from "./pages/runs.js";
+import { signInPage } from "./pages/sign_in.js";
+import { taskList, taskPage } from "./pages/tasks.js";
+import { uploadPage } from "./pages/upload.js";
+
+const sections = () => [
+  { path: "overview", title: t("Overview"), list: overviewPage },
+  { path: "tasks", title: t("Tasks"), list: taskList, one: taskPage },
+  { path: "batches", title: t("Batches"), list: batchList, one: batchPage },
+  { path: "upload", title: t("New batch"), list: uploadPage },
+  { path: "runs", title: t("Workflow runs"), list: runList, one: runPage },
+  { path: "goals", title: t("Goals"), list: goalList, one: goalPage },
+  { path: "workers", title: t("Workers"), list: workerList },
+  { path: "models", title: t("Models"), list: modelList },
+  { path: "limits", title: t("Limits"), list: limitList },
+  { path: "usage", title: t("Usage"), list: usagePage },
+];
+let shown = new AbortController();
+
+function switchTheme() {
+  const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
+  localStorage.setItem("wsaios.theme", (localStorage.getItem("wsaios.theme") ?? system) === "dark" ? "light" : "dark");
+  applyTheme();
+}
+
+function applyTheme() {
+  document.documentElement.dataset.theme = localStorage.getItem("wsaios.theme") ?? "";
+}
+
+function preferences() {
+  const onclick = () => (switchLanguage(), show());
+  return h("div", { class: "preferences" },
+    h("button", { onclick }, language() === "zh" ? "English" : "中文"),
+    h("button", { onclick: switchTheme }, t("Theme")),
+    credential.get() && h("button", { onclick: credential.forget }, t("Sign out")));
+}
+
+function navigation(current) {
+  const links = sections().map(({ path, title }) =>
+    h("a", { href: `#/${path}`, "aria-current": path === current && "page" }, title));
+  const brand = h("div", { class: "brand" }, h("img", { src: "icon.svg", alt: "" }), "WSAIOS");
+  return h("aside", {}, brand, h("nav", {}, links), preferences());
+}
+
+async function show() {
+  shown.abort();
+  shown = new AbortController();
+  const { signal } = shown;
+  const app = document.getElementById("app");
+  document.documentElement.lang = language();
+  if (!credential.get()) return app.replaceChildren(signInPage(preferences()));
+  const [path, search] = location.hash.slice(2).split("?");
+  const [name, id] = (path || "overview").split("/");
+  const section = sections().find((each) => each.path === name);
+  const page = id ? section?.one : section?.list;
+  const root = h("main");
+  app.replaceChildren(navigation(name), root);
+  document.title = section ? `${section.title} · WSAIOS` : "WSAIOS";
+  if (!page) return root.append(empty(t("There is no such page.")));
+  try {
+    await page({ root, id, query: new URLSearchParams(search), signal });
+  } catch (error) {
+    if (signal.aborted) return;
+    if (root.childElementCount) showError(error);
+    else root.append(empty(t("This page cannot be shown."), error.message));
+  }
+}
+
+addEventListener("hashchange", () => (hideNotice(), show()));
+addEventListener("wsaios:refresh", show);
+applyTheme();
+show();

@@ -1,0 +1,56 @@
+// The list of goals, and one goal with its curves.
+import { get, items } from "../lib/api.js";
+import { chart } from "../lib/chart.js";
+import { h, update } from "../lib/dom.js";
+import { number, pairs, shortened } from "../lib/format.js";
+import { t } from "../lib/language.js";
+import { pagedList } from "../lib/lists.js";
+import { poll } from "../lib/live.js";
+import { action, badge, card, empty, facts, heading, link, table } from "../lib/widgets.js";
+
+const setting = ({ workflow, actions, params }) => `${workflow || actions.join(" → ")} ${pairs(params)}`;
+
+export const goalList = (page) =>
+  pagedList(page, {
+    head: heading(t("Goals")),
+    path: "/goals",
+    paged: false,
+    filters: [["tenant", t("Tenant")]],
+    columns: [
+      [t("Goal"), (goal) => link("goals", goal.id, shortened(goal.desc, 80)), "text"],
+      [t("State"), (goal) => badge(goal.state)],
+      [t("Value"), (goal) => number(goal.value), "number"],
+      [t("Target"), (goal) => number(goal.target), "number"],
+      [t("Cycles"), (goal) => number(goal.cycles), "number"],
+    ],
+    otherwise: empty(t("No goals yet"), t("Add one with “wsaios goal add”.")),
+  });
+
+export function goalPage({ root, id, signal }) {
+  const path = `/goals/${id}`;
+  return poll(signal, async () => {
+    const [goal, cycles] = await Promise.all([get(path), items(`${path}/cycles`, { limit: 200 })]);
+    const curve = (label, state, name) =>
+      chart(label, [{ label: t("Latest"), state, points: cycles.map((cycle) => [cycle.number, cycle[name]]).reverse() }],
+        { formatX: (cycle) => t("Cycle {0}", cycle), otherwise: t("Nothing has been measured yet.") });
+    const toggle = goal.state === "paused" ? action(t("Resume"), `${path}/resume`) : action(t("Pause"), `${path}/pause`);
+    update(root,
+      heading(shortened(goal.desc), goal.state, !goal.done && toggle),
+      card(null, facts(
+        [t("Metric"), goal.metric],
+        [t("Target"), goal.target],
+        [t("Cycles"), goal.cycles],
+        [t("Tokens"), number(goal.spent.tokens)],
+        [t("Cost"), number(goal.spent.cost)],
+        [t("Best setting"), goal.best && setting(goal.best)],
+        [t("Details"), goal.reason])),
+      h("div", { class: "columns" }, curve(t("Metric"), "running", "value"), curve(t("Reward"), "succeeded", "reward")),
+      cycles.length > 0 && card(t("Cycles"), table(cycles.slice(0, 25), [
+        ["#", (cycle) => cycle.number, "number"],
+        [t("Setting"), setting],
+        [t("Value"), (cycle) => number(cycle.value), "number"],
+        [t("Reward"), (cycle) => number(cycle.reward), "number"],
+        [t("Details"), (cycle) => shortened(cycle.error || cycle.why), "text"],
+      ])));
+  });
+}

@@ -1,0 +1,73 @@
+// The list of tasks, and one task.
+import { get, items } from "../lib/api.js";
+import { h, update } from "../lib/dom.js";
+import { duration, failure, moment, number, percent, secondsBetween, shortened, text } from "../lib/format.js";
+import { t } from "../lib/language.js";
+import { pagedList } from "../lib/lists.js";
+import { follow } from "../lib/live.js";
+import { action, badge, card, controls, empty, facts, failureCard, heading, link, table } from "../lib/widgets.js";
+
+const STATES = ["pending", "ready", "running", "retrying", "paused", "succeeded", "failed", "cancelled", "expired", "lost"];
+const latency = (task) => duration(secondsBetween(task.accepted_at, task.ended_at));
+
+export const taskList = (page) =>
+  pagedList(page, {
+    head: heading(t("Tasks")),
+    path: "/tasks",
+    filters: [["state", t("State"), STATES], ["handler", t("Handler")], ["batch", t("Batch")], ["tenant", t("Tenant")]],
+    columns: [
+      [t("Task"), (task) => link("tasks", task.id)],
+      [t("State"), (task) => badge(task.state)],
+      [t("Handler"), (task) => task.handler],
+      [t("Tenant"), (task) => task.tenant],
+      [t("Submitted"), (task) => moment(task.accepted_at)],
+      [t("Latency"), latency, "number"],
+      [t("Details"), (task) => shortened(failure(task.failure) || task.note || task.reason || "", 80), "text"],
+    ],
+    otherwise: empty(t("No tasks yet"), t("Start a batch, or submit a task through the API.")),
+  });
+
+const whyCard = (why) =>
+  card(why.state === "running" ? t("Now") : t("Why it waits"), h("p", {}, why.detail), facts(
+    [t("Since"), moment(why.since)],
+    [t("Ahead of it"), why.ahead],
+    [t("Starts in about"), why.starts_in_s !== null && duration(why.starts_in_s)]));
+
+const taskFacts = (task) =>
+  facts(
+    [t("Handler"), task.handler],
+    [t("Lane"), task.lane],
+    [t("Tenant"), task.tenant],
+    [t("Priority"), task.priority],
+    [t("Attempts"), task.attempt],
+    [t("Batch"), link("batches", task.batch)],
+    [t("Row"), task.row],
+    [t("Submitted"), moment(task.accepted_at)],
+    [t("Latency"), task.ended_at && latency(task)],
+    [t("Progress"), task.progress !== null && percent(task.progress)],
+    [t("Details"), task.note],
+    [t("Tokens"), task.usage && number(task.usage.tokens)],
+    [t("Cost"), task.usage && number(task.usage.cost)],
+    [t("Finish reason"), task.finish_reason]);
+
+export function taskPage({ root, id, signal }) {
+  const path = `/tasks/${id}`;
+  return follow(path, signal, async () => {
+    const task = await get(path);
+    const [history, why] = await Promise.all([items(`${path}/history`), !task.ended_at && get(`${path}/why`)]);
+    const succeeded = task.state === "succeeded";
+    const actions = task.ended_at ? !succeeded && action(t("Replay"), `${path}/replay`) : controls(path, task.state === "paused");
+    update(root,
+      heading(task.id, task.state, actions),
+      card(null, taskFacts(task)),
+      why && whyCard(why),
+      succeeded && card(t("Result"), h("pre", {}, shortened(text(task.result, 2), 100_000))),
+      failureCard(task.failure),
+      card(t("History"), table(history, [
+        [t("Time"), (change) => moment(change.at)],
+        [t("State"), (change) => badge(change.to_state)],
+        [t("Details"), (change) => change.reason, "text"],
+      ])));
+    return Boolean(task.ended_at);
+  });
+}

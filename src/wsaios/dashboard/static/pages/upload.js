@@ -1,0 +1,28 @@
+// Start a batch from a file of prompts.
+import { items, post } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { t } from "../lib/language.js";
+import { busy, heading, note } from "../lib/widgets.js";
+import { noModels } from "./resources.js";
+
+export async function uploadPage({ root, query }) {
+  const models = await items("/models");
+  root.append(heading(t("New batch")));
+  if (!models.length) return root.append(h("section", { class: "card" }, noModels()));
+  const onsubmit = busy(async () => {
+    const body = new FormData(form);
+    for (const name of ["prompt", "system"]) if (!body.get(name).trim()) body.delete(name);
+    body.set("options", JSON.stringify({ name: body.get("file").name.slice(0, 60) }));
+    location.hash = `#/batches/${(await post("/batches/upload", body)).id}`;
+  });
+  const form = h("form", { class: "card", onsubmit },
+    h("label", {}, t("File"), h("input", { type: "file", name: "file", required: true })),
+    note(t("CSV, Excel, JSON Lines, Parquet, or text with one prompt on each line. Each row becomes one task.")),
+    h("label", {}, t("Model"), h("select", { name: "handler" }, models.map(({ name, handler }) =>
+      h("option", { value: handler, selected: name === query.get("model") }, name)))),
+    h("label", {}, t("Prompt template"), h("textarea", { name: "prompt", rows: 5 }, "{prompt}")),
+    note(t("Put a column's name in braces, as in “Summarize: {text}”.")),
+    h("label", {}, t("System text (optional)"), h("textarea", { name: "system", rows: 2 })),
+    h("button", { class: "primary" }, t("Start batch")));
+  root.append(form);
+}
