@@ -17,7 +17,7 @@ ONLY ?=
 
 export PYTHON
 
-.PHONY: help setup demo test test-slow test-install test-setup lint types arch pins reference generated proto check format
+.PHONY: help setup demo demo-serve test test-slow test-install test-setup lint types arch pins reference generated proto check format
 .PHONY: crash chaos simulate bench soak growth docs clean FORCE
 
 help: ## show this list
@@ -44,6 +44,10 @@ demo: $(DEMO_READY) ## index Python's standard library and answer three question
 	@$(PULL)
 	@$(PY) demo/run.py
 
+demo-serve: $(DEMO_READY) ## serve the dashboard with live work; PORT=8420
+	@tools/setup.sh $(VENV) server
+	@$(PY) demo/serve.py $(PORT)
+
 test-setup: setup
 	@tools/postgres.sh
 	@tools/redis.sh
@@ -56,6 +60,7 @@ test: test-setup ## run the tests of every subsystem, except the slow ones
 	$(PYTEST) -m "not slow"
 
 test-slow: test-setup ## run the slow tests: crash rounds, real timeouts and server outages
+	@tools/chromium.sh
 	-@$(PY) -m tests.servers.transformers_serve
 	$(PYTEST) -m slow
 

@@ -3,6 +3,8 @@
 The model `simulated` is no language model. It waits a moment, answers in capitals and sometimes fails.
 """
 
+# ruff: noqa: S311  # the randomness only varies the simulated work
+
 import asyncio
 import math
 import os
@@ -60,7 +62,7 @@ async def try_threshold(threshold: float) -> dict[str, float]:
 
 async def submit_work(scheduler: Scheduler) -> None:
     """Submit tasks at a rate that rises and falls, and now and then a batch and a workflow run."""
-    await scheduler.set_limits([Limit("handler:fetch_page", running={"tasks": 8})])
+    await scheduler.limit(Limit("handler:fetch_page", running={"tasks": 8}))
     for second in count():
         for page in range(round(16 + 12 * math.sin(second / 6))):
             await scheduler.submit("fetch_page", {"page": page})

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import IO, Any
+from typing import IO, Any, Protocol
 
 from wsaios.access.gate import Access
 from wsaios.api.catalog import Catalog
@@ -16,10 +16,25 @@ from wsaios.rest.openai_jobs.runner import BatchRunner
 from wsaios.scheduler.runtime.log import Log
 from wsaios.tables.options import TableOptions
 
-ReadTable = Callable[[IO[bytes], str, str, ColumnMapping, TableOptions], Iterable[dict[str, Any]]]
-"""Takes a file, its name and a handler. The rows can be iterated repeatedly, which blocks."""
 WriteTable = Callable[[Sequence[str], IO[bytes], Path], None]
 """Writes these columns of a JSON Lines file to a path, in the format of its extension. Blocks."""
+
+
+class ReadTable(Protocol):
+    """Reads an uploaded file."""
+
+    def __call__(
+        self,
+        file: IO[bytes],
+        name: str,
+        handler: str,
+        mapping: ColumnMapping,
+        options: TableOptions,
+        *,
+        prompt: str | None,
+        system: str | None,
+    ) -> Iterable[dict[str, Any]]:
+        """Return the handler's arguments for each row. They can be iterated repeatedly, which blocks."""
 
 
 class Waits:

@@ -21,6 +21,7 @@ from wsaios.server.tables import UploadedRows, write_table
 
 try:
     from wsaios.api.catalog import Catalog, HandlerView
+    from wsaios.dashboard.files import dashboard_routes
     from wsaios.rest import client_protocol
     from wsaios.rest.app import ROUTES, build_app
     from wsaios.rest.gateway import Gateway
@@ -52,7 +53,7 @@ class Server:
             catalog=catalog,
             feed=self._feed,
             role=self._role,
-            read_table=partial(UploadedRows, scheduler._handlers),
+            read_table=partial(UploadedRows, scheduler._handlers, models=scheduler._models.served),
             write_table=write_table,
             log=wiring.log,
             online=OnlineCalls(self._chunk_queues, responder),
@@ -61,6 +62,7 @@ class Server:
         )
         self.app = build_app(self.gateway, ROUTES, self.lifespan)
         self.app.router.routes.extend(client_protocol.routes.bind(self.gateway))
+        self.app.router.routes.extend(dashboard_routes())
 
     @asynccontextmanager
     async def lifespan(self, _app: object = None) -> AsyncIterator[None]:

@@ -2,7 +2,7 @@
 
 import threading
 import zipfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import accumulate
 from pathlib import Path
 from typing import IO, Any, Final
@@ -10,11 +10,15 @@ from typing import IO, Any, Final
 from wsaios.engines.invoke.annotations import arguments_taken, row_type
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.kernel.errors import InputError, InvalidInput, UnknownHandler
+from wsaios.kernel.task import MODEL
 from wsaios.planning.inputs.mapping import ColumnMapping
+from wsaios.planning.inputs.prompts import Prompts
 from wsaios.planning.inputs.reader import RowSelection, entries, text_column, wanted_columns
 from wsaios.planning.inputs.typed_cells import TypedCells
 from wsaios.sdk.batch.output import table as output
 from wsaios.sdk.batch.output.formats import writer_for
+from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
+from wsaios.sdk.models.handler import ServedModel
 from wsaios.tables.content import Content
 from wsaios.tables.options import TableOptions
 from wsaios.tables.table import Table
@@ -29,7 +33,7 @@ class UploadedRows:
     Creating it and iterating both block, and raise `InputError` for a file that cannot become a batch.
     """
 
-    def __init__(
+    def __init__(  # the fields of the form
         self,
         handlers: Handlers,
         file: IO[bytes],
@@ -37,16 +41,24 @@ class UploadedRows:
         handler: str,
         mapping: ColumnMapping,
         options: TableOptions,
+        *,
+        prompt: str | None = None,
+        system: str | None = None,
+        models: Mapping[str, ServedModel] | None = None,
     ) -> None:
         found = handlers.get(handler)
         if found is None:
             raise UnknownHandler(handler)
+        model = models.get(handler.removeprefix(MODEL)) if models and handler.startswith(MODEL) else None
+        prompts = _prompts(PromptOptions(template=prompt, system=system), model, mapping)
         content = Content(file, name)
         _check_expanded_size(content)
         required = frozenset(() if found.batched else found.required)
-        wanted = wanted_columns(mapping, None, required, found.accepts, None)
+        wanted = wanted_columns(mapping, None, required, found.accepts, prompts)
         self._table = Table(content, name, options, wanted=wanted, text_column=text_column(wanted, None))
-        self._selection = RowSelection(name, self._table.kind, mapping, required=required, accepted=found.accepts)
+        self._selection = RowSelection(
+            name, self._table.kind, mapping, required=required, accepted=found.accepts, prompts=prompts
+        )
         taken = arguments_taken(found.function, found.context, batched=found.batched)
         row = row_type(found.function) if found.batched else Any
         self._cells = TypedCells(taken, row, spreadsheet=self._table.kind == "xlsx")
@@ -62,6 +74,18 @@ class UploadedRows:
                 raise InputError(name, f"row {entry.number}", str(error)) from error
         if not count:
             raise InputError(name, "", "the file has no data rows")
+
+
+def _prompts(options: PromptOptions, model: ServedModel | None, mapping: ColumnMapping) -> Prompts | None:
+    """Return how rows become prompts, or None to pass their columns. Errors name the form's field, not the flag."""
+    if not options.given:
+        return None
+    if model is None:
+        raise InvalidInput(min(options.given).removeprefix("--"), "applies only to a model")
+    try:
+        return prompts_of(options, model, Path(), mapped=bool(mapping.pairs))
+    except InvalidInput as error:
+        raise InvalidInput(error.field.removeprefix("--"), error.reason) from error
 
 
 def _check_expanded_size(content: Content) -> None:

@@ -38,6 +38,8 @@ _FORM: Final[dict[str, Any]] = {
         "file": {"type": "string", "format": "binary", "description": "A table, in a format that `batch run` reads."},
         "handler": {"type": "string"},
         "map": {"type": "array", "items": {"type": "string"}, "description": "`argument=column`, once for each."},
+        "prompt": {"type": "string", "description": "For a model: a template with `{column}` placeholders."},
+        "system": {"type": "string", "description": "For a model: the system text of every row."},
         "options": {"type": "string", "description": "A JSON object: `name`, `keep`, and the options of a task."},
         **{name: {"type": "string", "description": "As for `batch run`; detected if left out."} for name in _READING},
     },
@@ -84,20 +86,31 @@ async def upload_batch(call: Call) -> AcceptedBatch:
         file, handler = form.get("file"), "".join(_texts(form, "handler")[-1:])
         unknown = form.keys() - _FORM["properties"].keys()
         if unknown or not handler or not isinstance(file, UploadFile):
-            raise InvalidInput(
-                "form", f"needs a file named `file` and `handler`, and may have map, options, {', '.join(_READING)}"
-            )
+            others = ", ".join(name for name in _FORM["properties"] if name not in _FORM["required"])
+            raise InvalidInput("form", f"needs a file named `file` and `handler`, and may have {others}")
         if not call.guard.offers(handler):
             raise UnknownHandler(handler)
         options = _OPTIONS.decode("".join(_texts(form, "options")[-1:]).encode(errors="replace"))
         mapping = ColumnMapping.parse(_texts(form, "map"))
         rows = await asyncio.to_thread(
-            call.gateway.read_table, file.file, file.filename or "", handler, mapping, _reading(form)
+            call.gateway.read_table,
+            file.file,
+            file.filename or "",
+            handler,
+            mapping,
+            _reading(form),
+            prompt=_prose(form, "prompt"),
+            system=_prose(form, "system"),
         )
         await asyncio.to_thread(call.gateway.catalog.check_rows, handler, rows)
         return await _submit(call, handler, options, rows)
     finally:
         await form.close()
+
+
+def _prose(form: FormData, name: str) -> str | None:
+    # A browser sends each line break in a form as CRLF.
+    return "".join(_texts(form, name)[-1:]).replace("\r\n", "\n") or None
 
 
 def _reading(form: FormData) -> TableOptions:

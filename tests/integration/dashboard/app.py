@@ -1,0 +1,27 @@
+"""The scheduler that the dashboard's tests serve."""
+
+from wsaios import ModelOutput, Scheduler
+
+scheduler = Scheduler(grace_s=0.1)
+SEEN = set()
+
+
+@scheduler.handler(max_attempts=1)
+async def second_time(name: str):
+    if name not in SEEN:
+        SEEN.add(name)
+        raise ValueError(f"<b>no luck</b> for {name}")
+    return {"name": name, "large": 2**60 + 1}
+
+
+@scheduler.handler()
+async def score():
+    return {"score": 7}
+
+
+class Echo:
+    async def generate(self, inputs):
+        return [ModelOutput("|".join(message["content"] for message in each.messages), "stop", 3, 4) for each in inputs]
+
+
+scheduler.add_model("echo", Echo, price={"input": 1e6, "output": 1e6})
