@@ -13,13 +13,13 @@ from tests.conformance.engine.rig import LANES, Rig
 from tests.conformance.engine.simulated import PIPE_FAULTS, SimulatedRig
 from tests.servers.redis import served_redis
 
-EXACT: dict[str, Callable[[], Rig]] = {"local": LocalRig, "simulated": SimulatedRig, "remote": RemoteRig}
+EXACT: dict[str, Callable[[], Rig]] = {"local": LocalRig, "simulated": SimulatedRig}
 FAULTY: dict[str, Callable[[], Rig]] = {f"faulty-{seed}": partial(SimulatedRig, PIPE_FAULTS, seed) for seed in range(3)}
 
 
 # Each name in BROKERS is a fixture that returns the settings of a remote lane.
 BROKERS = ["celery_on_redis"]
-SLOW = [pytest.param(name, marks=pytest.mark.slow) for name in BROKERS]
+SLOW = [pytest.param(name, marks=pytest.mark.slow) for name in ("remote", *BROKERS)]
 
 
 @pytest.fixture(scope="session")
@@ -47,6 +47,8 @@ def lane(request: pytest.FixtureRequest) -> str:
 
 
 def _rig(request: pytest.FixtureRequest) -> Rig:
+    if request.param == "remote":
+        return RemoteRig()
     if request.param in BROKERS:
         if request.node.callspec.params.get("lane") == "process":
             pytest.skip("a transport treats all lanes alike, and `remote` covers this one")
