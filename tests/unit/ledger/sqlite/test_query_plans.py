@@ -10,6 +10,8 @@ from wsaios.ledger.statements import migrations, statements
 LARGE = {"live", "outcome", "payload", "checkpoint", "history_part", "link", "idempotency", "fact_log", "record"}
 # Counts for people read everything on purpose; whether there is any row ends with the first.
 WHOLE = {"totals_live", "totals_ended", "checkpoints_any", "copy_counts", "copy_forget_log"}
+# So do the counts of one tenant. A quota bounds the share of the time that it spends on them.
+WHOLE |= {"tenant_live", "tenant_ended", "tenant_bytes"}
 STATEMENTS = statements("sqlite", "commit", "lookups", "recovery", "reads", "pruning", "copy")
 MARK = "copy_mark_make"
 SQL = {name: text for name, text in STATEMENTS.items() if not name.startswith("check_") and name not in {*WHOLE, MARK}}
