@@ -3,11 +3,15 @@
 import socket
 
 import pytest
+from aiohttp import ClientTimeout
 
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Client, Scheduler
 from wsaios.config.file import read_config
 from wsaios.kernel.errors import ClusterUnavailable, Forbidden, InputError, InvalidInput, NoOwner
+from wsaios.transport.http import failover
+
+DOUBLE = "tests.integration.coordination.jobs:double"
 
 
 @pytest.fixture
@@ -60,16 +64,33 @@ async def test_a_scheduler_starts_works_and_stops_while_etcd_is_unreachable(tmp_
             assert await (await scheduler.submit("one")).result() == 1
 
 
+@pytest.fixture(scope="module")
+def served(tmp_path_factory):
+    with Served(tmp_path_factory.mktemp("served"), "--handler", DOUBLE) as server:
+        yield server
+
+
 @pytest.mark.slow
-def test_a_client_skips_a_dead_address_and_its_locks_belong_to_its_tenant(tmp_path, refusing):
-    with Served(tmp_path) as served:
-        urls = [f"http://{refusing}", served.url]
-        keys = [ADMIN_KEY, served.new_key("acme", "submitter"), served.new_key("acme", "viewer")]
-        admin, acme, viewer = (Client(urls, api_key=key) for key in keys)
-        with admin, acme, viewer, admin.lock("report"), acme.lock("report", timeout_s=0):
-            with pytest.raises(TimeoutError), admin.lock("report", tenant="acme", timeout_s=0):
-                pass
-            with pytest.raises(Forbidden), acme.lock("other", tenant="default"):
-                pass
-            with pytest.raises(Forbidden), viewer.lock("other"):
-                pass
+def test_a_client_leaves_a_server_that_hangs(served, monkeypatch):
+    monkeypatch.setattr(failover, "_CHECK_EVERY_S", 0.1)
+    monkeypatch.setattr(failover, "_SILENT_S", 1.5)
+    monkeypatch.setattr("wsaios.transport.http.connection._TIMEOUT", ClientTimeout())
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        urls = [f"http://127.0.0.1:{silent.getsockname()[1]}", served.url]
+        with Client(urls, api_key=ADMIN_KEY, retry_s=90) as client:
+            batch = client.submit_many(DOUBLE, [{"n": 1}, {"n": 2}], delay_s=0.5)
+            assert sorted(task.result() for task in client.as_completed(batch)) == [2, 4]
+
+
+@pytest.mark.slow
+def test_a_client_skips_a_dead_address_and_its_locks_belong_to_its_tenant(served, refusing):
+    urls = [f"http://{refusing}", served.url]
+    keys = [ADMIN_KEY, served.new_key("acme", "submitter"), served.new_key("acme", "viewer")]
+    admin, acme, viewer = (Client(urls, api_key=key) for key in keys)
+    with admin, acme, viewer, admin.lock("report"), acme.lock("report", timeout_s=0):
+        with pytest.raises(TimeoutError), admin.lock("report", tenant="acme", timeout_s=0):
+            pass
+        with pytest.raises(Forbidden), acme.lock("other", tenant="default"):
+            pass
+        with pytest.raises(Forbidden), viewer.lock("other"):
+            pass

@@ -1,10 +1,12 @@
 """One attempt at a request to `wsaios serve`, and the errors for its failures."""
 
+import asyncio
 import os
 import re
 import ssl
 from asyncio import IncompleteReadError
 from collections.abc import AsyncGenerator, AsyncIterator
+from errno import EHOSTUNREACH, ENETUNREACH
 from http import HTTPStatus
 from typing import Final
 from urllib.parse import urlsplit
@@ -82,6 +84,14 @@ class Connection:
         # Raised here so that it does not refer to aiohttp's error, which holds the request's headers.
         self._open()
         raise failure
+
+    async def is_silent(self, timeout_s: float) -> bool:
+        """Return whether the server hangs or its machine is gone. One that refuses may be finishing its requests."""
+        try:
+            async with asyncio.timeout(timeout_s), self._open().get(f"{self.name}/healthz", allow_redirects=False):
+                return False
+        except (aiohttp.ClientError, OSError) as error:
+            return isinstance(error, TimeoutError) or getattr(error, "errno", None) in (EHOSTUNREACH, ENETUNREACH)
 
     async def close(self) -> None:
         """Close all connections. Requests in progress fail."""

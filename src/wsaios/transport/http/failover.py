@@ -18,6 +18,8 @@ from wsaios.transport.retry import ConnectionLost
 _SCHEMES: Final = {"etcd": "http", "etcds": "https"}
 _NEXT_URL: Final = re.compile(r",(?=\s*https?://)", re.IGNORECASE)
 _REDISCOVER_S: Final = 1.0
+_CHECK_EVERY_S: Final = 2.0
+_SILENT_S: Final = 5.0
 
 
 class Failover:
@@ -35,6 +37,8 @@ class Failover:
         self._key = checked_key(self.name, api_key)
         self._known = {each.name: each for each in listed}
         self._order = list(self._known.values())
+        self._waiting: dict[asyncio.Timeout, Connection] = {}
+        self._checking: asyncio.Task[None] | None = None
         self._discovering = asyncio.Lock()
         self._discovered_s = -math.inf
         self._stale, self._closed = True, False
@@ -54,7 +58,7 @@ class Failover:
         for connection in list(self._order):
             try:
                 async with aclosing(connection.post(body())) as values:
-                    async for value in values:
+                    while (value := await self._next(connection, values)) is not None:
                         yield value
             except (ConnectionLost, NotRunning, LedgerUnavailable) as error:
                 self._order.sort(key=lambda each: each is connection)
@@ -70,8 +74,35 @@ class Failover:
     async def close(self) -> None:
         """Close all connections. Requests in progress fail."""
         self._closed = True
+        if self._checking is not None:
+            self._checking.cancel()
         for connection in self._known.values():
             await connection.close()
+
+    async def _next(self, connection: Connection, values: AsyncIterator[msgspec.Raw]) -> msgspec.Raw | None:
+        """Return the next value of a response. If there is another address, stop waiting for a silent server."""
+        if len(self._known) == 1 and self._cluster is None:
+            return await anext(values, None)
+        if self._checking is None or self._checking.done():
+            self._checking = asyncio.create_task(self._check(), name="wsaios-health-check")
+        try:
+            async with asyncio.timeout(None) as wait:
+                self._waiting[wait] = connection
+                return await anext(values, None)
+        except TimeoutError:
+            raise ConnectionLost(f"{connection.name} has stopped answering") from None
+        finally:
+            del self._waiting[wait]
+
+    async def _check(self) -> None:
+        # An answer may take as long as the work does, so only a second request can tell that the server is alive.
+        while self._waiting:
+            await asyncio.sleep(_CHECK_EVERY_S)
+            for connection in set(self._waiting.values()):
+                if await connection.is_silent(_SILENT_S):
+                    for wait, used in self._waiting.items():
+                        if used is connection and not wait.expired():
+                            wait.reschedule(0)
 
     async def _discover(self, cluster: ClusterConfig) -> None:
         from wsaios.cluster.status import service_addresses  # noqa: PLC0415  # httpx is slow to import
