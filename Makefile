@@ -7,6 +7,7 @@ PY := $(VENV)/bin/python
 CODE := src tests tools $(wildcard demo examples benchmarks)
 PINS := pyproject.toml constraints/versions.txt tools/setup.sh
 DEMO_READY := $(VENV)/.demo-ready
+CLUSTER_READY := $(VENV)/.cluster-ready
 READY := $(VENV)/.ready
 PULL := $(PY) -m wsaios model pull all-MiniLM-L6-v2 >/dev/null
 PYTEST := $(PY) -m pytest tests --numprocesses auto --dist loadfile
@@ -17,7 +18,7 @@ ONLY ?=
 
 export PYTHON
 
-.PHONY: help setup demo demo-serve test test-slow test-install test-setup lint types arch pins reference generated proto check format
+.PHONY: help setup demo demo-cluster demo-serve test test-slow test-install test-setup lint types arch pins reference generated proto check format
 .PHONY: crash chaos simulate bench soak growth docs clean FORCE
 
 help: ## show this list
@@ -30,6 +31,10 @@ endif
 
 $(DEMO_READY): $(PINS)
 	@tools/setup.sh $(VENV) embeddings,fast
+	@touch $@
+
+$(CLUSTER_READY): $(DEMO_READY)
+	@tools/setup.sh $(VENV) embeddings,fast,celery,postgres,server
 	@touch $@
 
 $(READY): $(DEMO_READY)
@@ -47,6 +52,12 @@ demo: $(DEMO_READY) ## index Python's standard library and answer three question
 demo-serve: $(DEMO_READY) ## serve the dashboard with live work; PORT=8420
 	@tools/setup.sh $(VENV) server
 	@$(PY) demo/serve.py $(PORT)
+
+demo-cluster: $(CLUSTER_READY) ## run the demo's batch on a local cluster, killing a worker and the leader; ROWS=1000 for less
+	@tools/postgres.sh
+	@tools/redis.sh
+	@$(PULL)
+	@$(PY) -m demo.cluster $(addprefix --rows ,$(ROWS))
 
 test-setup: setup
 	@tools/postgres.sh

@@ -14,8 +14,6 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
-import pytest
-
 MISSING: Final = "no PostgreSQL server on this machine; on Debian or Ubuntu run: sudo apt-get install postgresql"
 USER: Final = "wsaios"
 GUARDED: Final = "guarded"
@@ -191,6 +189,8 @@ def tied(how: str = "QUIT") -> list[str]:
 
 def lacking(message: str) -> NoReturn:
     """Skip a test for want of a program, or fail it where CI=true says that nothing may be missing."""
+    import pytest  # noqa: PLC0415  # the cluster demo starts these servers without pytest
+
     if os.environ.get("CI") == "true":
         pytest.fail(message)
     pytest.skip(message)
