@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.config.access import AccessConfig, access_config
+from wsaios.config.celery_apps import CeleryApp, celery_config, with_app_lanes
 from wsaios.config.cluster import ClusterConfig, cluster_config
 from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.documents import read_document
@@ -28,6 +29,7 @@ class Config(msgspec.Struct, frozen=True):
     prices: dict[str, Price] = {}
     access: AccessConfig = msgspec.field(default_factory=AccessConfig)
     lanes: dict[str, LaneConfig] = {}
+    celery: dict[str, CeleryApp] = {}
     cluster: ClusterConfig | None = None
 
 
@@ -51,7 +53,8 @@ def read_config(path: str | Path | None, folder: Path) -> Config:
         raise InputError(source, "", f"is not valid TOML: {error}") from None
     try:
         check_table("", document, _SECTIONS)
-        return Config(file.parent, **{name: _SECTIONS[name](name, table) for name, table in document.items()})
+        config = Config(file.parent, **{name: _SECTIONS[name](name, table) for name, table in document.items()})
+        return msgspec.structs.replace(config, lanes=with_app_lanes(config.lanes, config.celery))
     except InvalidInput as error:
         raise InputError(source, error.field, error.reason) from None
 
@@ -77,6 +80,7 @@ _SECTIONS: Final[dict[str, Callable[[str, object], Any]]] = {
     "model_pool": _model_pool,
     "prices": _prices,
     "lanes": lanes_config,
+    "celery": celery_config,
     "cluster": cluster_config,
 }
 """The parser of each top-level table. Each is a field of `Config`."""

@@ -28,7 +28,7 @@ class Lifecycle:
         self._reader = reader
         self._pruning = pruning
         self._grace_s = grace_s
-        self._stopped = self.drained = False
+        self._stopped = self._requeued = self.drained = False
         self.waits = False
 
     async def start(self, who: str, first: Sequence[Event] = ()) -> RecoveryState:
@@ -41,10 +41,14 @@ class Lifecycle:
         if self.waits or self.drained:
             # This event reaches the first step, because nothing has been awaited since the driver task was created.
             self._loop.post(Hold(held=True))
-        self._stopped = False
+        self._stopped = self._requeued = False
         self._reader.start()
         self._pruning.start()
         return opening
+
+    def leaving(self) -> bool:
+        """Return whether running tasks are being left to the next owner, after the grace period or a failure."""
+        return self._requeued or not self._loop.running()
 
     def go(self) -> None:
         """Allow tasks to start, unless the scheduler has been drained or stopped."""
@@ -93,6 +97,7 @@ class Lifecycle:
             if self._loop.running():
                 # Recall attempts that no worker has started, so that even at-most-once tasks can be requeued.
                 self._engine.recall(whole=True)
+                self._requeued = True
                 self._loop.post(RequeueRunning())
                 if done:
                     await self._pruning.catch_up()

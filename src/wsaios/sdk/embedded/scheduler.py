@@ -12,6 +12,7 @@ import msgspec
 from wsaios.api.dispatcher import Dispatcher
 from wsaios.api.records import Records
 from wsaios.api.requests import A, Request, TimedWait, TriggerAct
+from wsaios.bootstrap.celery_apps import celery_handlers
 from wsaios.bootstrap.handlers import check_lane, check_preemptible, check_replaced, spec_of
 from wsaios.bootstrap.http_handler import HttpHandler
 from wsaios.bootstrap.lanes import CALLBACK_LANE
@@ -172,6 +173,9 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         for name, model in configured.models.items():
             if self._routes.get(f"{MODEL}{name}") not in self._remote:
                 self._add_model(name, model)
+        existing = celery_handlers(configured.celery, self._wiring.log.warning, self._wiring.lifecycle.leaving)
+        for name, function, options in existing:
+            self.add_handler(name, function, **options)
         self._service.workflows.ready = self._ready
         self._service.triggers.importing = lambda name: register_handlers(self, self._specs, (name,))
         recall = partial(restore_run_handlers, self, self._specs, self._service.workflows, self._wiring.log)

@@ -1,0 +1,74 @@
+"""The ``[celery.NAME]`` tables: existing Celery applications, whose tasks run on their own workers."""
+
+from collections.abc import Mapping
+from typing import Annotated, Final
+from urllib.parse import urlsplit
+
+import msgspec
+
+from wsaios.config.convert import check_table, convert, key_path
+from wsaios.config.lanes import LaneConfig, LocalLane, routes_of
+from wsaios.kernel.errors import InvalidInput
+from wsaios.planning.calls import ATTEMPT_OPTIONS, check_name, retries
+
+_BUILT_IN_LANES: Final = ("default", "thread", "process", "callback")
+
+
+class CeleryApp(msgspec.Struct, frozen=True):
+    """An existing Celery application.
+
+    Attributes:
+        tasks: The names of its tasks, which become handlers.
+        slots: The most tasks that are queued or running in Celery at a time.
+        terminate: Whether a cancel or timeout also ends the worker process that runs the task.
+        options: The defaults of its tasks, such as ``timeout_s``.
+    """
+
+    broker: str
+    backend: str
+    tasks: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
+    slots: Annotated[int, msgspec.Meta(ge=1)]
+    queue: Annotated[str, msgspec.Meta(min_length=1)] = "celery"
+    terminate: bool = False
+    options: dict[str, object] = {}
+
+
+def celery_config(path: str, section: object) -> dict[str, CeleryApp]:
+    """Validate the ``celery`` section. Raises `InvalidInput` with the path of the offending key."""
+    apps = {}
+    for name, table in check_table(path, section).items():
+        place = key_path(path, name)
+        apps[check_name(place, name)] = app = convert(place, table, CeleryApp)
+        _check_address(f"{place}.broker", app.broker)
+        _check_address(f"{place}.backend", app.backend)
+        options = check_table(f"{place}.options", app.options, ATTEMPT_OPTIONS)
+        try:
+            retries(options)
+        except InvalidInput as error:
+            raise InvalidInput(f"{place}.options.{error.field}", error.reason) from None
+    return apps
+
+
+def with_app_lanes(lanes: Mapping[str, LaneConfig], apps: Mapping[str, CeleryApp]) -> dict[str, LaneConfig]:
+    """Return `lanes` and a lane for each application. Raises `InvalidInput` if a lane or task name is in use."""
+    found, routed = dict(lanes), routes_of(lanes)
+    for name, app in apps.items():
+        place = key_path("celery", name)
+        if name in found or name in _BUILT_IN_LANES:
+            raise InvalidInput(place, "a lane already has this name; choose another")
+        for task in app.tasks:
+            if routed.setdefault(check_name(f"{place}.tasks", task), name) != name:
+                raise InvalidInput(f"{place}.tasks", f"{task!r} is already in lane {routed[task]!r}")
+        found[name] = LocalLane(app.slots, kind="async", handlers=app.tasks)
+    return found
+
+
+def _check_address(path: str, url: str) -> None:
+    try:
+        address = urlsplit(url)
+        valid = address.scheme in {"redis", "rediss"} and bool(address.hostname) and address.port != 0
+    except ValueError:
+        valid = False
+    if not valid:
+        # The address may hold a password, so it is not repeated.
+        raise InvalidInput(path, "must be an address such as redis://127.0.0.1:6379/0")

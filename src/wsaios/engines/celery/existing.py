@@ -1,0 +1,137 @@
+"""Handlers that run the tasks of an existing Celery application, on its own workers."""
+
+import asyncio
+import uuid
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import Any, Final
+
+from celery import Celery, states
+from kombu.exceptions import DecodeError, OperationalError
+from redis import RedisError
+
+from wsaios.config.celery_apps import CeleryApp
+from wsaios.engines.celery.stream import TIMEOUT_S
+from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
+from wsaios.engines.local.tracker import Warn
+
+_FIRST_POLL_S: Final = 0.01
+_LONGEST_POLL_S: Final = 1.0
+_RESEND_S: Final = 2.0
+_UNREACHABLE: Final = (OperationalError, RedisError, OSError)
+
+
+class Revoked(GiveUp):
+    """Someone else revoked the Celery task."""
+
+    kind = "Revoked"
+
+
+class ExistingTasks:
+    """Sends tasks to one application's broker, and polls its result backend.
+
+    The Celery id of a task that was sent is its checkpoint, so that the next scheduler follows it and sends no other.
+    `leaving` says whether calls are cancelled only because this scheduler stops; their tasks are then not revoked.
+    """
+
+    def __init__(self, name: str, config: CeleryApp, warn: Warn, leaving: Callable[[], bool]) -> None:
+        self._config = config
+        self._leaving = leaving
+        self._warn = partial(warn, lane=name)
+        self._failing = False
+        # With a backend, the sender would subscribe to each result, and nothing would read the subscription.
+        self._sender, self._reader = _app(config, "disabled"), _app(config, config.backend)
+        # One thread each keeps a revoke behind its send, and lets results arrive while the broker is down.
+        self._sending = ThreadPoolExecutor(1, "wsaios-celery-send")
+        self._reading = ThreadPoolExecutor(1, "wsaios-celery-read")
+
+    def handler(self, task: str) -> Callable[..., Awaitable[Any]]:
+        """Return the handler of a task. Its arguments become the task's keyword arguments."""
+
+        async def call(_wsaios_context: Context, **arguments: Any) -> Any:
+            return await self._call(task, arguments, _wsaios_context)
+
+        return call
+
+    async def _call(self, task: str, arguments: dict[str, Any], context: Context) -> Any:
+        celery_id = context.saved
+        try:
+            meta = await self._outcome(celery_id, context) if celery_id else None
+            # An earlier attempt that was paused has revoked its task, and could not clear the checkpoint.
+            if meta is None or meta["status"] == states.REVOKED:
+                celery_id = str(uuid.uuid4())
+                await self._send(task, arguments, celery_id, context)
+                context.save(celery_id)
+                meta = await self._outcome(celery_id, context)
+        except asyncio.CancelledError:
+            if not self._leaving():
+                self._sending.submit(self._revoke, celery_id)
+                context.save(None)
+            raise
+        if meta["status"] == states.SUCCESS:
+            return meta["result"]
+        context.save(None)
+        if meta["status"] == states.REVOKED:
+            raise Revoked(f"the Celery task {celery_id} was revoked")
+        error = meta["result"] if isinstance(meta["result"], Exception) else RuntimeError(repr(meta["result"]))
+        error.add_note(f"In the Celery task {celery_id}:\n{meta.get('traceback') or ''}")
+        raise error
+
+    async def _send(self, task: str, arguments: dict[str, Any], celery_id: str, context: Context) -> None:
+        send = partial(self._sender.send_task, task, kwargs=arguments, task_id=celery_id, queue=self._config.queue)
+        try:
+            await asyncio.wrap_future(self._sending.submit(send))
+        except _UNREACHABLE as error:
+            reason = f"cannot reach the Celery broker: {error}"
+            # The message may have arrived all the same.
+            raise (GiveUp(reason) if context.at_most_once else RetryAfter(_RESEND_S, reason)) from None
+
+    async def _outcome(self, celery_id: str, context: Context) -> dict[str, Any]:
+        """Poll until the task has finished. An outage of the backend is waited out, since the task may be running."""
+        pause_s = _FIRST_POLL_S
+        while True:
+            try:
+                meta = await asyncio.wrap_future(self._reading.submit(self._read, celery_id))
+            except (DecodeError, UnicodeError) as error:
+                context.save(None)
+                raise GiveUp(f"the result of the Celery task {celery_id} is not JSON: {error}") from None
+            except _UNREACHABLE as error:
+                if not self._failing:
+                    self._warn("cannot reach the Celery result backend; retrying", reason=str(error))
+                self._failing = True
+            else:
+                self._failing = False
+                if meta["status"] in states.READY_STATES:
+                    return meta
+                context.progress(None, f"Celery task {celery_id} is {meta['status']}")
+            await asyncio.sleep(pause_s)
+            pause_s = min(pause_s * 1.5, _LONGEST_POLL_S)
+
+    def _read(self, celery_id: str) -> dict[str, Any]:
+        # Each thread has its own `backend`.
+        return dict(self._reader.backend.get_task_meta(celery_id, cache=False))
+
+    def _revoke(self, celery_id: str) -> None:
+        try:
+            self._sender.control.revoke(celery_id, terminate=self._config.terminate)
+        except _UNREACHABLE as error:
+            self._warn("cannot revoke a Celery task; it may still run", id=celery_id, reason=str(error))
+
+
+def _app(config: CeleryApp, backend: str) -> Any:
+    app = Celery("wsaios", backend=backend, set_as_current=False, fixups=[])
+    timeouts = {"socket_timeout": TIMEOUT_S, "socket_connect_timeout": TIMEOUT_S}
+    app.conf.update(
+        # These take precedence over CELERY_BROKER_URL, which may be set for another application.
+        broker_read_url=config.broker,
+        broker_write_url=config.broker,
+        broker_transport_options={**timeouts, "max_retries": 0},
+        task_publish_retry=False,
+        task_serializer="json",
+        result_serializer="json",
+        accept_content=["json"],
+        **{f"redis_{name}": seconds for name, seconds in timeouts.items()},
+    )
+    return app

@@ -1,0 +1,35 @@
+"""An ordinary Celery application, which knows nothing of WSAIOS."""
+
+import os
+import time
+from pathlib import Path
+
+from celery import Celery
+
+app = Celery("team", broker=os.environ.get("TEAM_BROKER"), backend=os.environ.get("TEAM_BACKEND"))
+
+
+def record(name):
+    with Path("calls").open("a") as file:
+        file.write(f"{name}\n")
+
+
+@app.task(name="team.add")
+def add(x, context):
+    return x + context
+
+
+@app.task(name="team.fail")
+def fail(name):
+    record(name)
+    raise KeyError(name)
+
+
+@app.task(name="team.hold")
+def hold(name):
+    """Run until the file `name` exists."""
+    record(name)
+    Path(f"{name}.pid").write_text(str(os.getpid()))
+    while not Path(name).exists():
+        time.sleep(0.02)
+    return name
