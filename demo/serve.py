@@ -69,7 +69,7 @@ async def submit_work(scheduler: Scheduler) -> None:
         if second % 30 == 0:
             await scheduler.submit_many("model/simulated", [{"prompt": f"Classify review {n}."} for n in range(300)])
         if second % 300 == 0:
-            await scheduler.run_workflow(REVIEW)
+            await scheduler.run_workflow(REVIEW, priority=10)
         await asyncio.sleep(1)
 
 

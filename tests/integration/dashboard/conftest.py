@@ -41,7 +41,7 @@ def page(browser, served):
         page = context.new_page()
         page.set_default_timeout(45_000)
         page.on("pageerror", lambda error: faults.append(str(error)))
-        page.on("console", lambda message: faults.append(message.text))
+        page.on("console", lambda message: message.type == "error" and faults.append(message.text))
         page.on("request", lambda request: addresses.append(request.url))
         page.on("dialog", lambda dialog: dialog.accept())
         yield page

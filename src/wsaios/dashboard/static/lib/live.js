@@ -29,14 +29,19 @@ async function repeat(signal, step) {
   }
 }
 
-async function drawAndPause(draw, recovered, leastMs) {
-  const began = performance.now();
-  await draw();
-  recovered();
-  await sleep(Math.max(leastMs, (performance.now() - began) * PAUSE_FACTOR));
+/** Draw a page every few seconds. */
+export function poll(signal, draw) {
+  let previousMs = 0;
+  return repeat(signal, async (recovered) => {
+    const began = performance.now();
+    await draw();
+    recovered();
+    const tookMs = performance.now() - began;
+    // One slow answer alone does not lengthen the pause.
+    await sleep(Math.max(POLL_MS, Math.min(tookMs, previousMs) * PAUSE_FACTOR));
+    previousMs = tookMs;
+  });
 }
-
-export const poll = (signal, draw) => repeat(signal, (recovered) => drawAndPause(draw, recovered, POLL_MS));
 
 /** Call `onUpdate` for each event of a stream. EventSource cannot send a header, so this reads it with fetch. */
 async function readUpdates(path, signal, onUpdate) {

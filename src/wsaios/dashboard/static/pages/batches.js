@@ -43,7 +43,10 @@ export const batchList = (page) =>
     otherwise: noBatches(),
   });
 
-/** Group tasks by their error, largest group first. Messages that differ only in long numbers or ids are one cause. */
+/**
+ * Group tasks by their error, largest group first.
+ * Messages that differ only in numbers or ids are one cause, unless those are HTTP statuses.
+ */
 function causes(tasks) {
   const groups = new Map();
   for (const task of tasks) {
