@@ -104,7 +104,9 @@ def serve(  # one argument for each option
                     await scheduler.watch_workflows(origin / watch)
                 role = " as a standby" if scheduler.on_standby else ""
                 addresses = " and ".join(listener.address for listener in listeners)
-                print_stderr(f"serving {locate(scheduler.url).name}{role} on {addresses} (see /docs); Ctrl-C stops")
+                print_stderr(
+                    f"serving {locate(scheduler.url).name}{role} on {addresses} (see /ui/, /docs); Ctrl-C stops"
+                )
 
             await run.serve(server, listeners, started)
 

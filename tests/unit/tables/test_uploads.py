@@ -9,6 +9,7 @@ from wsaios.engines.invoke.handlers import Handlers
 from wsaios.kernel.errors import InputError
 from wsaios.planning.inputs.mapping import ColumnMapping
 from wsaios.server.tables import UploadedRows
+from wsaios.tables.options import TableOptions
 
 
 @dataclass
@@ -32,7 +33,7 @@ def lengths(rows: list[Span]):
 def uploaded(function, name, data, **options):
     handlers = Handlers()
     handlers.add("work", function, **options)
-    return list(UploadedRows(handlers, io.BytesIO(data), name, "work", ColumnMapping()))
+    return list(UploadedRows(handlers, io.BytesIO(data), name, "work", ColumnMapping(), TableOptions()))
 
 
 def test_a_number_in_a_workbook_is_text_for_a_str_argument():
