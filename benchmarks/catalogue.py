@@ -69,7 +69,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += search_measures(quick=quick)
     measures.append(_local_model(quick=quick))
     measures += [_rate_limit(*case, 2 if quick else 30) for case in _RATE_LIMITS]
-    measures += [_service(512 if quick else 40_000), _round_trip(quick=quick), _sequential(400 if quick else 6_000)]
+    measures += [_service(512 if quick else 40_000), _round_trip(quick=quick), _sequential(400 if quick else 4_000)]
     measures += [_online(kind, 200 if quick else 10_000) for kind in ("local", "server")]
     measures.append(_openai_batch(200 if quick else 50_000))
     measures.append(_simulator(2_000 if quick else 1_000_000))
@@ -296,7 +296,7 @@ def _round_trip(*, quick: bool) -> Measure:
         Figure("peer_p99_ms", f"{peer}, p99", "ms", detail=True),
         Figure("peer_cpu_us", f"{peer}, CPU time per task", "µs", detail=True),
     )
-    n, peer_n = (1_000, 500) if quick else (16_000, 4_000)
+    n, peer_n = (1_000, 500) if quick else (12_000, 3_000)
     return Measure("service.round_trip", "round_trip", figures, {"n": n, "peer_n": peer_n, "callers": 255})
 
 
