@@ -306,7 +306,7 @@ def _sequential(n: int) -> Measure:
         Figure("per_s", "acknowledgements to one sequential Client.submit caller", "/s", peer),
         Figure("peer_per_s", "Huey on SQLite, a sync per commit", "/s", detail=True),
     )
-    return Measure("service.sequential", "sequential", figures, {"n": n})
+    return Measure("service.sequential", "sequential", figures, {"tasks": n})
 
 
 def _online(kind: str, n: int) -> Measure:

@@ -16,7 +16,7 @@ _TIMEOUT_S: Final = 100.0
 
 
 def measure(job: Job) -> Values:
-    """Time the submit phase of the two rows of the peer comparison, with `n` tasks. Their workers run meanwhile."""
+    """Time the submit phase of the two rows of the peer comparison, each with `tasks` tasks. Their workers run too."""
     install_peers()
     by_name = {system.name: system for system in systems()}
     values: Values = {}
@@ -25,7 +25,7 @@ def measure(job: Job) -> Values:
             folder = Path(job.folder, name)
             folder.mkdir()
             outcome = run(
-                msgspec.structs.replace(by_name[name], n=job.number("n")), folder, servers, timeout_s=_TIMEOUT_S
+                msgspec.structs.replace(by_name[name], n=job.number("tasks")), folder, servers, timeout_s=_TIMEOUT_S
             )
             if not outcome.survives:
                 raise AssertionError(f"{name} does not sync every commit: {outcome.durability}")
