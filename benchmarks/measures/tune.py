@@ -8,7 +8,7 @@ from benchmarks.harness.figures import Values
 from benchmarks.harness.processes import Job
 from examples.tune import write_trace
 from wsaios.cli.simulate.run import trace_of
-from wsaios.cli.tune.command import TuneOptions
+from wsaios.cli.tune.options import TuneOptions
 from wsaios.cli.tune.space import Objective, Space, explore, halves
 from wsaios.kernel.policy import Ordering
 from wsaios.search.standalone import Search

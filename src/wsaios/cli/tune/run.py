@@ -12,7 +12,7 @@ from wsaios.cli.simulate.settings import RECORDED, batch_sizes_of, orderings_of,
 from wsaios.cli.terminal.output import print_json, print_lines, printable, table
 from wsaios.cli.terminal.progress import progress_for
 from wsaios.cli.terminal.streams import print_stderr
-from wsaios.cli.tune.command import TuneOptions
+from wsaios.cli.tune.options import TuneOptions
 from wsaios.cli.tune.space import MEASURES, Candidate, Objective, Outcome, Space, explore, halves
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.goals.goal import SamplerName
