@@ -11,6 +11,8 @@ CLUSTER_READY := $(VENV)/.cluster-ready
 READY := $(VENV)/.ready
 PULL := $(PY) -m wsaios model pull all-MiniLM-L6-v2 >/dev/null
 PYTEST := $(PY) -m pytest tests --numprocesses auto --dist loadfile
+OPENAI_2 := $(VENV)/openai-2
+OPENAI_2_PINS := openai==2.54.0 distro==1.9.0 sniffio==1.3.1
 ROUNDS ?= 200
 SEEDS ?= 2000
 RUNS ?= 3
@@ -74,6 +76,9 @@ test-slow: test-setup ## run the slow tests: crash rounds, real timeouts and ser
 	@tools/chromium.sh
 	-@$(PY) -m tests.servers.transformers_serve
 	$(PYTEST) -m slow
+# The OpenAI API again, with the previous major version of the official client.
+	@test -d $(OPENAI_2) || $(PY) -m pip -q --disable-pip-version-check install --no-deps --target $(OPENAI_2) $(OPENAI_2_PINS)
+	PYTHONPATH=$(CURDIR)/$(OPENAI_2) $(PY) -m pytest tests/integration/openai_api --numprocesses auto --dist loadfile -m "not slow"
 
 test-install: $(DEMO_READY) ## install outside the checkout, with the newest and the lowest dependencies, and run it
 	$(PY) -m tools.install_check
