@@ -27,7 +27,7 @@ class Model:
         return [ModelOutput(self.answer(each.messages), "stop", len(each.text.split()), 1) for each in inputs]
 
     def answer(self, messages):
-        label = next(label for text, label in LABELS.items() if text in messages[-1]["content"])
+        label = next((label for text, label in LABELS.items() if text in messages[-1]["content"]), "")
         return label if len(messages) > 1 else "positive"
 '''
 
