@@ -96,9 +96,17 @@ class CustomModel:
     async def _call(self, function: Callable[..., Any], *arguments: object) -> Any:
         if inspect.iscoroutinefunction(function):
             return await function(*arguments)
-        call = self._threads.submit(function, *arguments)
+        call = self._threads.submit(_in_thread, function, *arguments)
         self._busy = {each for each in self._busy if not each.done()} | {call}
         return await asyncio.wrap_future(call)
+
+
+def _in_thread(function: Callable[..., Any], *arguments: object) -> Any:
+    try:
+        return function(*arguments)
+    except StopIteration as error:
+        # An asyncio future cannot hold this exception, so its caller would wait for ever.
+        raise RuntimeError("the model raised StopIteration") from error
 
 
 def _plain(value: Any) -> Any:

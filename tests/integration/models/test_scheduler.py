@@ -161,3 +161,15 @@ def test_an_invalid_declaration_names_the_argument(name, backend, options, field
     with pytest.raises(InvalidInput) as caught:
         scheduler.add_model(name, backend, **options)
     assert caught.value.field == field
+
+
+async def test_a_model_that_raises_stop_iteration_fails_its_task(tmp_path):
+    class Exhausted:
+        def generate(self, inputs):
+            return [next(iter(()))]
+
+    async with Scheduler(f"sqlite:///{tmp_path}/work.db") as scheduler:
+        scheduler.add_model("exhausted", Exhausted)
+        task = await scheduler.submit("model/exhausted", {"prompt": "hi"}, max_attempts=1)
+        with pytest.raises(TaskFailed, match="StopIteration"):
+            await task.result(timeout_s=30)
