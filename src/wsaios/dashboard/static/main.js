@@ -63,7 +63,7 @@ async function show() {
   const [name, id] = (path || "overview").split("/");
   const section = sections().find((each) => each.path === name);
   const page = id ? section?.one : section?.list;
-  const root = h("main");
+  const root = h("main", { "data-loading": t("Loading…") });
   app.replaceChildren(navigation(name), root);
   document.title = section ? `${section.title} · WSAIOS` : "WSAIOS";
   if (!page) return root.append(empty(t("There is no such page.")));

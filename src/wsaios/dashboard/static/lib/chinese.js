@@ -55,6 +55,7 @@ export const CHINESE = {
   "Latest": "最新",
   "Latest batches": "最近的批次",
   "Limits": "限额",
+  "Loading…": "正在加载…",
   "Measuring…": "正在采样…",
   "Memory": "内存",
   "Metric": "指标",

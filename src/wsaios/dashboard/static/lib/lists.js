@@ -32,12 +32,17 @@ function filterFields(query, filters) {
 
 /** Show one page of the list at `path`, and keep it current. */
 export function pagedList({ root, query, signal }, { head, path, filters, columns, otherwise, paged = true }) {
-  const list = card();
+  const list = card(null, empty(t("Loading…")));
   const wanted = Object.fromEntries(filters.map(([name, , choices]) => [name, choices ? query.get(name)?.split(",") : query.get(name)]));
   const nothing = () => (Object.values(wanted).some(Boolean) ? empty(t("Nothing matches these filters.")) : otherwise);
   root.append(head, filterFields(query, filters), list);
   return poll(signal, async () => {
-    const page = await get(path, { ...wanted, cursor: query.get("cursor"), limit: paged && 50 });
-    update(list, table(page.items, columns, nothing()), pager(query, page.next));
+    try {
+      const page = await get(path, { ...wanted, cursor: query.get("cursor"), limit: paged && 50 });
+      update(list, table(page.items, columns, nothing()), pager(query, page.next));
+    } catch (error) {
+      if (error.temporary) throw error;
+      update(list, empty(t("This page cannot be shown."), error.message));
+    }
   });
 }

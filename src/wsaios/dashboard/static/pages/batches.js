@@ -74,14 +74,17 @@ function downloads(batch) {
 
 export function batchPage({ root, id, query, signal }) {
   const path = `/batches/${id}`;
+  let counted = { failed: 0, errors: [] };
   return follow(path, signal, async () => {
     const batch = await get(path);
     const failed = unsuccessful(batch.ended);
     const [[usage], results, errors] = await Promise.all([
       items("/usage", { batch: id }),
       get(`${path}/results`, { cursor: query.get("cursor"), limit: 25 }),
-      failed ? items("/tasks", { batch: id, state: ["failed", "lost", "expired"], limit: GROUPED_ERRORS }) : [],
+      // Finding a few failed rows can take a scan of the batch, so ask only when their number has changed.
+      failed === counted.failed ? counted.errors : items("/tasks", { batch: id, state: ["failed", "lost", "expired"], limit: GROUPED_ERRORS }),
     ]);
+    counted = { failed, errors };
     update(root,
       heading(nameOf(batch), stateOf(batch),
         failed > 0 && action(t("Replay failed rows"), `${path}/replay`),
