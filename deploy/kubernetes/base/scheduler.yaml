@@ -1,0 +1,66 @@
+apiVersion: v1
+kind: Service
+metadata: {name: scheduler}
+spec:
+  selector: {app: scheduler}
+  ports: [{name: http, port: 8420}]
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: scheduler}
+spec:
+  maxUnavailable: 1
+  selector: {matchLabels: {app: scheduler}}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: scheduler}
+spec:
+  replicas: 2  # a leader and a standby; both answer requests
+  selector: {matchLabels: {app: scheduler}}
+  template:
+    metadata: {labels: {app: scheduler}}
+    spec:
+      serviceAccountName: wsaios
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        seccompProfile: {type: RuntimeDefault}
+      terminationGracePeriodSeconds: 60  # preStop, 10 s for requests, then the scheduler's grace_s
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: {matchLabels: {app: scheduler}}
+      containers:
+        - name: scheduler
+          image: wsaios:0.1.0
+          command: [wsaios, serve, --host, 0.0.0.0]
+          env:
+            - name: WSAIOS_LEDGER
+              value: postgresql://wsaios@postgres:5432/wsaios
+            - name: PGPASSWORD
+              valueFrom: {secretKeyRef: {name: wsaios, key: POSTGRES_PASSWORD}}
+            - name: WSAIOS_API_KEY
+              valueFrom: {secretKeyRef: {name: wsaios, key: WSAIOS_API_KEY}}
+            - name: WSAIOS_WORKER_SECRET
+              valueFrom: {secretKeyRef: {name: wsaios, key: WSAIOS_WORKER_SECRET}}
+          ports: [{name: http, containerPort: 8420}]
+          startupProbe: {httpGet: {path: /healthz, port: 8420}, periodSeconds: 2, failureThreshold: 150}
+          livenessProbe: {httpGet: {path: /healthz, port: 8420}, timeoutSeconds: 5, failureThreshold: 6}
+          readinessProbe: {httpGet: {path: /readyz, port: 8420}, timeoutSeconds: 3, periodSeconds: 5}
+          # SIGTERM closes the port at once, so first let the Service stop sending requests here.
+          lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
+          resources: {requests: {cpu: 500m, memory: 512Mi}, limits: {memory: 2Gi}}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: config, mountPath: /app/wsaios.toml, subPath: wsaios.toml, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - {name: config, configMap: {name: wsaios}}
+        - {name: tmp, emptyDir: {}}

@@ -1,0 +1,37 @@
+# A worker has no port to probe. The scheduler moves its tasks if its heartbeats stop.
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: worker}
+spec:
+  # No replicas, so that applying this again keeps the number that was set with `kubectl scale`.
+  selector: {matchLabels: {app: worker}}
+  template:
+    metadata: {labels: {app: worker}}
+    spec:
+      serviceAccountName: wsaios
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        seccompProfile: {type: RuntimeDefault}
+      terminationGracePeriodSeconds: 60  # more than --grace
+      containers:
+        - name: worker
+          image: wsaios:0.1.0
+          # The default is a slot for each CPU of the node.
+          command: [wsaios, worker, start, --slots, "4", --grace, "45"]
+          env:
+            - name: WSAIOS_WORKER_SECRET
+              valueFrom: {secretKeyRef: {name: wsaios, key: WSAIOS_WORKER_SECRET}}
+          resources: {requests: {cpu: 500m, memory: 512Mi}, limits: {memory: 2Gi}}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: config, mountPath: /app/wsaios.toml, subPath: wsaios.toml, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - {name: config, configMap: {name: wsaios}}
+        - {name: tmp, emptyDir: {}}
