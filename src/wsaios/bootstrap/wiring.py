@@ -110,7 +110,7 @@ class Wiring:
         self.changes = Changes(self.loop.wake, self.clock.now_us)
         self.components = DefaultComponents(self.changes, self.state_watchers)
         self.reader = reader = CallThread("wsaios-reader")
-        self._reads = reads = cast("Any", LazyReads(self.ledger))
+        self.reads = reads = cast("Any", LazyReads(self.ledger))
         read: Read = reader.call
         self.callback_keys = callback_keys(settings)
         self.service = Service(
@@ -147,7 +147,7 @@ class Wiring:
         """
         refuse_while_loading()
         self._declared = declared
-        self._reads.renew()
+        self.reads.renew()
         recovery = await self.lifecycle.start(who)
         if self.settings.serves and not self.settings.only_client:
             self._missing_handlers.start()

@@ -10,6 +10,11 @@ RUN_ID: Final = re.compile(r"run_[0-9][0-9a-z]*")
 LedgerOption = Annotated[
     str | None, typer.Option("--ledger", help="Ledger path or URL. Default: WSAIOS_LEDGER, else sqlite:///wsaios.db.")
 ]
+MetricsPortOption = Annotated[
+    int | None,
+    typer.Option("--metrics-port", min=0, max=65535, help="Serve Prometheus metrics on this port, without a key."),
+]
+MetricsHostOption = Annotated[str, typer.Option("--metrics-host", help="Address for --metrics-port; 0.0.0.0 for all.")]
 ConfigOption = Annotated[
     str | None,
     typer.Option("--config", metavar="FILE", help="Configuration file. Default: wsaios.toml in the working directory."),

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from wsaios.cli.errors import reporting_errors
-from wsaios.cli.options import ConfigOption, LedgerOption
+from wsaios.cli.options import ConfigOption, LedgerOption, MetricsHostOption, MetricsPortOption
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from wsaios.sdk.embedded.scheduler import Scheduler
 
 
-def serve(  # one argument for each option
+def serve(  # noqa: C901  # one argument for each option
     *,
     handler: Annotated[
         list[str] | None,
@@ -60,6 +60,8 @@ def serve(  # one argument for each option
     ] = None,
     ledger: LedgerOption = None,
     config: ConfigOption = None,
+    metrics_port: MetricsPortOption = None,
+    metrics_host: MetricsHostOption = "127.0.0.1",
 ) -> None:
     """Run a scheduler and serve its REST API, until SIGINT or SIGTERM.
 
@@ -102,6 +104,8 @@ def serve(  # one argument for each option
             async def started() -> None:
                 if watch is not None:
                     await scheduler.watch_workflows(origin / watch)
+                if metrics_port is not None:
+                    print_stderr(f"metrics at {await scheduler.serve_metrics(metrics_port, host=metrics_host)}")
                 role = " as a standby" if scheduler.on_standby else ""
                 addresses = " and ".join(listener.address for listener in listeners)
                 print_stderr(

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from wsaios.cli.errors import reporting_errors
-from wsaios.cli.options import ConfigOption, LedgerOption
+from wsaios.cli.options import ConfigOption, LedgerOption, MetricsHostOption, MetricsPortOption
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
 
@@ -34,6 +34,9 @@ def work(
         str | None,
         typer.Option("--rules", metavar="FOLDER", help="Load the goal rules in this folder whenever they change."),
     ] = None,
+    *,
+    metrics_port: MetricsPortOption = None,
+    metrics_host: MetricsHostOption = "127.0.0.1",
 ) -> None:
     """Run a scheduler that executes the ledger's tasks and fires its triggers, until SIGINT or SIGTERM.
 
@@ -48,11 +51,23 @@ def work(
             raise InputError(watch, "", "there is no such folder")
         if lane is not None and not handler:
             raise InvalidInput("--lane", "it applies only to --handler functions; give at least one --handler")
-        run_loop(_work(handler or [], lane, watch, rules, ledger, config))
+        run_loop(
+            _work(
+                handler or [], lane, watch, rules, ledger, config, metrics_port=metrics_port, metrics_host=metrics_host
+            )
+        )
 
 
 async def _work(
-    handlers: list[str], lane: str | None, folder: str | None, rules: str | None, ledger: str | None, config: str | None
+    handlers: list[str],
+    lane: str | None,
+    folder: str | None,
+    rules: str | None,
+    ledger: str | None,
+    config: str | None,
+    *,
+    metrics_port: int | None,
+    metrics_host: str,
 ) -> None:
     from wsaios.bootstrap.settings import Settings
     from wsaios.ledger.location import locate
@@ -70,6 +85,8 @@ async def _work(
     try:
         if folder is not None:
             await scheduler.watch_workflows(origin / folder)
+        if metrics_port is not None:
+            print_stderr(f"metrics at {await scheduler.serve_metrics(metrics_port, host=metrics_host)}")
         doing = "standing by for" if scheduler.on_standby else "working on"
         print_stderr(f"{doing} {locate(scheduler.url).name}; Ctrl-C stops")
         await scheduler.run()

@@ -1,5 +1,6 @@
 """``wsaios worker``: start, list and drain the workers of remote lanes."""
 
+from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Annotated
 
@@ -7,7 +8,7 @@ import typer
 
 from wsaios.cli.connect import open_client
 from wsaios.cli.errors import reporting_errors
-from wsaios.cli.options import ConfigOption, JsonOption, LedgerOption
+from wsaios.cli.options import ConfigOption, JsonOption, LedgerOption, MetricsHostOption, MetricsPortOption
 from wsaios.cli.terminal.output import plain, print_json, print_lines
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
@@ -50,6 +51,8 @@ def start(
     grace: Annotated[
         float, typer.Option("--grace", min=0, max=86_400, help="Seconds that running calls get after a signal.")
     ] = 30.0,
+    metrics_port: MetricsPortOption = None,
+    metrics_host: MetricsHostOption = "127.0.0.1",
 ) -> None:
     """Run the tasks of a remote lane, until SIGINT or SIGTERM drains the worker."""
     with reporting_errors():
@@ -85,11 +88,13 @@ def start(
             signals = Signals(lambda: program.worker.drain(grace))
             signals.listen(signal.SIGTERM, signal.SIGINT)
             offered = f"{program.slots} slots for {', '.join(program.names)}"
-            print_stderr(f"worker {program.worker.id} serves lane {program.lane} with {offered}; Ctrl-C drains it")
-            try:
+            async with AsyncExitStack() as stack:
+                stack.callback(signals.close)
+                if metrics_port is not None:
+                    url = await stack.enter_async_context(program.serving_metrics(metrics_host, metrics_port))
+                    print_stderr(f"metrics at {url}")
+                print_stderr(f"worker {program.worker.id} serves lane {program.lane} with {offered}; Ctrl-C drains it")
                 await program.run()
-            finally:
-                signals.close()
 
         run_loop(main())
 

@@ -7,6 +7,7 @@ import re
 import secrets
 import socket
 from collections.abc import Sequence
+from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Final
 
@@ -26,6 +27,7 @@ from wsaios.engines.remote.worker import Worker
 from wsaios.kernel.errors import InvalidInput, MissingExtra, UnknownHandler
 from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MODEL, LaneSpec, Processes
 from wsaios.planning.calls import amounts_of, check_integer, seconds
+from wsaios.ports.telemetry import LaneLoad
 from wsaios.sdk.definitions import register_handlers
 from wsaios.sdk.embedded.scheduler import Scheduler
 from wsaios.sdk.handler_import import import_function
@@ -112,6 +114,16 @@ class WorkerProgram:
             await self.worker.run()
         finally:
             await models.unload()
+
+    def serving_metrics(self, host: str, port: int) -> AbstractAsyncContextManager[str]:
+        """Serve Prometheus metrics during the block, and yield their URL."""
+        from wsaios.telemetry import endpoint, exposition  # noqa: PLC0415  # needs an extra
+
+        async def scrape() -> bytes:
+            load = LaneLoad(self.slots, len(self.worker._engine.running()))
+            return exposition.worker_text(self.lane, load, connected=self.worker._hears())
+
+        return endpoint.serving(scrape, host, port)
 
     def _add(self, name: str, config: Config, folder: Path) -> None:
         host, model = self._host, name.removeprefix(MODEL)

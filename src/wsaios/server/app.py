@@ -26,6 +26,7 @@ try:
     from wsaios.rest.app import ROUTES, build_app
     from wsaios.rest.gateway import Gateway
     from wsaios.rest.openai_jobs.runner import BatchRunner
+    from wsaios.server.metrics import metrics_routes
 except ModuleNotFoundError as error:
     raise MissingExtra(f"{error.name}, which the server needs,", "server") from error
 
@@ -62,6 +63,7 @@ class Server:
         )
         self.app = build_app(self.gateway, ROUTES, self.lifespan)
         self.app.router.routes.extend(client_protocol.routes.bind(self.gateway))
+        self.app.router.routes.extend(metrics_routes(scheduler._enable_metrics().scrape).bind(self.gateway))
         self.app.router.routes.extend(dashboard_routes())
 
     @asynccontextmanager

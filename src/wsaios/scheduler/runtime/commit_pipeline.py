@@ -1,6 +1,7 @@
 """The ordered queue of commits in flight, each with the effects to apply once it is durable."""
 
 import asyncio
+import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final
@@ -24,15 +25,17 @@ class PendingCommit:
     Attributes:
         committed: The future of the ledger's response; None if there is nothing to write.
         room_bytes: How many more bytes of results fit into this commit.
+        write_s: How long the ledger took, once it has responded.
     """
 
-    __slots__ = ("calls", "committed", "effects", "events", "room_bytes", "rows", "size_bytes")
+    __slots__ = ("calls", "committed", "effects", "events", "room_bytes", "rows", "size_bytes", "write_s")
 
     def __init__(self) -> None:
         self.events: list[Event] = []
         self.room_bytes = RESULT_BYTES
         self.rows = 0
         self.size_bytes = 0
+        self.write_s: float | None = None
         self.calls: list[Call] = []
         self.effects = Effects(Commit(0, 0))
         self.committed: asyncio.Future[Committed] | None = None
@@ -64,7 +67,7 @@ class CommitPipeline:
         """Queue a commit. If `write` is None it writes nothing, and completes as soon as the earlier ones have."""
         self._pending_commits.append(pending)
         if write is not None:
-            pending.committed = self._thread.call(self._write_unless_broken, write)
+            pending.committed = self._thread.call(self._write_unless_broken, pending, write)
             pending.committed.add_done_callback(self._write_done)
 
     def completed(self) -> PendingCommit | None:
@@ -100,14 +103,17 @@ class CommitPipeline:
         _ = committed.cancelled() or committed.exception()
         self._on_done()
 
-    def _write_unless_broken(self, write: Callable[[], Committed]) -> Committed:
+    def _write_unless_broken(self, pending: PendingCommit, write: Callable[[], Committed]) -> Committed:
         if self._broken:
             raise LedgerUnavailable(self._ledger, "the previous commit failed")
+        begun_s = time.perf_counter()
         try:
-            return write()
+            committed = write()
         except BaseException:
             self._broken = True
             raise
+        pending.write_s = time.perf_counter() - begun_s
+        return committed
 
 
 def reports_in(events: Sequence[Event]) -> list[Report]:

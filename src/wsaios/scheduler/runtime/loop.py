@@ -27,6 +27,7 @@ from wsaios.scheduler.runtime.lease import Lease
 from wsaios.scheduler.runtime.ledger_jobs import LedgerJobs
 from wsaios.scheduler.runtime.linger import Linger
 from wsaios.scheduler.runtime.log import Log
+from wsaios.scheduler.runtime.recorders import Recorders
 from wsaios.scheduler.runtime.recovery import (
     CoreFactory,
     Recovery,
@@ -77,6 +78,7 @@ class Loop:
         self.core: Core | None = None
         self.waiters = Waiters()
         self.chunks = ChunkQueues()
+        self.recorders = Recorders(log)
         self.pending_rows = 0
         self.pending_bytes = 0
         self._ignore_posts = False
@@ -432,6 +434,7 @@ class Loop:
         if effects.batches or effects.runs or effects.begun:
             self.waiters.finished([*effects.batches, *effects.runs], effects.begun)
         self.waiters.changes.committed(effects.commit, pending.events)
+        self.recorders.committed(effects, pending.write_s)
         if self._state_watchers is not None:
             self._state_watchers.deliver(pending.calls)
 

@@ -82,6 +82,7 @@ from wsaios.sdk.workflows import check_arguments
 if TYPE_CHECKING:
     from wsaios.cluster.members import Health, Role
     from wsaios.cluster.membership import Membership
+    from wsaios.sdk.embedded.metrics import Metrics
 
 F = TypeVar("F", bound=Callable[..., Any])
 _HANDLER_WAIT_S: Final = 1.0
@@ -188,6 +189,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
 
             self._membership = membership.Membership(configured.cluster, self._describe, self._wiring.log)
         self._rule_folders: list[RuleFolder] = []
+        self._metrics: Metrics | None = None
         self._folders = FolderWatcher(self, self._wiring.log)
         self._wiring.loop.waiters.begun = self._resolver.begun
         components = self._wiring.components
@@ -470,10 +472,33 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
                 await self._membership.leave()
         while self._rule_folders:
             await self._rule_folders.pop().close()
+        if self._metrics is not None:
+            await self._metrics.ports.aclose()
         await self._api.close()
         await self._callback.close()
         await self._models.unload()
         self.home.unbind()
+
+    @on_scheduler_loop
+    async def serve_metrics(self, port: int, *, host: str = "127.0.0.1") -> str:
+        """Serve Prometheus metrics until `stop`, and return their URL. Port 0 picks a free one.
+
+        Counting begins with the first call. Whoever can reach the address can read the totals of all tenants.
+
+        Raises:
+            InvalidInput: the address is malformed or in use.
+            NotRunning: the scheduler has not been started.
+            MissingExtra: the extra ``metrics`` is not installed.
+        """
+        if not self._started:
+            raise self._wiring.loop.not_running()
+        return await self._enable_metrics().serve(host, port)
+
+    def _enable_metrics(self) -> "Metrics":
+        from wsaios.sdk.embedded import metrics  # noqa: PLC0415  # needs an extra
+
+        self._metrics = self._metrics or metrics.Metrics(self._wiring, self.home)
+        return self._metrics
 
     @property
     def on_standby(self) -> bool:

@@ -1,0 +1,36 @@
+# Prometheus alert rules for WSAIOS. See docs/how-to/monitor.md.
+groups:
+  - name: wsaios
+    rules:
+      - alert: WsaiosQueueLong
+        expr: wsaios_queue_length > 5000
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: More than 5,000 tasks wait in lane {{ $labels.lane }}.
+
+      # Workers report their own utilisation too; the leader's covers the whole lane.
+      - alert: WsaiosUtilizationHigh
+        expr: avg_over_time(wsaios_consumer_utilization[2m]) > 0.85 and on (job, instance) wsaios_leader == 1
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: More than 85 % of the slots of lane {{ $labels.lane }} are in use.
+
+      - alert: WsaiosLatencyHigh
+        expr: histogram_quantile(0.95, sum by (job, lane, le) (rate(wsaios_message_latency_seconds_bucket[2m]))) > 1
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: More than 5 % of the tasks in lane {{ $labels.lane }} wait over 1,000 ms to start.
+
+      - alert: WsaiosNoLeader
+        expr: max by (job) (wsaios_leader) == 0 or absent(wsaios_leader)
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: No scheduler owns the ledger, so no task starts.

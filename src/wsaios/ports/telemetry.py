@@ -1,0 +1,41 @@
+"""What a scheduler tells its observers: each commit as it happens, and its current load on request."""
+
+from typing import Protocol
+
+import msgspec
+
+from wsaios.ports.events import Effects
+from wsaios.ports.workers import WorkerView
+
+
+class Recorder(Protocol):
+    """Observes the commits of one scheduler. It outlives the core, which is rebuilt after a failure."""
+
+    def committed(self, effects: Effects, seconds: float | None) -> None:
+        """Record a durable commit whose effects have been applied; `effects.closed` holds whole task histories.
+
+        It runs on the scheduler's event loop, so it must not block. It must not change or keep `effects`.
+        `seconds` is how long the ledger took, or None if there was nothing to write or query.
+        """
+
+
+class LaneLoad(msgspec.Struct, frozen=True):
+    """The slots of a lane, and how many of them hold a call."""
+
+    slots: int
+    busy: int
+
+
+class Gauges(msgspec.Struct, frozen=True):
+    """The current load of a scheduler. Only a leader, which owns the ledger, knows the rest.
+
+    Attributes:
+        queued: The ready tasks by lane; "" for those whose handler or lane is missing. Empty if they cannot be counted.
+        workers: The workers of each remote lane.
+    """
+
+    leader: bool
+    lanes: dict[str, LaneLoad] = {}
+    queued: dict[str, int] = {}
+    workers: dict[str, list[WorkerView]] = {}
+    handlers: list[str] = []

@@ -1,0 +1,31 @@
+"""Connect a scheduler to its metrics."""
+
+from contextlib import AsyncExitStack
+
+from wsaios.bootstrap.wiring import Wiring
+from wsaios.scheduler.service.gauges import GaugeReader
+from wsaios.sdk.embedded.loop_binding import LoopBinding, on_scheduler_loop
+from wsaios.telemetry.counts import Counts
+from wsaios.telemetry.exposition import scheduler_text
+
+
+class Metrics:
+    """Counts a scheduler's commits from now on. `ports` holds the servers that its `stop` closes."""
+
+    def __init__(self, wiring: Wiring, home: LoopBinding) -> None:
+        self.home = home
+        self.ports = AsyncExitStack()
+        self._counts = Counts()
+        self._reader = GaugeReader(wiring.loop, wiring.reads, wiring.reader.call, wiring.service.workers)
+        wiring.loop.recorders.add(self._counts)
+
+    @on_scheduler_loop
+    async def scrape(self) -> bytes:
+        """Return the metrics in Prometheus's text format."""
+        return scheduler_text(await self._reader.gauges(), self._counts)
+
+    async def serve(self, host: str, port: int) -> str:
+        """Serve the metrics until `ports` is closed, and return their URL."""
+        from wsaios.telemetry.endpoint import serving  # noqa: PLC0415  # aiohttp's server is slow to import
+
+        return await self.ports.enter_async_context(serving(self.scrape, host, port))

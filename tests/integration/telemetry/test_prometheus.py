@@ -1,0 +1,89 @@
+"""The files in deploy/monitoring, against a real Prometheus that scrapes `wsaios serve` and a worker."""
+
+import json
+import math
+import re
+import shutil
+import subprocess
+import time
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import httpx
+import pytest
+
+from tests.integration.cluster.helpers import PATIENCE_S, Cluster
+from tests.integration.service.helpers import finished, submit
+from tests.integration.telemetry.scraping import parse
+from tests.servers.postgres import free_port, lacking, tied
+from tests.servers.redis import served_redis
+from tests.servers.wsaios_serve import ADMIN_KEY, ROOT, Served
+
+MONITORING = ROOT / "deploy" / "monitoring"
+PAID = "tests.integration.telemetry.scraping:paid"
+
+
+def program(name):
+    return shutil.which(name) or lacking(f"no {name} on this machine; run: sudo apt-get install prometheus")
+
+
+def promtool(*arguments, text=None):
+    command = [program("promtool"), *arguments]
+    done = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@contextmanager
+def prometheus(folder, target):
+    """Run Prometheus with the shipped configuration, but scraping `target` every second. Yield a client."""
+    shutil.copytree(MONITORING, folder)
+    (folder / "wsaios.key").write_text(f"{ADMIN_KEY}\n")
+    config = folder / "prometheus.yml"
+    config.write_text(config.read_text().replace("127.0.0.1:8420", target).replace("15s", "1s"))
+    promtool("check", "config", config)
+    address = f"127.0.0.1:{free_port()}"
+    options = [f"--config.file={config}", f"--storage.tsdb.path={folder / 'data'}", f"--web.listen-address={address}"]
+    with (
+        subprocess.Popen([*tied("KILL"), program("prometheus"), *options, "--log.level=warn"]) as process,
+        httpx.Client(base_url=f"http://{address}/api/v1", trust_env=False, timeout=60) as http,
+    ):
+        try:
+            yield http
+        finally:
+            process.kill()
+
+
+def has_data(http, query):
+    with suppress(httpx.TransportError):
+        response = http.get("/query", params={"query": query})
+        if response.status_code != httpx.codes.SERVICE_UNAVAILABLE:
+            assert response.is_success, response.text
+            return any(math.isfinite(float(each["value"][1])) for each in response.json()["data"]["result"])
+    return False
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_promtool_accepts_the_metrics_and_rules_and_every_panel_has_data(tmp_path):
+    promtool("test", "rules", Path(__file__).with_name("alert_cases.yml"))
+    panels = json.loads((MONITORING / "grafana-dashboard.json").read_text())["panels"]
+    queries = [target["expr"] for panel in panels for target in panel["targets"]]
+    queries = [each.replace("$job", "wsaios").replace("$__rate_interval", "1m") for each in queries]
+    # A rule about a misspelt metric would never fire.
+    queries += set(re.findall(r"wsaios_\w+", (MONITORING / "alerts.yml").read_text()))
+    queries.append('wsaios_workers{lane="far", state="active"} == 1')
+    (tmp_path / "redis").mkdir()
+    with served_redis(tmp_path / "redis") as redis, Cluster(tmp_path, redis.url, "far") as cluster:
+        worker = cluster.worker("--slots", 3, "--metrics-port", 0)
+        server = cluster.enter_context(Served(tmp_path, "--handler", PAID))
+        http = cluster.enter_context(prometheus(tmp_path / "prometheus", server.url.removeprefix("http://")))
+        until_s = time.monotonic() + PATIENCE_S
+        while queries := [each for each in queries if not has_data(http, each)]:
+            assert time.monotonic() < until_s, queries
+            finished(server.http, f"/tasks/{submit(server.http, PAID, max_attempts=1)}")
+            time.sleep(0.5)
+        promtool("check", "metrics", text=server.http.get(f"{server.url}/metrics").raise_for_status().text)
+        text = server.client(None).get(re.search(r"metrics at (\S+)", worker.output)[1]).raise_for_status().text
+    promtool("check", "metrics", text=text)
+    assert parse(text)['wsaios_slots{lane="far"}'] == 3
+    assert parse(text)['wsaios_consumer_utilization{lane="far"}'] == 0
