@@ -51,6 +51,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += [_throughput(kind, how, loop, quick=quick) for kind in HANDLERS for loop in LOOPS for how in _HOW]
     measures.append(_throughput("coroutine", "as_completed", "uvloop", quick=quick, slots=2_048))
     measures += [_busy(loop, quick=quick) for loop in LOOPS]
+    measures.append(_metrics(quick=quick))
     measures += [_processes(how, loop, slots, quick=quick) for loop in LOOPS for how in _HOW for slots in (SLOTS, 0)]
     measures += [_postgres(how, quick=quick) for how in _HOW]
     measures += [_workflow(loop, 400 if quick else 10_000) for loop in LOOPS]
@@ -137,6 +138,17 @@ def _busy(loop: str, *, quick: bool) -> Measure:
         "coroutines with 2 CPU-bound threads",
         Baseline("coroutines alone", f"coroutine.as_completed.{loop}"),
         {"handler": "coroutine", "how": "as_completed", "loop": loop, "slots": 0, "n": 100_000, "busy": 2},
+        quick=quick,
+    )
+
+
+def _metrics(*, quick: bool) -> Measure:
+    """Define the throughput of coroutines while metrics are recorded. The target is a ratio of at least 0.93."""
+    return _end_to_end(
+        "metrics.as_completed.uvloop",
+        "coroutines with metrics on",
+        Baseline("metrics off", "coroutine.as_completed.uvloop"),
+        {"handler": "coroutine", "how": "as_completed", "loop": "uvloop", "slots": 0, "n": 200_000, "metrics": 1},
         quick=quick,
     )
 

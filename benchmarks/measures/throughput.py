@@ -48,6 +48,8 @@ async def _measured(job: Job) -> Values:
         lanes[lane] = LaneSpec(lane, slots, "process", Processes(count=job.number("workers")))
     async with Scheduler(job.ledger(), lanes=lanes) as scheduler:
         scheduler.add_handler("noop", HANDLERS[handler], lane=lane)
+        if job.size.get("metrics"):
+            await scheduler.serve_metrics(0)
         submit_all = HOW[job.string("how")]
         await submit_all(scheduler, WARM_UP, job)
         busy = await _busy(scheduler, job)

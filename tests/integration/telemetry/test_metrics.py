@@ -52,11 +52,11 @@ async def test_gauges_and_counters_follow_a_backlog(scheduler):
     full = await shows(url, 'wsaios_queue_length{lane="narrow"}', 299)
     assert (full['wsaios_queue_length{lane="default"}'], full['wsaios_queue_length{lane="(none)"}']) == (0, 1)
     # Waiting is counted when a task starts, not when it finishes.
-    assert full['wsaios_message_latency_seconds_count{lane="narrow"}'] == 4
+    await shows(url, 'wsaios_message_latency_seconds_count{lane="narrow"}', 4)
     gate.set()
     await asyncio.gather(batch.wait(), *(task.result() for task in tasks))
+    await shows(url, 'wsaios_tasks_finished_total{handler="gated",state="succeeded"}', 303)
     done = await shows(url, 'wsaios_queue_length{lane="narrow"}', 0)
-    assert done['wsaios_tasks_finished_total{handler="gated",state="succeeded"}'] == 303
     assert done['wsaios_tasks_finished_total{handler="noop",state="failed"}'] == 0
     assert done['wsaios_message_latency_seconds_count{lane="narrow"}'] == 303
     assert done['wsaios_consumer_utilization{lane="narrow"}'] == 0
@@ -77,7 +77,7 @@ async def test_every_attempt_adds_its_usage_and_its_wait_once(scheduler):
     assert found['wsaios_tokens_total{handler="paid",kind="output"}'] == 18
     assert found['wsaios_cost_total{handler="paid"}'] == 1.5
     lines = [line for task in tasks for line in await task.history()]
-    waits = [(lines[at].at - lines[at - 1].at) for at in range(len(lines)) if lines[at].to == "running"]
+    waits = [(lines[at].at - lines[at - 1].at) for at in range(len(lines)) if lines[at].to_state == "running"]
     assert found['wsaios_message_latency_seconds_count{lane="default"}'] == len(waits) == 6
     assert found['wsaios_message_latency_seconds_sum{lane="default"}'] == pytest.approx(
         sum(wait.total_seconds() for wait in waits), abs=1e-4
