@@ -18,7 +18,8 @@ async def serving(scrape: Callable[[], Awaitable[bytes]], host: str, port: int) 
         InvalidInput: the address is malformed or in use.
     """
     check_integer("port", port, 0, 65535)
-    if not isinstance(host, str) or not host:
+    if not host:
+        # To asyncio, an empty host means all interfaces.
         raise InvalidInput("host", f"must be an address such as 127.0.0.1, not {host!r:.80}")
 
     async def answer(_request: web.Request) -> web.Response:
