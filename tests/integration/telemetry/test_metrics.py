@@ -64,6 +64,13 @@ async def test_gauges_and_counters_follow_a_backlog(scheduler):
     assert done["wsaios_commit_duration_seconds_sum"] > 0
 
 
+async def test_each_ledger_counts_the_queue_that_a_restart_finds(url):
+    async with Scheduler(url) as first:
+        await first.submit_many("absent", [{}] * 7)
+    async with Scheduler(url) as second:
+        await shows(await second.serve_metrics(0), 'wsaios_queue_length{lane="(none)"}', 7)
+
+
 async def test_every_attempt_adds_its_usage_and_its_wait_once(scheduler):
     @scheduler.handler(max_attempts=2, backoff_initial_s=0.01)
     async def paid(context: Context):
