@@ -6,6 +6,7 @@ from itertools import pairwise
 
 from tests.acceptance.crash import laws
 from tests.acceptance.crash.case import Case
+from tests.acceptance.crash.ledger_rows import Ended
 from wsaios.kernel.states import ALLOWED, State
 
 
@@ -39,7 +40,7 @@ def twice(case: Case) -> Iterator[str]:
     """A call is one task, a row of a batch is one task, and nothing runs again without a reason."""
     # A step that failed is tried again by another task; that succeeds once.
     again = [ended for ended in case.rows.ended if ended.handler == "amend" and ended.state == State.FAILED]
-    seen = Counter((ended.call, ended.row) for ended in case.rows.ended if ended not in again)
+    seen = Counter((ended.call, ended.row) for ended in _submitted(case) if ended not in again)
     for (call, row), count in seen.items():
         if count > 1:
             yield f"{call}{'' if row is None else f' row {row}'} is {count} tasks"
@@ -54,7 +55,7 @@ def twice(case: Case) -> Iterator[str]:
 
 def invented(case: Case) -> Iterator[str]:
     """Every task in the ledger was asked for."""
-    for ended in case.rows.ended:
+    for ended in _submitted(case):
         if ended.call not in case.record.asked:
             yield f"{ended.id} belongs to {ended.call!r}, which nobody asked for"
 
@@ -133,3 +134,26 @@ def told(case: Case) -> Iterator[str]:
         ended = case.by_id.get(task)
         if ended is None or ended.result["value"] != result["value"]:
             yield f"{task}: a caller was given {result}, the ledger has {ended.result if ended else None}"
+
+
+def decisions(case: Case) -> Iterator[str]:
+    """Acknowledged goals are kept, each of their tasks belongs to one cycle, and each cycle measured its own tasks."""
+    for goal in sorted(case.record.done["goal"] - case.record.cycles.keys()):
+        yield f"{goal} was acknowledged and is not in the ledger"
+    counted: Counter[str] = Counter()
+    for goal, cycles in case.record.cycles.items():
+        if [cycle["number"] for cycle in cycles] != list(range(1, len(cycles) + 1)):
+            yield f"{goal} has the cycles {[cycle['number'] for cycle in cycles]}"
+        for cycle in cycles:
+            counted.update(cycle["tasks"])
+            given = [case.by_id[task].arguments for task in cycle["tasks"]]
+            if given != [cycle["params"]] * 2 or cycle["value"] != cycle["params"]["value"] * 2:
+                yield f"{goal} recorded {cycle}, and its tasks got {given}"
+    for ended in case.rows.ended:
+        if ended.handler == "pursue" and counted[ended.id] != 1:
+            yield f"{ended.id} belongs to {counted[ended.id]} cycles"
+
+
+def _submitted(case: Case) -> list[Ended]:
+    """The tasks that no goal started."""
+    return [ended for ended in case.rows.ended if ended.handler != "pursue"]

@@ -14,6 +14,7 @@ _CANCELLED: Final = frozenset({State.CANCELLED})
 
 VALUES: Final[dict[str, Callable[[dict[str, Any]], object]]] = {
     "double": lambda given: given["value"] * 2,
+    "pursue": lambda given: given["value"] * 2,
     "upper": lambda given: given["text"].upper(),
     "embed": lambda given: given["value"] + 1,
     "tally": lambda given: len(given["text"]),
@@ -34,7 +35,7 @@ _ALLOWED: Final = {
     "hopeless": _FAILED,
     **dict.fromkeys(AT_MOST_ONCE, _SUCCEEDED | {State.LOST}),
 }
-ONCE_IN_A_LIFE: Final = frozenset({"carried", "double", "upper", "embed", "steps", "crowded", "follow"})
+ONCE_IN_A_LIFE: Final = frozenset({"carried", "double", "upper", "embed", "steps", "crowded", "follow", "pursue"})
 """Handlers that always succeed: only the death of their owner is a reason to run them again."""
 
 

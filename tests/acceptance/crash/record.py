@@ -37,7 +37,7 @@ class Record:
     """Everything that processes wrote down while they lived; `done` maps a verb to the ids it was noted for.
 
     `silent` are calls whose submit returned right before a death, `promised` those of which nobody was told the id,
-    `began_us` says when each life began, µs UTC.
+    `began_us` says when each life began, µs UTC. `cycles` has each goal's cycles as the last life read them.
     """
 
     asked: dict[str, Asked] = field(default_factory=dict)
@@ -46,6 +46,7 @@ class Record:
     promised: set[str] = field(default_factory=set)
     done: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
     told: dict[str, Any] = field(default_factory=dict)
+    cycles: dict[str, list[Line]] = field(default_factory=dict)
     stale: int = 0
     began_us: dict[int, int] = field(default_factory=dict)
     steps: list[Step] = field(default_factory=list)
@@ -79,8 +80,8 @@ def read_record(folder: Path) -> Record:
             record.silent.add(dying[line["life"]])
         elif what in {"promised", "refused"}:
             getattr(record, what).add(call)
-        elif what == "told":
-            record.told[line["id"]] = line["result"]
+        elif what in {"told", "cycles"}:
+            getattr(record, what)[line["id"]] = line["result"]
         elif what == "over":
             record.stale += line["stale"]
         else:

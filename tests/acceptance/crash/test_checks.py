@@ -121,6 +121,13 @@ def say_an_event_was_acknowledged(remains: Remains) -> None:
     remains.lines("journal", lambda lines: [*lines, asked, {"what": "promised", "call": "L9.8", "life": 9}])
 
 
+def forget_a_cycle(remains: Remains) -> None:
+    def forget(lines: list[Line]) -> list[Line]:
+        return [line | {"result": line["result"][:-1]} if line["what"] == "cycles" else line for line in lines]
+
+    remains.lines("journal", forget)
+
+
 def unreplay(remains: Remains) -> None:
     remains.in_body("mended", "$[14][3][3]", "ready")
 
@@ -157,6 +164,7 @@ FORGERIES: dict[str, tuple[str, Forgery]] = {
     "a history with a gap": ("history", lambda r: r.in_body("upper", "$[14][0][0]", 5)),
     "a fence that fell": ("history", lambda r: r.in_body("upper", "$[14][0][2]", 99)),
     "a replay without a trace in the history": ("replays", unreplay),
+    "a task of a goal that no cycle recorded": ("decisions", forget_a_cycle),
     "a result that changed": ("told", say_otherwise),
     "a result without an execution": ("executed", hide),
     "the result of an execution that was not the last": ("fence", lambda r: r.twice("double", "start", run="9.9")),

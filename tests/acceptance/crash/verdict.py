@@ -14,7 +14,7 @@ from wsaios.ledger.sqlite import SqliteLedger
 
 CHECKS: Final[tuple[Check, ...]] = (
     *(checks.integrity, checks.drained, checks.lost, checks.twice, checks.invented, checks.keys, checks.torn),
-    *(checks.outcomes, checks.history, checks.replays, checks.told),
+    *(checks.outcomes, checks.history, checks.replays, checks.told, checks.decisions),
     *(trace.executed, trace.fence, trace.phantom, trace.settled, trace.order, trace.overlap, trace.checkpoints),
 )
 NAMES: Final = ("process", *(check.__name__ for check in CHECKS))
@@ -67,6 +67,7 @@ def _figures(case: Case) -> Counter[str]:
     )
     figures["tasks"] = len(case.rows.ended)
     figures["executions"] = sum(len(step.tasks) for step in record.steps if step.what == "start")
+    figures["cycles"] = sum(map(len, record.cycles.values()))
     figures["stale"] = record.stale
     figures["silent"] = len(record.silent)
     figures["promised"] = len(record.promised)

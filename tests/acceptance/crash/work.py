@@ -42,6 +42,7 @@ class Work:
         """Make all handlers known."""
         for function in (self.double, self.upper, self.steps, self.crowded, self.follow, self.orphan, self.fresh):
             scheduler.add_handler(function.__name__, function, **QUICK)
+        scheduler.add_handler("pursue", self.pursue, **QUICK)
         scheduler.add_handler("carry", self.carry, **QUICK)
         scheduler.add_handler("carried", self.carried, **QUICK)
         for failing in (self.flaky, self.restless, self.mended, self.amend):
@@ -59,6 +60,10 @@ class Work:
     async def double(self, call: str, value: int, context: Context) -> Answer:
         run = self._start(context)
         return self._end(context, value * 2, run)
+
+    async def pursue(self, value: int, context: Context) -> Answer:
+        """The action of the goals."""
+        return self._end(context, value * 2, self._start(context))
 
     def upper(self, call: str, text: str, context: Context) -> Answer:
         run = self._start(context)

@@ -67,7 +67,9 @@ async def live(options: argparse.Namespace) -> None:
     await scheduler.publish(BEGUN)
     # Nothing is old enough to go; but a step of pruning stands among the commits, and may be where a life ends.
     prune = scheduler._wiring.pruning.round  # noqa: SLF001  # it comes by itself only every ten minutes
-    await asyncio.gather(resume(client, earlier), repeat(client, earlier, rng), perform(client, work, rng), prune())
+    acts = [resume(client, earlier), repeat(client, earlier, rng), perform(client, work, rng), prune()]
+    # A sabotaged round must turn exactly one check red, at a commit that it counts.
+    await asyncio.gather(*acts, *([] if options.sabotage else [pursue(scheduler, journal, options.life)]))
     await fired(scheduler)
     await (drained(folder / "work.db") if address(folder).startswith("sqlite") else drained_there(address(folder)))
     core = scheduler._wiring.loop.core  # noqa: SLF001  # no public figure says how many reports were refused
@@ -100,6 +102,22 @@ async def repeat(client: Client, earlier: list[Line], rng: Random) -> None:
     asked = [line for line in earlier if line["what"] == "asked" and line["key"]]
     for line in rng.sample(asked, min(REPEATED, len(asked))):
         await client.repeat(line["call"], line["handler"], line["arguments"], idempotency_key=line["key"])
+
+
+async def pursue(scheduler: Scheduler, journal: Lines, life: int) -> None:
+    """Add a goal, wait until it and those of earlier lives are reached, and journal their cycles."""
+    strategies = [{"actions": ["pursue", "pursue"], "params": {"value": {"low": 1, "high": 4}}}]
+    options = {"metric": "result.value", "target": 8, "cadence_s": 0.001, "sampler": "bandit", "cumulative": False}
+    added = scheduler.goals.add(f"life {life}", strategies=strategies, **options)
+    await scheduler.flush()
+    journal.append({"what": "goal", "id": added})
+    while any(goal["state"] == "active" for goal in scheduler.goals.all()):  # noqa: ASYNC110  # there is no signal
+        await asyncio.sleep(LOOK_S)
+    await scheduler.flush()
+    for goal in scheduler.goals.all():
+        cycles = reversed(await scheduler.goal_cycles(goal["id"], limit=1000))
+        found = [{name: getattr(each, name) for name in ("number", "tasks", "params", "value")} for each in cycles]
+        journal.append({"what": "cycles", "id": goal["id"], "result": found})
 
 
 async def fired(scheduler: Scheduler) -> None:
