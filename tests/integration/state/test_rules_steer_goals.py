@@ -31,3 +31,18 @@ async def test_rules_forbid_narrow_and_emit_for_a_running_goal(tmp_path):
         scheduler.state.set("load", 0)
         await reached.wait()
     assert max(lengths) <= 1
+
+
+async def test_a_rule_whose_condition_fails_is_reported_as_forbidding_nothing(tmp_path, capfd):
+    ran = asyncio.Event()
+
+    async def crawl():
+        ran.set()
+
+    async with Scheduler(f"sqlite:///{tmp_path}/work.db") as scheduler, asyncio.timeout(100):
+        scheduler.add_handler("crawl", crawl)
+        scheduler.rules.add("busy", when="state.laod > 1", then={"forbid": "crawl"})
+        goal = scheduler.goals.add("Crawl", strategies=[{"actions": ["crawl"]}])
+        await ran.wait()
+        assert "rule busy cannot be evaluated" in scheduler.goals.get(goal)["reason"]
+    assert "that rule forbids nothing" in capfd.readouterr().err

@@ -18,6 +18,7 @@ _RETRY_EVERY: Final = 10
 _EVIDENCE: Final = 3
 _EVIDENCE_CYCLES: Final = 5
 _MAX_NOTES: Final = 20
+_RULE_IGNORED: Final = "a goal ignores a rule whose condition failed, so that rule forbids nothing"
 _NO_STRATEGY: Final = "it has no strategies; give it `strategies`, or call optimizer.init"
 
 
@@ -90,7 +91,8 @@ class Decisions:
         candidates.rank()
         mistakes = "; ".join(candidates.mistakes[:_MAX_NOTES])
         if mistakes and mistakes != tracked.mistakes:
-            self._table.warn("a goal cannot use all its strategies", goal=tracked.goal.desc, reason=mistakes)
+            message = _RULE_IGNORED if verdict.errors else "a goal cannot use all its strategies"
+            self._table.warn(message, goal=tracked.goal.desc, reason=mistakes)
         tracked.mistakes = mistakes
         return candidates, templates
 
