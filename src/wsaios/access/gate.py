@@ -4,10 +4,12 @@ import hmac
 import os
 import time
 from collections.abc import Mapping
+from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Final
 
 from wsaios.access.audit import AuditLog
 from wsaios.access.caller import Owners
+from wsaios.access.goal_quotas import enforcing
 from wsaios.access.guard import Guard
 from wsaios.access.identity import Identity, Role
 from wsaios.access.keys import CACHE_S, KEY, Keys
@@ -107,6 +109,10 @@ class Access:
     def guard(self, identity: Identity, responder: Responder | None = None) -> Guard:
         """Return a responder that checks each request for this identity, and passes it to `responder`."""
         return Guard(identity, responder or self._responder, self._specs, self._quotas, self._owners, self._log)
+
+    def enforcing_quotas(self) -> AbstractAsyncContextManager[None]:
+        """Return a block during which the goals of a tenant are paused when its quota is used up."""
+        return enforcing(self._responder, self._quotas)
 
     async def ensure_key(self) -> str | None:
         """Create and return a global admin's key if no credential could be accepted otherwise."""

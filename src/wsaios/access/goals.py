@@ -15,6 +15,7 @@ from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.goal import DEFAULT_PRIORITY, GoalOptions, GoalView
 from wsaios.kernel.goals.space import strategy_of
 
+_CHECKED: Final = ("metric", "strategies", "weight")
 _STATE: Final = re.compile(r"(?<![\w.])state\b|(?<![\w)\]])\.state\b")
 """Matches the variable `state` in an expression, but not a field of that name."""
 
@@ -25,10 +26,13 @@ async def add(caller: Caller, request: requests.AddGoal) -> GoalView:
     highest = caller.quotas.of(own["tenant"]).max_priority
     priority = DEFAULT_PRIORITY if highest is None else min(DEFAULT_PRIORITY, highest)
     try:
-        named = {name: value for name in ("metric", "strategies") if (value := request.options.get(name)) is not None}
+        named = {name: value for name in _CHECKED if (value := request.options.get(name)) is not None}
         given = msgspec.convert(named, GoalOptions)
     except msgspec.ValidationError as error:
         raise InvalidInput("goal", str(error)) from None
+    if highest is not None and given.weight > 1:
+        # The weight multiplies the share of busy workers that the priority gives.
+        raise Forbidden(f"the tenant {own['tenant']!r} has a max_priority, so a goal's weight may be at most 1")
     if not caller.is_global:
         if not given.strategies:
             raise Forbidden("all tenants share the optimizer's templates; give the goal its own `strategies`")
@@ -37,13 +41,16 @@ async def add(caller: Caller, request: requests.AddGoal) -> GoalView:
     strategies = [await _strategy(caller, each, number) for number, each in enumerate(given.strategies, start=1)]
     options = request.options | {"strategies": strategies} if strategies else request.options
     priority = priority if request.priority is None else request.priority
+    await caller.quotas.check_usage(own["tenant"])
     return await caller.forward(replace(request, tenant=own["tenant"], priority=priority, options=options))
 
 
 async def act(caller: Caller, request: requests.GoalAct) -> GoalView:
     """Pause, resume or finish one of the tenant's goals."""
-    await _check(caller, request.goal)
-    return await caller.forward(request)
+    goal = await _check(caller, request.goal)
+    if request.verb == "resume":
+        await caller.quotas.check_usage(goal["tenant"])
+    return await caller.forward(replace(request, reason=""))
 
 
 async def cycles(caller: Caller, request: requests.GoalCycles) -> list[Cycle]:
@@ -52,10 +59,11 @@ async def cycles(caller: Caller, request: requests.GoalCycles) -> list[Cycle]:
     return await caller.forward(request)
 
 
-async def _check(caller: Caller, goal: str) -> None:
+async def _check(caller: Caller, goal: str) -> GoalView:
     if not goal:
         raise InvalidInput("goal", "must be the id of a goal")
-    await caller.forward(requests.ListGoals(goal, caller.tenant_filter("")))
+    (found,) = await caller.forward(requests.ListGoals(goal, caller.tenant_filter("")))
+    return found
 
 
 async def _strategy(caller: Caller, given: dict[str, Any], number: int) -> dict[str, Any]:

@@ -81,6 +81,11 @@ class Quotas:
         """Return a tenant's quota."""
         return self._quotas.get(tenant, self._default)
 
+    @property
+    def bounds_usage(self) -> bool:
+        """Whether `check_usage` can fail for any tenant."""
+        return any((each.tokens, each.cost, each.stored_bytes) != (None,) * 3 for each in self._quotas.values())
+
     def check_batch(self, tenant: str, rows: int) -> None:
         """Raise `Forbidden` if a batch has more rows than may wait at once, so that no retry could succeed."""
         most = self.of(tenant).waiting
@@ -106,6 +111,12 @@ class Quotas:
         finally:
             for meter, amount in reserved:
                 meter.pending -= amount
+
+    async def check_usage(self, tenant: str) -> None:
+        """Raise `QuotaExceeded` if the tenant has used up its tokens, its cost or its stored bytes."""
+        for meter in self._meters_of(tenant):
+            if meter.name != "waiting":
+                await meter.reserve(tenant, 0)
 
     def _meters_of(self, tenant: str) -> list[Meter]:
         meters = self._meters.get(tenant)

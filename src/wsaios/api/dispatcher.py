@@ -159,7 +159,7 @@ class Dispatcher:
             AddGoal: lambda request: service.goals.add(
                 request.desc, request.priority, request.cadence_s, request.tenant, request.options
             ),
-            GoalAct: lambda request: service.goals.act(request.verb, request.goal),
+            GoalAct: lambda request: service.goals.act(request.verb, request.goal, request.reason),
             ListGoals: lambda request: service.goals.views(request.goal, request.tenant),
             GoalCycles: lambda request: service.goals.cycles(request.goal, request.before, request.limit),
             LockAct: lambda request: service.locks.act(

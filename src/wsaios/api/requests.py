@@ -534,10 +534,11 @@ class AddGoal(Write[GoalView], frozen=True, tag="goal_add"):
 
 
 class GoalAct(Write[GoalView], frozen=True, tag="goal_act"):
-    """Pause, resume or finish a goal."""
+    """Pause, resume or finish a goal. `reason` is shown for a pause."""
 
     verb: GoalVerb
     goal: str
+    reason: str = ""
 
 
 class ListGoals(Write[list[GoalView]], frozen=True, tag="goals"):

@@ -75,7 +75,7 @@ class Server:
             key = await self.gateway.access.ensure_key()
             if key is not None:
                 sys.stderr.write(f"new admin key, shown only this once: {key}\n")
-            async with self.gateway.openai.running():
+            async with self.gateway.openai.running(), self.gateway.access.enforcing_quotas():
                 yield
         finally:
             self.gateway.waits.close()

@@ -41,10 +41,12 @@ class GoalService:
         goal = self._goals().add(desc, priority, cadence_s=cadence_s, tenant=tenant, **options)
         return await self._committed(goal)
 
-    async def act(self, verb: GoalVerb, goal: str) -> GoalView:
-        """Pause, resume or finish a goal."""
+    async def act(self, verb: GoalVerb, goal: str, reason: str = "") -> GoalView:
+        """Pause, resume or finish a goal. `reason` is shown for a pause."""
         act: Callable[[str], None] = getattr(self._goals(), verb)
         act(goal)
+        if verb == "pause" and reason:
+            self._goals().mark(goal, "paused", reason)
         return await self._committed(goal)
 
     async def views(self, goal: str, tenant: str) -> list[GoalView]:
