@@ -221,8 +221,8 @@ async def test_a_ledger_of_another_version_is_refused_and_the_transaction_goes_o
 ) -> None:
     await client.submit("echo", {"value": 0})
     known = len(migrations("postgres"))
-    other = f"INSERT INTO migration VALUES ({known + 1})" if newer else f"DELETE FROM migration WHERE version = {known}"
-    error, found = (LedgerTooNew, known + 1) if newer else (LedgerUnavailable, known - 1)
+    other = f"INSERT INTO migration VALUES ({known + 1})" if newer else "DELETE FROM migration WHERE version > 9"
+    error, found = (LedgerTooNew, known + 1) if newer else (LedgerUnavailable, 9)
     async with way(postgres.url()) as (connection, execute):
         # A statement that the driver has prepared must notice as well.
         for _ in range(10):
