@@ -17,8 +17,9 @@ ROOT = Path(__file__).parents[3]
 
 
 def test_every_family_of_a_commit_has_a_place() -> None:
+    """`erased` is written as a part of `ended`."""
     fields = [name for name in Commit.__struct_fields__ if isinstance(getattr(Commit(1, 1), name), list)]
-    assert [name for name in fields if name not in {"questions", "fetch"}] == list(FAMILIES)
+    assert [name for name in fields if name not in {"questions", "fetch", "erased"}] == list(FAMILIES)
     assert len(set(FAILPOINTS)) == len(FAILPOINTS)
 
 
