@@ -132,9 +132,13 @@ FROM outcome JOIN shard ON shard.id = outcome.shard WHERE outcome.id = ANY (:ids
     AND outcome.id <= (SELECT max(id) FROM unnest(:ids::bigint[]) AS given (id));
 
 -- name: tenant_live
--- Count one tenant's live tasks by state.
+-- Count one tenant's live tasks by state. Ready tasks and the others have an index each.
 -- Parameters: tenant
-SELECT state, count(*) FROM live WHERE shard IN (SELECT id FROM shard WHERE tenant = :tenant::text) GROUP BY state;
+SELECT state, count(*) FROM live
+WHERE state = 2 AND shard IN (SELECT id FROM shard WHERE tenant = :tenant::text) GROUP BY state
+UNION ALL
+SELECT state, count(*) FROM live
+WHERE state <> 2 AND shard IN (SELECT id FROM shard WHERE tenant = :tenant::text) GROUP BY state;
 
 -- name: tenant_ended
 -- Count one tenant's outcomes by state.
