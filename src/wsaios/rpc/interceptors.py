@@ -1,5 +1,6 @@
 """Authenticate each call, and then limit its rate, before any message is decoded."""
 
+from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Mapping
 from contextvars import ContextVar
 from typing import Any, Final
@@ -28,8 +29,9 @@ class _Check(grpc.aio.ServerInterceptor):  # type: ignore[misc]  # grpcio has no
         self._access = access
         self._log = log
 
+    @abstractmethod
     async def check(self, metadata: Metadata) -> None:
-        raise NotImplementedError
+        """Raise an error to refuse the call."""
 
     async def intercept_service(self, continuation: Callable[[Any], Awaitable[Any]], details: Any) -> Any:
         try:

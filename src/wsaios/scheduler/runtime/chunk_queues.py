@@ -77,7 +77,7 @@ class ChunkQueues:
             del self._open[queue.address]
 
     def divert(self, reports: Sequence[Report]) -> list[Report]:
-        """Deliver the chunks among an engine's reports, and return the others. Chunks that nobody reads are dropped."""
+        """Deliver the chunks among an engine's reports, and return the others. Unread chunks are dropped."""
         others: list[Report] = [report for report in reports if type(report) is not Chunk]
         for report in reports if len(others) < len(reports) else ():
             if type(report) is Chunk and report.address in self._open:

@@ -110,7 +110,7 @@ class Loop:
         try:
             opening = await self._thread.call(self._ledger.open, self._clock.now_us(), who)
         except asyncio.CancelledError:
-            # The thread goes on opening the ledger, which would then stay locked. Nobody waits for the close.
+            # The thread goes on opening the ledger, which would then stay locked. The close is not awaited.
             self._thread.call(self._ledger.close).cancel()
             self._thread.stop()
             raise

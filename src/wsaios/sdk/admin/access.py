@@ -31,7 +31,7 @@ def on_ledger(ledger: str | None, operation: Callable[[Responder], Awaitable[T]]
 
 
 def local_user() -> Identity:
-    """Return this process's user as the audit log names it. Whoever can open the ledger may do anything."""
+    """Return this process's user as the audit log names it. Anyone who can open the ledger may do anything."""
     try:
         name = getpass.getuser()
     except (KeyError, OSError):

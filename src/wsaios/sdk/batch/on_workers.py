@@ -11,7 +11,8 @@ from wsaios.sdk.models.handler import ServedModel
 
 
 def _any_columns(*_: object, **__: object) -> None:
-    raise NotImplementedError
+    """Accept any columns while rows are validated. Only the workers have the real function."""
+    raise RuntimeError("this handler exists only on the workers")
 
 
 class _AnyModel:

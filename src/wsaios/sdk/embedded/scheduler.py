@@ -483,7 +483,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
     async def serve_metrics(self, port: int, *, host: str = "127.0.0.1") -> str:
         """Serve Prometheus metrics until `stop`, and return their URL. Port 0 picks a free one.
 
-        Counting begins with the first call. Whoever can reach the address can read the totals of all tenants.
+        Counting begins with the first call. Anyone who can reach the address can read the totals of all tenants.
 
         Raises:
             InvalidInput: the address is malformed or in use.
