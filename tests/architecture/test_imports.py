@@ -16,7 +16,7 @@ PROBE = Path(__file__).with_name("import_probe.py")
 
 def probe(source: Path, names: list[str], folder: Path) -> list[list[str]]:
     command = [sys.executable, str(PROBE), str(source), *names]
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False, timeout=100)
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False, timeout=380)
     assert done.returncode == 0, done.stderr
     findings: list[list[str]] = json.loads(done.stdout)
     return findings
@@ -29,6 +29,7 @@ def python(code: str) -> str:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(400)  # each of 700 modules is imported into a fresh package
 def test_importing_any_module_connects_registers_and_reads_nothing(tmp_path: Path) -> None:
     names = module_names()
     assert "wsaios.kernel.errors" in names
