@@ -75,13 +75,11 @@ class OrderCheck:
         best: dict[str, dict[Kind, Waiting]] = {}
         # What stands among tasks that are being cancelled comes into memory after them.
         apart: dict[str, dict[Kind, Waiting]] = {}
-        emptied: set[str] = set()
         chosen, sweeps = ordering(after), cancels(after)
         shares = chosen is not None and chosen.fair is not None
         for lane, waiting in _waiting(after):
             if any(called_off(sweep, waiting.task, waiting.shard, lane) for sweep in sweeps):
                 # It never will start.
-                emptied.add(lane)
                 continue
             kind = (waiting.shard.tenant if shares else "", waiting.shard.grade)
             among = any(meets(sweep, waiting.shard, lane) for sweep in sweeps)
@@ -90,7 +88,7 @@ class OrderCheck:
                 if known is None or waiting.place < known.place:
                     heads[lane][kind] = waiting
         self._check_started(after, best)
-        self._check_free(after, apart, emptied)
+        self._check_free(after, apart, _lanes_being_emptied(after, sweeps))
 
     def _check_started(self, after: After, best: dict[str, dict[Kind, Waiting]]) -> None:
         for work in after.started:
@@ -152,6 +150,17 @@ class OrderCheck:
             if idle:
                 seen = "{}: slots are free, and {} waits"
                 require(name in asked | emptied and patience <= PATIENCE, Check.IDLE, seen, name, kinds)
+
+
+def _lanes_being_emptied(after: After, sweeps: list[Sweep]) -> set[str]:
+    """Lanes with a ready task that a cancel will meet, even one that its concurrency key keeps from starting."""
+    lanes: set[str] = set()
+    for task in after.tables.live.values() if sweeps else ():
+        shard = after.shard(task.shard)
+        lane = after.lane(shard)
+        if task.state == State.READY and lane and any(called_off(sweep, task, shard, lane.name) for sweep in sweeps):
+            lanes.add(lane.name)
+    return lanes
 
 
 def _check_let(after: After) -> None:
