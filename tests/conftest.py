@@ -1,6 +1,7 @@
 """What holds for every test: no ledger named from outside, and property tests without a time limit of their own."""
 
 import signal
+from collections.abc import Iterator
 from contextlib import ExitStack
 from typing import Final
 
@@ -24,6 +25,15 @@ for _number in (signal.SIGINT, signal.SIGHUP):
 @pytest.fixture(autouse=True)
 def _no_ledger_from_outside(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("WSAIOS_LEDGER", raising=False)
+
+
+@pytest.fixture(autouse=True)
+def _sigterm_handler_restored() -> Iterator[None]:
+    """A program's `main` that a test calls may install a handler, which would keep later schedulers from listening."""
+    before = signal.getsignal(signal.SIGTERM)
+    yield
+    if getattr(signal.getsignal(signal.SIGTERM), "__module__", "").startswith("benchmarks"):
+        signal.signal(signal.SIGTERM, before)
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
