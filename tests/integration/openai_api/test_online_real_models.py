@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import os
 
 import pytest
 
@@ -60,7 +61,7 @@ async def test_a_local_model_streams_several_answers_together_and_stops_for_a_ca
 
 def test_the_built_in_model_embeds_without_being_declared(tmp_path):
     if MINILM not in downloaded():
-        pytest.skip(f"{MINILM} is not downloaded")
+        (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(f"{MINILM} is not downloaded")
     with Served(tmp_path) as server, client_of(server) as client:
         client._strict_response_validation = False  # noqa: SLF001  # the client's type knows only numbers, not base64
         texts = ["A cat sleeps.", "A kitten is napping.", "Interest rates rose."]
