@@ -1,8 +1,9 @@
 """Choose the worker for a call. This uses no clock, randomness or I/O."""
 
 import hashlib
+import heapq
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from wsaios.config.lanes import Balance
 from wsaios.engines.remote.capacity import Capacity
@@ -13,57 +14,66 @@ class Balancer:
     """Applies one lane's balancing method to the workers that have room for a call."""
 
     def __init__(self, method: Balance) -> None:
-        self._hashes = method == "consistent_hash"
-        self._weighted = method == "weighted"
+        self._method = method
         self._credits: dict[str, float] = {}
-        picks: dict[Balance, Callable[[Sequence[Capacity]], Capacity]] = {
-            "round_robin": self._next_in_turn,
-            "weighted": self._next_in_turn,
-            "least_connections": _least_connections,
-            "consistent_hash": _least_connections,
-            "load": _least_loaded,
-        }
-        self._pick = picks[method]
 
     def key_of(self, work: Work) -> str:
         """Return the key that ties a call to one worker, or "" if it may run on any."""
-        return work.key if self._hashes else ""
+        return work.key if self._method == "consistent_hash" else ""
 
-    def choose(self, work: Work, suitable: Sequence[Capacity]) -> Capacity | None:
-        """Return one of the workers that suit the call, or None if it has to wait."""
-        if self._hashes and work.key:
-            suitable = [max(suitable, key=lambda each: _rank(work.key, each))]
+    def choices(self, work: Work, suitable: Sequence[Capacity]) -> Iterator[Capacity]:
+        """Yield a worker for each of several calls like `work`, until none of those that suit it has room.
+
+        The caller reserves the call's slot on a worker before it asks for the next one.
+        """
+        if key := self.key_of(work):
+            suitable = [max(suitable, key=lambda each: _rank(key, each))]
         free = [each for each in suitable if each.has_room(work)]
-        if len(free) <= 1:
-            return free[0] if free else None
-        return self._pick([each for each in free if work.handler in each.load.loaded] or free)
+        loaded = [each for each in free if work.handler in each.load.loaded]
+        for group in (loaded, free):
+            if self._method in {"round_robin", "weighted"}:
+                yield from self._in_turn(work, group)
+            else:
+                yield from _lowest_first(work, group, _load if self._method == "load" else _connections)
 
     def forget(self, worker: str) -> None:
         """Drop what is kept about a worker."""
         self._credits.pop(worker, None)
 
-    def _next_in_turn(self, free: Sequence[Capacity]) -> Capacity:
+    def _in_turn(self, work: Work, workers: Sequence[Capacity]) -> Iterator[Capacity]:
         """Pick by smooth weighted round robin, which interleaves the workers."""
-        balance, total = self._credits, 0.0
-        for each in free:
-            weight = each.weight if self._weighted else 1.0
-            balance[each.worker] = balance.get(each.worker, 0.0) + weight
-            total += weight
-        chosen = max(free, key=lambda each: balance[each.worker])
-        balance[chosen.worker] -= total
-        return chosen
+        balance = self._credits
+        while workers := [each for each in workers if each.has_room(work)]:
+            total = 0.0
+            for each in workers:
+                weight = each.weight if self._method == "weighted" else 1.0
+                balance[each.worker] = balance.get(each.worker, 0.0) + weight
+                total += weight
+            chosen = max(workers, key=lambda each: balance[each.worker])
+            balance[chosen.worker] -= total
+            yield chosen
 
 
-def _least_connections(free: Sequence[Capacity]) -> Capacity:
-    return min(free, key=lambda each: (each.busy + 1) / (each.slots * each.weight))
+def _lowest_first(work: Work, workers: Sequence[Capacity], score: Callable[[Capacity], float]) -> Iterator[Capacity]:
+    """Pick from a heap, so that many calls on many workers need only one pass over the workers."""
+    heap = [(score(each), index) for index, each in enumerate(workers)]
+    heapq.heapify(heap)
+    while heap:
+        index = heap[0][1]
+        if workers[index].has_room(work):
+            yield workers[index]
+            heapq.heapreplace(heap, (score(workers[index]), index))
+        else:
+            heapq.heappop(heap)
 
 
-def _least_loaded(free: Sequence[Capacity]) -> Capacity:
-    def score(each: Capacity) -> float:
-        # The share of busy slots stands in for the load that was added since the last heartbeat.
-        return (each.load.cpu + each.load.memory + (each.load.gpu or 0.0) + each.busy / each.slots) / each.weight
+def _connections(each: Capacity) -> float:
+    return (each.busy + 1) / (each.slots * each.weight)
 
-    return min(free, key=score)
+
+def _load(each: Capacity) -> float:
+    # The share of busy slots stands in for the load that was added since the last heartbeat.
+    return (each.load.cpu + each.load.memory + (each.load.gpu or 0.0) + each.busy / each.slots) / each.weight
 
 
 def _rank(key: str, capacity: Capacity) -> float:

@@ -228,9 +228,10 @@ class RemoteEngine:
             if not suitable:
                 self._give_back(first, list(queue))
                 queue.clear()
+            choices = self._balancer.choices(first, suitable)
             while queue:
                 if queue[0].keys:
-                    chosen = self._balancer.choose(first, suitable)
+                    chosen = next(choices, None)
                     if chosen is None:
                         break
                     member = self._active[chosen.worker]

@@ -25,7 +25,7 @@ def call(key="", resources=None, handler="h"):
 
 def place(balancer, work, workers):
     suitable = [each for each in workers if each.suits(work)]
-    chosen = balancer.choose(work, suitable) if suitable else None
+    chosen = next(balancer.choices(work, suitable), None) if suitable else None
     if chosen is not None:
         chosen.take(work)
         chosen.busy += 1
@@ -75,7 +75,7 @@ def test_load_feedback_prefers_the_idle_machine_until_its_own_calls_outweigh_tha
 def test_consistent_hashing_moves_only_the_keys_that_a_ninth_worker_takes():
     def owners(count):
         workers, balancer = [worker(f"w{n}") for n in range(count)], Balancer("consistent_hash")
-        return [balancer.choose(call(f"key{n}"), workers).worker for n in range(2000)]
+        return [next(balancer.choices(call(f"key{n}"), workers)).worker for n in range(2000)]
 
     before, after = owners(8), owners(9)
     moved = [new for old, new in zip(before, after, strict=True) if old != new]
@@ -101,6 +101,21 @@ def test_a_call_needs_its_handler_labels_and_resources_and_prefers_a_loaded_mode
     assert place(balancer, call("k", {"zone=us": 1}), workers) is None
     assert [place(balancer, call("k", {"mb": 2}), workers) for _ in range(2)] == ["eu", None]
     assert [place(balancer, call(), workers) for _ in range(3)] == ["warm", "warm", "eu"]
+
+
+@pytest.mark.parametrize("method", ["round_robin", "weighted", "least_connections", "load"])
+def test_calls_placed_together_go_where_they_would_go_one_by_one(method):
+    def workers():
+        made = [worker(f"w{n}", 1 + n % 4, weight=1 + n % 3) for n in range(12)]
+        for n, each in enumerate(made):
+            each.load = Load(cpu=n % 5 / 5, loaded=frozenset({"h"} if n % 6 == 1 else ()))
+        return made
+
+    together = []
+    for chosen in Balancer(method).choices(call(), workers()):
+        chosen.busy += 1
+        together.append(chosen.worker)
+    assert [*together, None] == placed(method, workers(), 31)
 
 
 def test_fractions_share_a_gpu_and_whole_ones_get_their_own():
