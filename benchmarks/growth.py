@@ -20,11 +20,11 @@ import msgspec
 
 from benchmarks.harness.disk import disk, sync_times_ms
 from benchmarks.harness.figures import Disk, Values
-from benchmarks.harness.line_chart import Chart, render_svg
 from benchmarks.harness.machine import ROOT, Machine, machine
 from benchmarks.harness.processes import BenchmarkFailed, Job, run_in_subprocess
 from benchmarks.harness.servers import Servers
 from benchmarks.report import print_machine
+from wsaios.telemetry.line_chart import Chart, render_svg
 
 RESULTS: Final = ROOT / "benchmarks" / "results"
 SIZES: Final = (10_000, 100_000, 1_000_000)

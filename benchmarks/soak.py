@@ -19,13 +19,13 @@ from typing import Final, NamedTuple
 import msgspec
 
 from benchmarks.gauges import LedgerGauge, PostgresGauge, Readings, SqliteGauge, of_process
-from benchmarks.harness.line_chart import Chart, render_svg
 from benchmarks.harness.machine import ROOT, CpuMonitor, Machine, machine
 from benchmarks.harness.processes import BenchmarkFailed
 from benchmarks.harness.servers import Servers
 from benchmarks.report import print_machine
 from benchmarks.soak_load import LoadConfig, Progress
 from benchmarks.trend import Quantity, Trend, trend
+from wsaios.telemetry.line_chart import Chart, render_svg
 
 RESULTS: Final = ROOT / "benchmarks" / "results"
 RETENTION_S: Final = 30.0

@@ -14,6 +14,7 @@ from wsaios.cli.exit_codes import UNEXPECTED
 from wsaios.cli.goal.commands import goal
 from wsaios.cli.ledger import ledger_app
 from wsaios.cli.limit import limit
+from wsaios.cli.loadtest.command import loadtest
 from wsaios.cli.model import model
 from wsaios.cli.policy import policy
 from wsaios.cli.serve import serve
@@ -59,6 +60,7 @@ app.add_typer(key)
 app.command()(audit)
 app.command()(simulate)
 app.command()(tune)
+app.command()(loadtest)
 app.command()(doctor)
 
 

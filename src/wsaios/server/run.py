@@ -3,16 +3,14 @@
 # ruff: noqa: SLF001  # this package composes a Scheduler with the gateways, through what is not its public API
 
 import asyncio
-import resource
 import signal
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, suppress
-from typing import Final, Protocol
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from typing import Protocol
 
+from wsaios.bootstrap.open_files import allow_many_connections
 from wsaios.sdk.embedded.signals import Signals
 from wsaios.server.app import Server
-
-_OPEN_FILES: Final = 65_536
 
 
 class Listener(Protocol):
@@ -33,7 +31,7 @@ async def serve(server: Server, listeners: Sequence[Listener], started: Callable
     Raises:
         WsaiosError: the scheduler cannot start, or had to stop by itself.
     """
-    _allow_many_connections()
+    allow_many_connections()
     scheduler, stop = server.scheduler, asyncio.Event()
     signals = Signals(stop.set)
     signals.listen(signal.SIGTERM, signal.SIGINT)
@@ -54,12 +52,3 @@ async def serve(server: Server, listeners: Sequence[Listener], started: Callable
         await asyncio.wait((failed, stopping), return_when=asyncio.FIRST_COMPLETED)
         if failed.done():
             raise failed.result()
-
-
-def _allow_many_connections() -> None:
-    """Raise the limit on open files, whose usual default of 1,024 is less than the streams that a server may hold."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = _OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, _OPEN_FILES)
-    if 0 <= soft < wanted:
-        with suppress(OSError, ValueError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))

@@ -2,8 +2,8 @@
 
 import math
 from collections.abc import Sequence
+from html import escape
 from typing import Final
-from xml.sax.saxutils import escape
 
 import msgspec
 
@@ -14,6 +14,7 @@ _RIGHT: Final = 14
 _TOP: Final = 44
 _BOTTOM: Final = 30
 _HEAD: Final = 62
+_LINE: Final = 16
 _ABOVE: Final = 1.15
 _STYLE: Final = """
 svg{--page:#ffffff;--ink:#1f2328;--soft:#57606a;--grid:#d8dee4;--good:#1f6feb;--bad:#cf222e;--info:#6e7781}
@@ -24,11 +25,12 @@ text{font:11px system-ui,sans-serif;fill:var(--soft)}.title{font-weight:600;font
 polyline{fill:none;stroke-width:2;stroke-linejoin:round}polyline.flat{stroke:var(--good)}
 polyline.grows{stroke:var(--bad)}polyline.info{stroke:var(--info)}circle.flat{fill:var(--good)}circle.grows{fill:var(--bad)}
 polyline.unclear{stroke:var(--info)}circle.info,circle.unclear{fill:var(--info)}text.grows{fill:var(--bad)}
+.mark{stroke:var(--info);stroke-dasharray:3 3}.mark.grows{stroke:var(--bad)}.mark.flat{stroke:var(--good)}
 """
 
 
 class Chart(msgspec.Struct, frozen=True):
-    """One line chart. Its y axis starts at 0, and `kind`, a `trend.Verdict`, selects the colour."""
+    """One line chart. Its y axis starts at 0, and `kind` selects the colour: flat, grows, unclear or info."""
 
     name: str
     unit: str
@@ -37,19 +39,34 @@ class Chart(msgspec.Struct, frozen=True):
     label: str = ""
     x_label: str = ""
     logarithmic: bool = False
+    x_range: tuple[float, float] | None = None
 
 
-def render_svg(title: str, footnote: str, rows: Sequence[Sequence[Chart]]) -> str:
+class Mark(msgspec.Struct, frozen=True, order=True):
+    """A numbered vertical line in every chart, explained by `text` below them."""
+
+    x: float
+    text: str
+    kind: str = "info"
+
+
+def render_svg(
+    title: str, footnote: str, rows: Sequence[Sequence[Chart]], *, chart_width: int = _WIDTH, marks: Sequence[Mark] = ()
+) -> str:
     """Render the rows of charts as one SVG document."""
-    width = _WIDTH * max((len(row) for row in rows), default=1)
-    height = _HEAD + _HEIGHT * len(rows)
+    width = chart_width * max((len(row) for row in rows), default=1)
+    bottom = _HEAD + _HEIGHT * len(rows)
+    height = bottom + (_LINE * (len(marks) + 1) if marks else 0)
     elements = [
         line
         for down, row in enumerate(rows)
         for across, chart in enumerate(row)
         if chart.points
-        for line in _chart(chart, across * _WIDTH, _HEAD + down * _HEIGHT)
+        for line in _chart(chart, across * chart_width, _HEAD + down * _HEIGHT, chart_width, marks)
     ]
+    for number, mark in enumerate(marks, 1):
+        text = escape(f"{number}. At {mark.x:,.1f}: {mark.text}")
+        elements.append(f'<text class="{mark.kind}" x="12" y="{bottom + _LINE * number}">{text}</text>')
     return "\n".join(
         [
             f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" role="img">',
@@ -65,14 +82,15 @@ def render_svg(title: str, footnote: str, rows: Sequence[Sequence[Chart]]) -> st
     )
 
 
-def _chart(chart: Chart, left: int, top: int) -> list[str]:
+def _chart(chart: Chart, left: int, top: int, width: int, marks: Sequence[Mark]) -> list[str]:
     xs = [_along(x, logarithmic=chart.logarithmic) for x, _ in chart.points]
     most = _round_up(max(y for _, y in chart.points) * _ABOVE)
-    x0, x1 = left + _LEFT, left + _WIDTH - _RIGHT
+    x0, x1 = left + _LEFT, left + width - _RIGHT
     y0, y1 = top + _HEIGHT - _BOTTOM, top + _TOP
-    span = max(xs) - min(xs) or 1.0
+    first, last = chart.x_range or (min(xs), max(xs))
+    span = last - first or 1.0
     at = [
-        (x0 + (x - min(xs)) / span * (x1 - x0), y0 - y / most * (y0 - y1))
+        (x0 + (x - first) / span * (x1 - x0), y0 - y / most * (y0 - y1))
         for x, (_, y) in zip(xs, chart.points, strict=True)
     ]
     line = " ".join(f"{x:.1f},{y:.1f}" for x, y in at)
@@ -84,8 +102,21 @@ def _chart(chart: Chart, left: int, top: int) -> list[str]:
         y = y0 - share * (y0 - y1)
         elements.append(f'<line class="grid" x1="{x0}" x2="{x1}" y1="{y:.1f}" y2="{y:.1f}"/>')
         elements.append(f'<text x="{x0 - 5}" y="{y + 4:.1f}" text-anchor="end">{short_number(most * share)}</text>')
+    label_x = -math.inf
+    for number, mark in enumerate(marks, 1):
+        x = x0 + (mark.x - first) / span * (x1 - x0)
+        label_x = max(x, label_x + _LINE * 0.8)
+        elements.append(f'<line class="mark {mark.kind}" x1="{x:.1f}" x2="{x:.1f}" y1="{y0}" y2="{y1}"/>')
+        elements.append(f'<text x="{label_x:.1f}" y="{y1 - 4}" text-anchor="middle">{number}</text>')
     elements.append(f'<polyline class="{chart.kind}" points="{line}"/>')
-    shown = list(range(len(at))) if chart.logarithmic else [0, len(at) - 1]
+    shown = list(range(len(at))) if chart.logarithmic else [] if chart.x_range else [0, len(at) - 1]
+    if chart.x_range:
+        tick = _round_up(span / 10)
+        elements += [
+            f'<text x="{x0 + n * tick / span * (x1 - x0):.1f}" y="{y0 + 14}" text-anchor="middle">'
+            f"{short_number(first + n * tick)}</text>"
+            for n in range(int(span / tick) + 1)
+        ]
     for index in dict.fromkeys(shown):
         x, y = at[index]
         anchor = "end" if index == len(at) - 1 and index else "start" if not index else "middle"

@@ -1,0 +1,1 @@
+"""Generate load on a running service, and report how it responds."""

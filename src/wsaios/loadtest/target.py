@@ -1,0 +1,123 @@
+"""The request that a load test repeats, and the causes of its failures."""
+
+import asyncio
+import errno
+import os
+from contextlib import suppress
+from http import HTTPStatus
+from typing import Any, Final
+
+import aiohttp
+import msgspec
+
+from wsaios.kernel.errors import InvalidInput, NoOwner
+
+OWN_FAULT: Final = "generator: "
+"""Begins the cause of a failure that lies with the machine that generates the load."""
+_EXHAUSTED: Final = {errno.EMFILE: "open files", errno.ENFILE: "open files", errno.EADDRNOTAVAIL: "ports"}
+_UNFINISHED: Final = frozenset({"pending", "ready", "running", "retrying", "paused"})
+_WAIT: Final = {"wait": "300"}
+
+
+class TaskRequest(msgspec.Struct, frozen=True):
+    """Submit a task and, if `wait`, wait for its result."""
+
+    handler: str
+    arguments: dict[str, Any]
+    wait: bool = True
+
+
+class ChatRequest(msgspec.Struct, frozen=True):
+    """Ask a model for a chat completion."""
+
+    model: str
+    prompt: str
+
+
+class _Task(msgspec.Struct):
+    id: str
+    state: str = "pending"
+
+
+class _Refused(Exception):
+    """The server answered with an error. `cause` is short enough to count by, and `detail` is for the user."""
+
+    def __init__(self, status: int, body: bytes) -> None:
+        name, self.detail = "", "the answer is not from `wsaios serve`"
+        with suppress(msgspec.DecodeError, AttributeError, LookupError, TypeError):
+            found = msgspec.json.decode(body)
+            if "error" in found:
+                name, self.detail = found["error"]["code"] or "", found["error"]["message"]
+            else:
+                name, self.detail = found["type"].rpartition(":")[2], found["detail"]
+        self.status, self.cause = status, f"{status} {name}".strip()
+        super().__init__(self.cause)
+
+
+class Target:
+    """Sends one kind of request to one server."""
+
+    def __init__(
+        self, session: aiohttp.ClientSession, url: str, request: TaskRequest | ChatRequest, timeout_s: float
+    ) -> None:
+        self._session = session
+        self._url = url
+        self._timeout_s = timeout_s
+        self._wait = isinstance(request, TaskRequest) and request.wait
+        if isinstance(request, TaskRequest):
+            self._endpoint = f"{url}/api/v1/tasks"
+            self._body = msgspec.json.encode({"handler": request.handler, "arguments": request.arguments})
+        else:
+            self._endpoint = f"{url}/v1/chat/completions"
+            messages = [{"role": "user", "content": request.prompt}]
+            self._body = msgspec.json.encode({"model": request.model, "messages": messages})
+
+    async def check(self) -> None:
+        """Send the request once, so that a wrong address, key or name ends the test before it starts.
+
+        Raises:
+            NoOwner: the server does not answer.
+            InvalidInput: it refuses the request.
+        """
+        try:
+            async with asyncio.timeout(self._timeout_s):
+                await self._fetch("POST", self._endpoint, data=self._body)
+        except _Refused as error:
+            raise InvalidInput(self._url, f"refused the first request ({error.cause}): {error.detail}") from None
+        except (aiohttp.ClientError, OSError, msgspec.DecodeError) as error:
+            raise NoOwner(self._url, f"the first request failed ({_cause(error)})") from None
+
+    async def send(self) -> str | None:
+        """Send the request. Return None if it succeeded, otherwise the cause."""
+        try:
+            async with asyncio.timeout(self._timeout_s):
+                task = await self._fetch("POST", self._endpoint, data=self._body)
+                while self._wait and task.state in _UNFINISHED:
+                    task = await self._fetch("GET", f"{self._endpoint}/{task.id}", params=_WAIT)
+        except _Refused as error:
+            return error.cause
+        except (aiohttp.ClientError, OSError, msgspec.DecodeError) as error:
+            return _cause(error)
+        return f"task {task.state}" if self._wait and task.state != "succeeded" else None
+
+    async def _fetch(self, method: str, url: str, **options: Any) -> _Task:
+        async with self._session.request(method, url, allow_redirects=False, **options) as response:
+            body = await response.read()
+        if response.status >= HTTPStatus.MULTIPLE_CHOICES:
+            raise _Refused(response.status, body)
+        return msgspec.json.decode(body, type=_Task)
+
+
+def _cause(error: Exception) -> str:
+    if isinstance(error, TimeoutError):
+        return "timeout"
+    if isinstance(error, msgspec.DecodeError):
+        return "the answer is not from `wsaios serve`"
+    if isinstance(error, aiohttp.ClientSSLError):
+        return "TLS failed"
+    number = getattr(error, "errno", None) or 0
+    if number in _EXHAUSTED:
+        return f"{OWN_FAULT}out of {_EXHAUSTED[number]}"
+    if isinstance(error, aiohttp.ClientConnectorError):
+        return os.strerror(number).lower() if number > 0 else "cannot connect"
+    return "connection lost"
