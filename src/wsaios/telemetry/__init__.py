@@ -1,1 +1,1 @@
-"""Metrics in the Prometheus format. Needs the extra ``metrics``."""
+"""Prometheus metrics, which need the extra ``metrics``, and OpenTelemetry traces, which need ``traces``."""
