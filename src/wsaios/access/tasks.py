@@ -15,6 +15,7 @@ from wsaios.kernel.stage import THEN
 from wsaios.kernel.task import Batch, NewTask
 from wsaios.kernel.views import UNOWNED, Why
 from wsaios.planning.calls import set_option
+from wsaios.ports.trace_context import continued
 
 _MAX_CHECKED: Final = 10_000
 _SHARED_CAUSES: Final = {
@@ -34,7 +35,7 @@ class _Upload(msgspec.Struct):
 
 async def submit(caller: Caller, request: requests.SubmitOne) -> int:
     """Submit a task for the caller's tenant, within its quota."""
-    options = call_options(caller, request.handler, request.options)
+    options = call_options(caller, request.handler, continued(request.options))
     if options.get("depends_on") is not None:
         await _check_dependencies(caller, options["depends_on"])
     checked = requests.SubmitOne(
@@ -57,7 +58,7 @@ async def _check_dependencies(caller: Caller, given: object) -> None:
 
 async def open_batch(caller: Caller, request: requests.BatchOpen) -> int:
     """Open a batch upload for the caller's tenant."""
-    options = call_options(caller, request.handler, request.options)
+    options = call_options(caller, request.handler, continued(request.options))
     for key in (THEN, "callback"):
         # The scheduler keeps a batch's stages and callback under these keys.
         if key in request.meta:

@@ -62,5 +62,5 @@ def exit_with_error(error: errors.WsaiosError, *, as_json: bool) -> NoReturn:
 
         message = str(error).encode(errors="backslashreplace").decode()
         print_json({"error": {"type": type(error).__name__, "message": message}})
-    print_stderr(f"wsaios: {error}")
+    print_stderr(f"wsaios: {error}", "error")
     raise typer.Exit(status_of(error)) from error

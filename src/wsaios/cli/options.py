@@ -1,6 +1,7 @@
 """Options and arguments that several commands share."""
 
 import re
+from enum import StrEnum
 from typing import Annotated, Final
 
 import typer
@@ -18,6 +19,29 @@ MetricsHostOption = Annotated[str, typer.Option("--metrics-host", help="Address 
 ConfigOption = Annotated[
     str | None,
     typer.Option("--config", metavar="FILE", help="Configuration file. Default: wsaios.toml in the working directory."),
+]
+
+
+class LogFormat(StrEnum):
+    """The values of ``--log-format``."""
+
+    TEXT = "text"
+    JSON = "json"
+
+
+def _use_log_format(chosen: LogFormat) -> LogFormat:
+    if chosen == LogFormat.JSON:
+        from wsaios.bootstrap.json_log import use_json_logs
+
+        use_json_logs()
+    return chosen
+
+
+LogFormatOption = Annotated[
+    LogFormat,
+    typer.Option(
+        "--log-format", envvar="WSAIOS_LOG_FORMAT", callback=_use_log_format, help="json writes one object per line."
+    ),
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print JSON on one line.")]
 LimitOption = Annotated[int, typer.Option("--limit", min=1, max=1000, help="Maximum number to list.")]

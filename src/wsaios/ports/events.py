@@ -9,7 +9,7 @@ from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.run import NewRun, Run, StoredDefinition
-from wsaios.kernel.task import Batch, HandlerSpec, LaneSpec, NewTask, Outcome
+from wsaios.kernel.task import Batch, HandlerSpec, LaneSpec, NewTask, Outcome, Shard
 from wsaios.kernel.trigger import TriggerSpec, TriggerVerb
 from wsaios.kernel.usage import Cap
 from wsaios.ports.engine import AttemptRef, Report, Resumed, Work
@@ -335,11 +335,16 @@ class Reply(msgspec.Struct):
 
 
 class Closed(msgspec.Struct, gc=False):
-    """A notification that a task's outcome is durable. `result` is empty unless the task succeeded."""
+    """A notification that a task's outcome is durable. `result` is empty unless the task succeeded.
+
+    `step` is the id of the workflow step that the task executed, if any.
+    """
 
     outcome: Outcome
     result: bytes
     handler: str
+    shard: Shard | None = None
+    step: str = ""
 
 
 class Effects(msgspec.Struct):
@@ -362,6 +367,7 @@ class Effects(msgspec.Struct):
         wake_us: When to step again without an event, in µs UTC; None to wait for an event.
         again: Step again as soon as the commit's queries are answered.
         alone: No other step may run before those answers arrive.
+        run_traces: The ``traceparent`` of those `runs` that have one, by id.
     """
 
     commit: Commit
@@ -381,3 +387,4 @@ class Effects(msgspec.Struct):
     wake_us: int | None = None
     again: bool = False
     alone: bool = False
+    run_traces: dict[int, str] = {}

@@ -1,9 +1,11 @@
 """What a scheduler tells its observers: each commit as it happens, and its current load on request."""
 
-from typing import Protocol
+from collections.abc import Sequence
+from typing import Protocol, runtime_checkable
 
 import msgspec
 
+from wsaios.ports.engine import Work
 from wsaios.ports.events import Effects
 from wsaios.ports.workers import WorkerView
 
@@ -17,6 +19,14 @@ class Recorder(Protocol):
         It runs on the scheduler's event loop, so it must not block. It must not change or keep `effects`.
         `seconds` is how long the ledger took, or None if there was nothing to write or query.
         """
+
+
+@runtime_checkable
+class DispatchRecorder(Recorder, Protocol):
+    """A recorder that also sees calls before the engine gets them."""
+
+    def dispatching(self, works: Sequence[Work]) -> None:
+        """Record calls. It may change the ``traceparent`` of their attempts, and nothing else."""
 
 
 class LaneLoad(msgspec.Struct, frozen=True):

@@ -8,9 +8,10 @@ from fastapi_offline import FastAPIOffline
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
-from starlette.types import Lifespan
+from starlette.types import Lifespan, Scope
 from typing_extensions import TypedDict
 
+from wsaios.api import http_frames
 from wsaios.kernel.version import __version__
 from wsaios.rest import openapi, problems
 from wsaios.rest.gateway import Gateway
@@ -61,7 +62,9 @@ class Readiness(TypedDict):
     role: str
 
 
-def build_app(gateway: Gateway, groups: Sequence[Routes], lifespan: Lifespan[FastAPI] | None = None) -> FastAPI:
+def build_app(
+    gateway: Gateway, groups: Sequence[Routes], lifespan: Lifespan[FastAPI] | None = None, tracer_provider: Any = None
+) -> FastAPI:
     """Return an app with these routes. Only the probes and the API's own documentation need no credential."""
     app = FastAPIOffline(
         title="WSAIOS",
@@ -73,6 +76,7 @@ def build_app(gateway: Gateway, groups: Sequence[Routes], lifespan: Lifespan[Fas
         swagger_ui_parameters={"validatorUrl": None},
         redirect_slashes=False,
         lifespan=lifespan,
+        telemetry={"tracer_provider": tracer_provider, "exclude": _untraced},
         exception_handlers={HTTPException: _answer_error},
     )
     unready = {"description": "It is starting, stopping or has failed.", "content": {problems.MEDIA_TYPE: {}}}
@@ -98,6 +102,11 @@ def build_app(gateway: Gateway, groups: Sequence[Routes], lifespan: Lifespan[Fas
 
     app.openapi = document  # type: ignore[method-assign]  # FastAPI's documented way to extend it
     return app
+
+
+def _untraced(scope: Scope) -> bool:
+    """Leave out probes, scrapes and static files, and the Python client, which sends its span with each submission."""
+    return "/v1/" not in scope["path"] or scope["path"].endswith(http_frames.PATH)
 
 
 async def _answer_error(request: Request, error: Exception) -> Response:

@@ -1,7 +1,7 @@
 """What the methods of the service share: their collaborators, the current call, and the parsing of ids."""
 
 from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager, aclosing
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, aclosing, nullcontext
 from typing import Any, NamedTuple, TypeVar, cast
 
 from google.protobuf.message import DecodeError, Message
@@ -23,6 +23,7 @@ class Backend(NamedTuple):
 
     Attributes:
         at_most: Returns a block that is left quietly after some seconds, or when the server stops.
+        traced: Returns the block in which a call runs, given its method and metadata.
     """
 
     access: Access
@@ -30,6 +31,7 @@ class Backend(NamedTuple):
     feed: FeedSource
     at_most: Callable[[float | None], AbstractAsyncContextManager[Any]]
     log: Log
+    traced: Callable[[str, Metadata], AbstractContextManager[None]] = lambda _method, _metadata: nullcontext()
 
 
 class Work(NamedTuple):

@@ -81,10 +81,11 @@ def _handler(backend: Backend, described: Any) -> Any:
     async def answer(request: Any, context: Any) -> Any:
         try:
             call = Call(backend, backend.access.guard(IDENTITY.get()), dict(context.invocation_metadata()))
-            call.guard.require(role)
-            if streams:
-                return await function(call, context)
-            return (await function(call, parsed(request_type, request))).SerializeToString()
+            with backend.traced(f"{SERVICE.full_name}/{described.name}", call.metadata):
+                call.guard.require(role)
+                if streams:
+                    return await function(call, context)
+                return (await function(call, parsed(request_type, request))).SerializeToString()
         except Exception as error:  # noqa: BLE001  # every failure gets a status
             if context.done() or isinstance(error, grpc.aio.BaseError):
                 # The client has gone.

@@ -2,10 +2,13 @@
 
 import time
 from collections import Counter
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Mapping, Sequence
 
+from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.engine import LocalEngine
+from wsaios.engines.local.tracker import Warn
 from wsaios.engines.remote.messages import ended_by
+from wsaios.kernel.task import LaneSpec
 from wsaios.kernel.trace import parse_traceparent
 from wsaios.ports.engine import Ended, OutcomeSink, Receipt, Report, Verdict, Work, WorkerLost
 from wsaios.telemetry.traces.span import Attributes, Emit, Span
@@ -14,23 +17,24 @@ from wsaios.telemetry.traces.span import Attributes, Emit, Span
 class ObservedEngine(LocalEngine):
     """A `LocalEngine` with telemetry. The time between an attempt's span and the one below it is the broker's.
 
-    Attributes:
-        verdicts: The finished attempts by `Verdict`.
-        lost: The attempts that died with their process.
+    Args:
         emit: Takes the spans; None if tracing is off.
         attributes: Those of every span.
     """
 
-    emit: Emit | None = None
-    attributes: Attributes
-    verdicts: Counter[int]
-    lost = 0
-    _open: dict[tuple[int, int], Span]
+    def __init__(
+        self, handlers: Handlers, lanes: Mapping[str, LaneSpec], warn: Warn, emit: Emit | None, attributes: Attributes
+    ) -> None:
+        super().__init__(handlers, lanes, warn=warn)
+        self._emit = emit
+        self._attributes = attributes
+        self._verdicts = Counter[Verdict]()
+        self._lost = 0
+        self._open: dict[tuple[int, int], Span] = {}
 
-    def observe(self, emit: Emit | None, worker: str, lane: str) -> None:
-        """Begin to observe. Call it before `start`."""
-        self.emit, self.verdicts = emit, Counter()
-        self.attributes = {"wsaios.worker.id": worker, "wsaios.lane": lane}
+    def outcomes(self) -> dict[str, int]:
+        """Count the finished attempts by outcome. ``lost`` ones died with their process."""
+        return {**{each.name.lower(): self._verdicts[each] for each in Verdict}, "lost": self._lost}
 
     async def start(self, sink: OutcomeSink) -> None:
         """Create the lanes."""
@@ -40,16 +44,17 @@ class ObservedEngine(LocalEngine):
             return sink(reports)
 
         await super().start(observed)
-        self._open = {}
+        self._open.clear()
 
     async def submit(self, batch: Sequence[Work]) -> Sequence[Receipt]:
         """Accept work, and run each sampled attempt in a span of this worker."""
-        for work in batch if self.emit is not None else ():
+        for work in batch if self._emit is not None else ():
             for attempt in work.attempts:
                 if (parent := parse_traceparent(attempt.traceparent)) is not None and parent.sampled:
                     own = parent.child(f"worker {attempt.task} {attempt.fence}")
                     attempt.traceparent = own.traceparent
-                    span = Span(f"process {work.handler}", own, parent, _now_us(), 0, self.attributes, None, "CONSUMER")
+                    name = f"process {work.handler}"
+                    span = Span(name, own, parent, _now_us(), 0, self._attributes, kind="CONSUMER")
                     self._open.setdefault((attempt.task, attempt.fence), span)
         receipts = await super().submit(batch)
         for work, receipt in zip(batch, receipts, strict=True) if self._open else ():
@@ -61,15 +66,15 @@ class ObservedEngine(LocalEngine):
         for report in reports:
             error = None
             if isinstance(report, Ended):
-                self.verdicts[report.verdict] += 1
+                self._verdicts[report.verdict] += 1
                 error = report.failure.kind if report.failure and report.verdict != Verdict.CANCELLED else None
             elif isinstance(report, WorkerLost):
-                self.lost += len(ended_by(report))
+                self._lost += len(ended_by(report))
                 error = "WorkerLost"
             for key in ended_by(report) if self._open else ():
-                if (span := self._open.pop(key, None)) is not None and self.emit is not None:
+                if (span := self._open.pop(key, None)) is not None and self._emit is not None:
                     span.end_us, span.error = _now_us(), error
-                    self.emit(span)
+                    self._emit(span)
 
 
 def _now_us() -> int:

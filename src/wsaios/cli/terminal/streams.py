@@ -9,6 +9,8 @@ from typing import Any, Final, TextIO
 
 import typer
 
+from wsaios.bootstrap.log import redirected
+
 UNWRITABLE: Final = 74
 """Source: EX_IOERR of sysexits.h."""
 
@@ -66,9 +68,10 @@ def write(texts: Iterable[str]) -> None:
         raise typer.Exit(UNWRITABLE) from error
 
 
-def print_stderr(text: str) -> None:
-    """Print a line to standard error, ignoring write errors."""
-    try_write(lambda: _write_and_flush(sys.stderr, f"{text}\n"), sys.stderr)
+def print_stderr(text: str, level: str = "info") -> None:
+    """Print a line to standard error, ignoring write errors. If logs are JSON, log it at this level."""
+    if not redirected(level, text):
+        try_write(lambda: _write_and_flush(sys.stderr, f"{text}\n"), sys.stderr)
 
 
 def try_write(action: Callable[[], None], stream: TextIO) -> bool:

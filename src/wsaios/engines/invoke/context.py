@@ -212,7 +212,7 @@ class Context:
 
     @property
     def traceparent(self) -> str | None:
-        """The W3C trace context that the task was submitted with, or None."""
+        """The W3C trace context of this attempt if it is traced; else the one given at submission, or None."""
         return self._attempts[0].traceparent
 
     @property

@@ -16,6 +16,7 @@ from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.task import LaneSpec
 from wsaios.ports.engine import Ended, Yielded
+from wsaios.ports.trace_context import enter_attempts
 
 
 class CoroutineLane:
@@ -139,6 +140,8 @@ class CoroutineLane:
         run.begun = True
         CALL.set((self, run))
         attempt = run.attempts[0]
+        if attempt.traceparent is not None:
+            enter_attempts(run.attempts)
         try:
             value = await run.handler.function(**self._arguments.of(run))
             ended = stopped(run, run.attempts) if run.overdue else [returned(attempt, value, self._writer)]
@@ -153,6 +156,7 @@ class CoroutineLane:
     async def _batch(self, run: Execution) -> None:
         run.begun = True
         CALL.set((self, run))
+        enter_attempts(run.attempts)
         call = BatchCall(run, self._writer)
         run.partial_outcomes = call.outcomes
         function = run.handler.function

@@ -19,6 +19,7 @@ from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.task import LaneSpec
 from wsaios.ports.engine import Ended, Replaced
+from wsaios.ports.trace_context import enter_attempts
 
 _WAKE_S = 0.001
 _NO_PROGRESS_S = 0.1
@@ -204,6 +205,8 @@ class ThreadLane:
     def _single(self, run: Execution) -> list[Ended]:
         context = self._base.copy()
         context.run(CALL.set, (None, run))
+        if run.attempts[0].traceparent is not None:
+            context.run(enter_attempts, run.attempts)
         try:
             with self._fork_guard:
                 value = context.run(run.handler.function, **self._arguments.of(run))
@@ -218,6 +221,7 @@ class ThreadLane:
         run.partial_outcomes = call.outcomes
         context = self._base.copy()
         context.run(CALL.set, (None, run))
+        context.run(enter_attempts, run.attempts)
         while (next_call := call.next()) is not None:
             part, rows = next_call
             try:

@@ -22,6 +22,7 @@ from wsaios.inference.openai.errors import (
 from wsaios.inference.openai.server import Server
 from wsaios.kernel.version import __version__
 from wsaios.ports.model import UnusableAnswer
+from wsaios.ports.trace_context import current_trace
 
 _CONNECT_S: Final = 10.0
 _KEEP_ALIVE_S: Final = 4.0
@@ -77,10 +78,11 @@ class HttpClient:
             raise self._translated(server, error) from None
 
     async def _send(self, server: Server, path: str, body: Mapping[str, Any]) -> aiohttp.ClientResponse:
+        span = current_trace()
         response = await self._session.post(
             server.url(path),
             data=msgspec.json.encode({"model": server.model, **body}),
-            headers=server.key.headers,
+            headers=server.key.headers if span is None else {**server.key.headers, "traceparent": span.traceparent},
             proxy=server.proxy,
             ssl=server.tls or True,
             allow_redirects=False,

@@ -9,6 +9,7 @@ import msgspec
 
 from wsaios.access.identity import Role
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput
+from wsaios.ports.trace_context import current_trace
 from wsaios.rest.openai.errors import Refusal
 from wsaios.rest.openai.files import ExpiresAfter, file_of
 from wsaios.rest.openai.lists import ListPage, check_after, list_page
@@ -98,7 +99,8 @@ async def _create(call: Call, body: BatchRequest, token: str, digest: str) -> Ba
         new_id(BATCH), body.endpoint, file.id, body.completion_window, int(now), int(now) + window_s, body.metadata
     )
     kept_s = body.output_expires_after.seconds if body.output_expires_after else KEPT_S
-    job = Job(batch, call.identity, now + window_s, kept_s)
+    span = current_trace()
+    job = Job(batch, call.identity, now + window_s, kept_s, traceparent=span.traceparent if span else None)
 
     async def create(_: object) -> None:
         await runner.jobs.create(job, token, digest)

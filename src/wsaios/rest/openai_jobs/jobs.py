@@ -113,6 +113,7 @@ class Job(msgspec.Struct):
         deadline: `expires_at`, without rounding.
         output_kept_s: How long its output and error files are kept.
         number: The id of the scheduler's batch; 0 until the input has been validated.
+        traceparent: The span of the request that created it.
     """
 
     batch: BatchObject
@@ -120,6 +121,7 @@ class Job(msgspec.Struct):
     deadline: float
     output_kept_s: int
     number: int = 0
+    traceparent: str | None = None
 
     @property
     def key(self) -> str:

@@ -53,7 +53,12 @@ async def submit(
 
 
 async def _upload(job: Job, guard: Guard, lines: InputLines, lease: Lease) -> Batch:
-    options = {"priority": min(BULK_TO, guard.max_priority), "deadline": job.deadline, "expires_at": job.deadline}
+    options: dict[str, object] = {
+        "priority": min(BULK_TO, guard.max_priority),
+        "deadline": job.deadline,
+        "expires_at": job.deadline,
+    }
+    options["traceparent"] = job.traceparent
     # The rows are kept until their results are in the output file, however short the ledger's retention is.
     opening = requests.BatchOpen(
         f"{MODEL}{lines.model}", options, keep=True, meta={"name": job.batch.id}, key=batch_key(job)

@@ -416,6 +416,7 @@ class Loop:
             self._log.warning(message, **fields)
         self._cancel_and_resume(effects)
         if effects.works:
+            self.recorders.dispatching(effects.works)
             self._failpoint("driver.before_dispatch")
             # After a long pause another owner may have started the same work; the core is then discarded.
             if self._ledger.holds() or await self._still_owns():

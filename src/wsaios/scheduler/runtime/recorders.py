@@ -1,7 +1,8 @@
 """Passes each commit to the recorders, and keeps their failures from the scheduler."""
 
+from wsaios.ports.engine import Work
 from wsaios.ports.events import Effects
-from wsaios.ports.telemetry import Recorder
+from wsaios.ports.telemetry import DispatchRecorder, Recorder
 from wsaios.scheduler.runtime.log import Log
 
 
@@ -11,18 +12,32 @@ class Recorders:
     def __init__(self, log: Log) -> None:
         self._log = log
         self._recorders: list[Recorder] = []
+        self._dispatch_recorders: list[DispatchRecorder] = []
         self._failed: set[int] = set()
 
     def add(self, recorder: Recorder) -> None:
         """Pass all later commits to `recorder`."""
         self._recorders.append(recorder)
+        if isinstance(recorder, DispatchRecorder):
+            self._dispatch_recorders.append(recorder)
+
+    def dispatching(self, works: list[Work]) -> None:
+        """Call every recorder that sees calls."""
+        for recorder in self._dispatch_recorders:
+            try:
+                recorder.dispatching(works)
+            except Exception as error:  # noqa: BLE001  # as in `committed`
+                self._report(recorder, error)
 
     def committed(self, effects: Effects, seconds: float | None) -> None:
         """Call every recorder."""
-        for index, recorder in enumerate(self._recorders):
+        for recorder in self._recorders:
             try:
                 recorder.committed(effects, seconds)
             except Exception as error:  # noqa: BLE001  # telemetry must not stop the work that it observes
-                if index not in self._failed:
-                    self._failed.add(index)
-                    self._log.warning("a recorder failed", reason=f"{type(error).__name__}: {error}")
+                self._report(recorder, error)
+
+    def _report(self, recorder: Recorder, error: Exception) -> None:
+        if id(recorder) not in self._failed:
+            self._failed.add(id(recorder))
+            self._log.warning("a recorder failed", reason=f"{type(error).__name__}: {error}")

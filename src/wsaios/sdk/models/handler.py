@@ -24,8 +24,10 @@ from wsaios.sdk.models.calls import Answer, Call
 from wsaios.sdk.models.meter import Meter
 from wsaios.sdk.models.online import OnlineRows
 from wsaios.sdk.models.rate_limits import RateLimits
+from wsaios.sdk.models.spans import ModelSpans
 from wsaios.sdk.models.structured import ResponseFormats, Structured
 from wsaios.sdk.models.whole_requests import answer_requests
+from wsaios.telemetry.traces.span import Emit
 
 Backend = OpenAiModel | CustomModel | TransformersBackend
 
@@ -60,6 +62,13 @@ class ServedModel:
             backend.on_allowance = self.limits.announce
         self.cache: AnswerCache | None = None
         self._formats = ResponseFormats()
+        self._spans: ModelSpans | None = None
+
+    def trace(self, emit: Emit) -> None:
+        """Record the calls of sampled attempts as spans."""
+        operation = {"embeddings": "embeddings", "completions": "text_completion"}.get(self.backend.api, "chat")
+        model = self.config.model or self.name.removeprefix("openai:")
+        self._spans = ModelSpans(emit, operation, model, self.config.backend)
 
     @property
     def embeds(self) -> bool:
@@ -87,7 +96,7 @@ class ServedModel:
             return checked
         meter = Meter(len(rows), self.config.price)
         results: list[Any] = [*checked]
-        ask = partial(self._answer, partial(self._call, meter, online))
+        ask = partial(self._answer, partial(self._call, meter, online, context))
         cache = None if online.streamed else self.cache
         outputs = await (ask(inputs) if cache is None else cache.answer(ask, inputs, context.tenants))
         for given, output in zip(inputs, outputs, strict=True):
@@ -105,12 +114,15 @@ class ServedModel:
         return await Structured(call, self.config.schema_retries)(inputs)
 
     async def _call(
-        self, meter: Meter, online: OnlineRows, inputs: Sequence[ModelInput]
+        self, meter: Meter, online: OnlineRows, context: Context, inputs: Sequence[ModelInput]
     ) -> Sequence[ModelOutput | Exception]:
         """Send inputs to the model, and count what its answers used."""
         generate: Call = partial(online.generate, self.pool, self.backend, meter) if online else self.pool.generate
+        call: Call = self.pool.embed if self.embeds else generate
+        if self._spans is not None:
+            call = partial(self._spans.call, call, context._attempts)  # noqa: SLF001  # not part of its public API
         try:
-            outputs = await (self.pool.embed if self.embeds else generate)(inputs)
+            outputs = await call(inputs)
         except UnusableAnswer as error:
             # Its token counts cover the whole request, so only the first row is charged.
             meter.count(inputs, [error])

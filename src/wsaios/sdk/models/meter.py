@@ -25,7 +25,7 @@ class Meter:
         for given, output in zip(inputs, outputs, strict=False):
             answer = output.paid if isinstance(output, UnusableAnswer) else output
             if isinstance(answer, ModelOutput):
-                self._spent[given.row] += self._spend(answer)
+                self._spent[given.row] += spend_of(answer, self._price)
 
     def metered(self, row: int, output: object, result: object) -> object:
         """Return a row's `result` with its usage. `output` is the final answer, which may come from a cache."""
@@ -39,11 +39,13 @@ class Meter:
         cost = {} if self._price is None else {"cost": self._price.nanocost(input_tokens, output_tokens) / 1e9}
         return {"input_tokens": input_tokens, "output_tokens": output_tokens, **cost}
 
-    def _spend(self, answer: ModelOutput) -> Spend:
-        read, written = _count(answer.input_tokens), _count(answer.output_tokens)
-        known = answer.input_tokens is not None or answer.output_tokens is not None
-        cost = self._price.nanocost(read, written) if self._price is not None and known else None
-        return Spend(1, read, written, read + written, cost or 0, int(cost is None), 0, _reason(answer))
+
+def spend_of(answer: ModelOutput, price: Price | None) -> Spend:
+    """Return the tokens, the cost and the finish reason of an answer."""
+    read, written = _count(answer.input_tokens), _count(answer.output_tokens)
+    known = answer.input_tokens is not None or answer.output_tokens is not None
+    cost = price.nanocost(read, written) if price is not None and known else None
+    return Spend(1, read, written, read + written, cost or 0, int(cost is None), 0, _reason(answer))
 
 
 def tokens_of(answer: ModelOutput) -> int:

@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.planning.calls import instant_us
+from wsaios.ports.trace_context import continued
 
 CHUNK_ROWS: Final = 500
 CHUNK_BYTES: Final = 1 << 18
@@ -64,10 +65,12 @@ async def chunked_async(rows: AsyncIterable[Mapping[str, object]], encode: Encod
 def plain(options: Mapping[str, Any]) -> dict[str, Any]:
     """Return the options in a form that another process can read: handles become ids, and None is dropped.
 
+    The current span becomes their ``traceparent``.
+
     Raises:
         InvalidInput: a datetime has no time zone or is out of range.
     """
-    found = {name: value for name, value in options.items() if value is not None}
+    found = {name: value for name, value in continued(options).items() if value is not None}
     for name, value in found.items():
         if hasattr(value, "timestamp"):
             instant_us(name, value)

@@ -128,7 +128,9 @@ class Tracer:
             **{f"wsaios.batch.{State(state).word}": count for state, count in batch.ended.items()},
         }
         error = "RowsFailed" if batch.ended.get(State.FAILED) or batch.ended.get(State.LOST) else None
-        self._emit(Span(f"batch {batch.handler}", found.span, found.parent, batch.created_us, now_us, attributes, error))
+        self._emit(
+            Span(f"batch {batch.handler}", found.span, found.parent, batch.created_us, now_us, attributes, error)
+        )
 
     def _run_ended(self, run: Run, traceparent: str | None) -> None:
         parent = self._start(run.id, run.created_us, traceparent)

@@ -13,6 +13,7 @@ import traceback
 from collections import deque
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from contextvars import copy_context
 from pathlib import Path
 from types import CoroutineType
 from typing import Any, Final, NoReturn
@@ -49,10 +50,12 @@ from wsaios.engines.local.process.wire import (
     read_control,
     read_jobs,
 )
+from wsaios.engines.local.slot_release import CALL
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import Failure
 from wsaios.ports.engine import Attempt, Ended, Verdict, Work
+from wsaios.ports.trace_context import enter_attempts
 from wsaios.scheduler.runtime.fork_signals import keep
 
 _READ: Final = 1 << 18
@@ -173,6 +176,7 @@ class Child:
         output = self._output.end()
         spent_us = (time.perf_counter_ns() - began) // 1000
         self._run = None
+        CALL.set(None)
         self._done += 1
         retiring = self._must_retire(ended)
         finished = JobFinished(job.seq, spent_us, retiring, [_end(end) for end in ended], output)
@@ -234,7 +238,13 @@ class Child:
         if run.cancelled:
             return stopped(run, run.attempts)
         run.handler = handler
-        return self._batch(run) if handler.batched else self._single(run)
+        CALL.set((None, run))
+        call = self._batch if handler.batched else self._single
+        if all(attempt.traceparent is None for attempt in run.attempts):
+            return call(run)
+        context = copy_context()
+        context.run(enter_attempts, run.attempts)
+        return context.run(call, run)
 
     def _single(self, run: Execution) -> list[Ended]:
         try:

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, TextIO
 
+from wsaios.engines.local.log_fields import RELAYED
 from wsaios.engines.local.process.loggers import name_here
 from wsaios.engines.local.process.wire import LogMessage, StructlogEvent
 
@@ -110,7 +111,11 @@ class LogRelay:
         dropped, self._dropped = self._dropped, 0
         if dropped:
             logging.getLogger("wsaios").warning("%d log records of workers were dropped: logging is too slow", dropped)
-        _log(what) if isinstance(what, LogMessage) else _log_event(what)
+        token = RELAYED.set(what.call)
+        try:
+            _log(what) if isinstance(what, LogMessage) else _log_event(what)
+        finally:
+            RELAYED.reset(token)
 
     def _write(self, stream: TextIO | None, text: str) -> None:
         start = 0

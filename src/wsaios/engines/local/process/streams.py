@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from wsaios.engines.invoke.failures import shortened
+from wsaios.engines.local.log_fields import log_fields
 from wsaios.engines.local.process.loggers import DuplicateHandlers, prints
 from wsaios.engines.local.process.tail import Tail
 from wsaios.engines.local.process.wire import LogMessage, StructlogEvent, can_send
@@ -130,7 +131,18 @@ class ForwardingHandler(logging.Handler):
             if not any(map(prints, writers)):
                 self._tail.add(line.encode(errors="replace"))
             self._send(
-                LogMessage(name, record.levelno, message, path, record.lineno, trace, extra, bool(writers), fields)
+                LogMessage(
+                    name,
+                    record.levelno,
+                    message,
+                    path,
+                    record.lineno,
+                    trace,
+                    extra,
+                    bool(writers),
+                    fields,
+                    log_fields(),
+                )
             )
         except Exception:  # noqa: BLE001  # logging must not fail the user's handler, whatever the record holds
             # Neither must a closed stream.
@@ -146,7 +158,7 @@ def forward_events(send: Send, tail: Tail) -> None:
         plain = {storable(key): _plain(value) for key, value in fields.items()}
         more = "".join(f" {key}={value}" for key, value in plain.items() if key not in _BOUND)
         tail.add(f"{level.upper()} {plain.get('event', '')}{more}\n".encode(errors="replace"))
-        send(StructlogEvent(level, plain))
+        send(StructlogEvent(level, plain, log_fields()))
         raise structlog.DropEvent
 
     if not structlog.is_configured():

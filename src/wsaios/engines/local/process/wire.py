@@ -161,6 +161,7 @@ class LogMessage(msgspec.Struct, array_like=True, tag=3):
         extra: Where and when the record was created, and the attributes that the caller and filters added.
         written: A logging handler in the worker has already written the record.
         fields: The message if it was a dict, as structlog produces.
+        call: The `log_fields` of the code that logged.
     """
 
     logger: str
@@ -172,13 +173,15 @@ class LogMessage(msgspec.Struct, array_like=True, tag=3):
     extra: dict[str, Any]
     written: bool = False
     fields: dict[str, Any] | None = None
+    call: dict[str, Any] = {}
 
 
 class StructlogEvent(msgspec.Struct, array_like=True, tag=4):
-    """A forwarded structlog event."""
+    """A forwarded structlog event. `call` is as in `LogMessage`."""
 
     level: str
     fields: dict[str, Any]
+    call: dict[str, Any] = {}
 
 
 class WorkerReady(msgspec.Struct, array_like=True, tag=5):

@@ -199,7 +199,7 @@ class TaskTable(WorkingSet):
         if result:
             self.commit.results.append(Payload(task.id, 0, result))
         shard = self.shards[task.shard]
-        closed = Closed(outcome, result, shard.handler)
+        closed = Closed(outcome, result, shard.handler, shard)
         self.effects.closed.append(closed)
         if body.callback:
             self.callbacks_due.append(closed)

@@ -1,0 +1,41 @@
+"""The trace contexts that runs were started with. Each is a record, so that it survives a restart."""
+
+from typing import Final
+
+from wsaios.kernel.record import RecordChange
+from wsaios.ports.ledger import Answer, RecordsByKey
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+_COLLECTION: Final = "run_traces"
+_KEPT_US: Final = 7 * 86_400_000_000
+"""How long after its end a retry of a run still joins its trace."""
+
+
+class RunTraces:
+    """Holds the ``traceparent`` of each unfinished run that has one, in `by_run`."""
+
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
+        self.by_run: dict[int, str] = {}
+
+    def begin(self, run: int, traceparent: str | None) -> None:
+        """Store the context of a new run."""
+        if traceparent is not None:
+            self.by_run[run] = traceparent
+            self._table.commit.records.append(RecordChange(_COLLECTION, str(run), traceparent.encode()))
+
+    def load(self, run: int) -> None:
+        """Query the context of a run. It arrives before the answers of later queries."""
+
+        def found(answer: Answer) -> None:
+            self.by_run.update((run, record.value.decode()) for record in answer.records)
+
+        self._table.ask(RecordsByKey(_COLLECTION, (str(run),), self._table.now_us), found)
+
+    def end(self, run: int) -> None:
+        """Hand the context of a finished run to the recorders, and let its record expire."""
+        table, traceparent = self._table, self.by_run.pop(run, None)
+        if traceparent is not None:
+            table.effects.run_traces[run] = traceparent
+            change = RecordChange(_COLLECTION, str(run), traceparent.encode(), table.now_us + _KEPT_US)
+            table.commit.records.append(change)
