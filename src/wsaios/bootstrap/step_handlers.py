@@ -1,0 +1,99 @@
+"""The built-in handlers of the workflow steps `command` and `workflow`."""
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.verdicts import GiveUp
+from wsaios.engines.local.slot_release import releasing_slot
+from wsaios.engines.program import run_program
+from wsaios.kernel.errors import CallerError, RunFailed, UnknownRun, UnknownWorkflow
+from wsaios.kernel.ids import decode
+from wsaios.kernel.run import Published, Run
+from wsaios.kernel.task import COMMAND_HANDLER, WORKFLOW_HANDLER
+from wsaios.planning.workflow.plan import WorkflowPlan
+from wsaios.scheduler.service.workflows import WorkflowService
+
+MAX_COMMANDS: Final = 32
+MAX_NESTING: Final = 10
+_NOT_A_STEP: Final = "this handler runs only as a step of a workflow"
+
+
+class ChildFailed(GiveUp):
+    """Fails a step whose child run could not start or did not succeed."""
+
+    kind = "ChildFailed"
+
+
+class StepHandlers:
+    """Runs commands and child workflows. A task that is not a workflow step fails, however it was submitted."""
+
+    def __init__(self, workflows: WorkflowService) -> None:
+        self._workflows = workflows
+
+    def by_name(self) -> dict[str, tuple[Callable[..., Any], dict[str, Any]]]:
+        """Return each handler with its options."""
+        return {COMMAND_HANDLER: (self.command, {"running": MAX_COMMANDS}), WORKFLOW_HANDLER: (self.workflow, {})}
+
+    async def command(self, argv: list[str], env: dict[str, str], cwd: str | None, stdin: str, context: Context) -> Any:
+        """Run a program, and return ``{"exit_code", "stdout", "stderr", "truncated"}``."""
+        if await self._workflows.run_of_task(decode(context.task_id)) is None:
+            return GiveUp(_NOT_A_STEP)
+        try:
+            finished = await run_program(argv, stdin=stdin.encode(), env=env, cwd=cwd)
+        except (FileNotFoundError, NotADirectoryError, PermissionError, ValueError) as error:
+            return GiveUp(f"cannot start {argv[0]!r}{f' in {cwd!r}' if cwd else ''}: {error}")
+        if finished.exit_code:
+            raise ChildProcessError(f"{argv[0]} {finished.describe()}")
+        return finished._asdict()
+
+    async def workflow(self, name: str, version: int | None, values: dict[str, Any], context: Context) -> Any:
+        """Start a child run unless an earlier attempt did, and return its result.
+
+        The child has the number of this task, so a second one cannot exist. The core cancels it when this task ends.
+        """
+        number = decode(context.task_id)
+        try:
+            await self._workflows.view(number)
+        except UnknownRun:
+            try:
+                await self._start(number, name, version, values)
+            except (CallerError, ChildFailed) as error:
+                return ChildFailed(f"cannot start the workflow {name!r}: {error}")
+        try:
+            with releasing_slot():
+                return await self._workflows.result(number)
+        except RunFailed as error:
+            return ChildFailed(str(error))
+
+    async def _start(self, number: int, name: str, version: int | None, values: dict[str, Any]) -> None:
+        parent = ancestor = await self._workflows.run_of_task(number)
+        if parent is None:
+            raise ChildFailed(_NOT_A_STEP)
+        names = [name]
+        while ancestor is not None:
+            names.insert(0, ancestor.name)
+            ancestor = await self._workflows.run_of_task(ancestor.id)
+        if len(names) - 1 > MAX_NESTING:
+            raise ChildFailed(f"child workflows are nested more than {MAX_NESTING} levels deep: {' → '.join(names)}")
+        options = {"tenant": parent.tenant, "priority": parent.priority}
+        await self._workflows.start(await self._plan(parent, name, version), values, options, child_of=number)
+
+    async def _plan(self, parent: Run, name: str, version: int | None) -> WorkflowPlan:
+        """Choose the child's definition. A tenant's workflow gets only what the tenant could start by name."""
+        owner, colon, _ = parent.name.rpartition(":")
+        known = await self._published(owner + colon, name)
+        if version is None:
+            return await self._workflows.versions.chosen(known.name, {})
+        found = known.numbered(version)
+        if found is None:
+            raise UnknownWorkflow(name, f"it has no version {version}; the latest is {len(known.versions)}")
+        if owner and not known.name.startswith(owner + colon) and version not in known.route:
+            raise UnknownWorkflow(name, f"version {version} of this shared workflow gets no new runs")
+        return await self._workflows.plan(found.version)
+
+    async def _published(self, prefix: str, name: str) -> Published:
+        try:
+            return await self._workflows.versions.published(prefix + name)
+        except UnknownWorkflow:
+            return await self._workflows.versions.published(name)

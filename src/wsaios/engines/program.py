@@ -1,0 +1,126 @@
+"""Run a program without a shell, with bounded output, and leave none of its processes behind."""
+
+import asyncio
+import os
+import signal
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+KEPT_BYTES: Final = 64 << 10
+"""The end of each output stream that is kept. Escaped as JSON, both streams still fit in a task's result."""
+_SHOWN_CHARS: Final = 2000
+_PIPES_WAIT_S: Final = 1.0
+
+
+class Finished(NamedTuple):
+    """The outcome of a program. A negative `exit_code` is the signal that killed it; `truncated` means lost output."""
+
+    exit_code: int
+    stdout: str
+    stderr: str
+    truncated: bool
+
+    def describe(self) -> str:
+        """Say how the program ended, followed by the end of its standard error."""
+        code, said = self.exit_code, self.stderr.strip()[-_SHOWN_CHARS:]
+        ended = f"was killed by signal {-code}" if code < 0 else f"exited with code {code}"
+        return f"{ended}: {said}" if said else ended
+
+
+class _Process(asyncio.SubprocessProtocol):
+    """Feeds a process, keeps the end of its output, and kills its process group when it exits."""
+
+    def __init__(self, stdin: bytes, max_output_bytes: int | None) -> None:
+        self.exited, self.closed = asyncio.Event(), asyncio.Event()
+        self.output = {1: bytearray(), 2: bytearray()}
+        self.written_bytes = 0
+        self._stdin, self._max_output_bytes = stdin, max_output_bytes
+        self._transport: asyncio.SubprocessTransport | None = None
+        self._killed = self._abandoned = False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = transport  # type: ignore[assignment]  # uvloop's transports are no subclasses
+        assert self._transport is not None  # noqa: S101  # just assigned
+        if self._abandoned:
+            self.abandon()
+            return
+        pipe: asyncio.WriteTransport = self._transport.get_pipe_transport(0)  # type: ignore[assignment]
+        if not pipe.is_closing():
+            pipe.write(self._stdin)
+            pipe.close()
+
+    def pipe_data_received(self, fd: int, data: bytes) -> None:
+        kept = self.output[fd]
+        kept += data
+        del kept[:-KEPT_BYTES]
+        self.written_bytes += len(data)
+        if self._max_output_bytes is not None and self.written_bytes > self._max_output_bytes:
+            self._kill()
+
+    def process_exited(self) -> None:
+        self._kill()
+        self.exited.set()
+        if self._abandoned:
+            self.abandon()
+
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002
+        self.closed.set()
+
+    def abandon(self) -> None:
+        """Kill the process group and close the pipes, now or as soon as the process has started."""
+        self._abandoned = True
+        self._kill()
+        # Closing earlier would race with asyncio for the exit status.
+        if self._transport is not None and self.exited.is_set():
+            self._transport.close()
+
+    def _kill(self) -> None:
+        # Only once: the id of an empty group can be reused.
+        if self._transport is not None and not self._killed:
+            self._killed = True
+            with suppress(ProcessLookupError, PermissionError):
+                os.killpg(self._transport.get_pid(), signal.SIGKILL)
+
+
+async def run_program(
+    argv: Sequence[str],
+    *,
+    stdin: bytes = b"",
+    env: Mapping[str, str] | None = None,
+    cwd: str | Path | None = None,
+    max_output_bytes: int | None = None,
+) -> Finished:
+    """Run a program in a process group of its own, with `env` added to this process's environment.
+
+    The group is killed when the program exits, when it has written more than `max_output_bytes`, and when this call is
+    cancelled. For a time limit, use `asyncio.timeout`.
+
+    Raises:
+        OSError, ValueError: the program cannot be started.
+    """
+    process = _Process(stdin, max_output_bytes)
+    starting = asyncio.ensure_future(
+        asyncio.get_running_loop().subprocess_exec(
+            lambda: process, *argv, env={**os.environ, **(env or {})}, cwd=cwd, start_new_session=True
+        )
+    )
+    try:
+        # If asyncio handled a cancellation during the start, it would kill only the first process.
+        transport, _ = await asyncio.shield(starting)
+        await process.exited.wait()
+        # A process that has left the group may hold the pipes open.
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_PIPES_WAIT_S):
+                await process.closed.wait()
+    finally:
+        process.abandon()
+        if not starting.done() or (not starting.cancelled() and starting.exception() is None):
+            # The event loop may be closed next, so let it collect the process first.
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_PIPES_WAIT_S):
+                    await process.closed.wait()
+    out, err = process.output[1], process.output[2]
+    truncated = process.written_bytes > len(out) + len(err)
+    return Finished(transport.get_returncode() or 0, out.decode(errors="replace"), err.decode(errors="replace"), truncated)
