@@ -17,6 +17,7 @@ from wsaios.kernel.errors import Forbidden, InvalidInput, UnknownWorkflow
 from wsaios.kernel.run import Published
 from wsaios.kernel.task import MODEL
 from wsaios.kernel.views import RunView
+from wsaios.planning.workflow.commands import LOCAL_ONLY
 
 
 async def start(caller: Caller, request: requests.RunStart) -> int:
@@ -64,6 +65,11 @@ def _restricted(caller: Caller, content: bytes) -> bytes:
 
 
 def _check_step(caller: Caller, step: dict[str, Any]) -> None:
+    if "command" in step:
+        raise Forbidden(LOCAL_ONLY)
+    child = step.get("workflow")
+    if isinstance(child, str) and ":" in child and not caller.is_global:
+        raise UnknownWorkflow(child[:200])
     model, then, priority = step.get("model"), step.get("then"), step.get("priority")
     names = [step.get("handler"), isinstance(model, str) and MODEL + model, *(then if isinstance(then, list) else ())]
     check_call(caller, [name for name in names if isinstance(name, str)], step)

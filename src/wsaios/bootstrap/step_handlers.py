@@ -1,17 +1,19 @@
 """The built-in handlers of the workflow steps `command` and `workflow`."""
 
+import asyncio
 from collections.abc import Callable
 from typing import Any, Final
 
 from wsaios.engines.invoke.context import Context
-from wsaios.engines.invoke.verdicts import GiveUp
+from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.local.slot_release import releasing_slot
 from wsaios.engines.program import run_program
-from wsaios.kernel.errors import CallerError, RunFailed, UnknownRun, UnknownWorkflow
+from wsaios.kernel.errors import CallerError, NotRunning, RunFailed, UnknownRun, UnknownWorkflow
 from wsaios.kernel.ids import decode
 from wsaios.kernel.run import Published, Run
 from wsaios.kernel.task import COMMAND_HANDLER, WORKFLOW_HANDLER
 from wsaios.planning.workflow.plan import WorkflowPlan
+from wsaios.scheduler.runtime.lifecycle import Lifecycle
 from wsaios.scheduler.service.workflows import WorkflowService
 
 MAX_COMMANDS: Final = 32
@@ -28,7 +30,8 @@ class ChildFailed(GiveUp):
 class StepHandlers:
     """Runs commands and child workflows. A task that is not a workflow step fails, however it was submitted."""
 
-    def __init__(self, workflows: WorkflowService) -> None:
+    def __init__(self, workflows: WorkflowService, lifecycle: Lifecycle) -> None:
+        self._lifecycle = lifecycle
         self._workflows = workflows
 
     def by_name(self) -> dict[str, tuple[Callable[..., Any], dict[str, Any]]]:
@@ -60,11 +63,22 @@ class StepHandlers:
                 await self._start(number, name, version, values)
             except (CallerError, ChildFailed) as error:
                 return ChildFailed(f"cannot start the workflow {name!r}: {error}")
+        with releasing_slot():
+            return await self._result(number)
+
+    async def _result(self, number: int) -> Any:
+        result = asyncio.ensure_future(self._workflows.result(number))
+        stopping = asyncio.ensure_future(self._lifecycle.stopping.wait())
         try:
-            with releasing_slot():
-                return await self._workflows.result(number)
+            await asyncio.wait((result, stopping), return_when=asyncio.FIRST_COMPLETED)
+            return result.result() if result.done() else RetryAfter(0, "the scheduler is stopping")
         except RunFailed as error:
             return ChildFailed(str(error))
+        except NotRunning as error:
+            return RetryAfter(0, str(error))
+        finally:
+            result.cancel()
+            stopping.cancel()
 
     async def _start(self, number: int, name: str, version: int | None, values: dict[str, Any]) -> None:
         parent = ancestor = await self._workflows.run_of_task(number)

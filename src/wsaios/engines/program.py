@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 KEPT_BYTES: Final = 64 << 10
 """The end of each output stream that is kept. Escaped as JSON, both streams still fit in a task's result."""
-_SHOWN_CHARS: Final = 2000
+_SHOWN_CHARS: Final = 1000
 _PIPES_WAIT_S: Final = 1.0
 
 
@@ -123,4 +123,6 @@ async def run_program(
                     await process.closed.wait()
     out, err = process.output[1], process.output[2]
     truncated = process.written_bytes > len(out) + len(err)
-    return Finished(transport.get_returncode() or 0, out.decode(errors="replace"), err.decode(errors="replace"), truncated)
+    return Finished(
+        transport.get_returncode() or 0, out.decode(errors="replace"), err.decode(errors="replace"), truncated
+    )

@@ -143,7 +143,8 @@ class StoredDefinition(msgspec.Struct, array_like=True):
 class NewRun(msgspec.Struct):
     """A submitted run with validated input; `plan` is its definition as compiled by `planning`.
 
-    `digest` is a hash of the request, which is compared when the `idempotency_key` is reused.
+    `digest` is a hash of the request, which is compared when the `idempotency_key` is reused. `child_of` is the
+    task of the step that starts a child run, and becomes the run's id.
     """
 
     plan: Any
@@ -153,6 +154,7 @@ class NewRun(msgspec.Struct):
     idempotency_key: str = ""
     digest: str = ""
     callback: str = ""
+    child_of: int = 0
 
 
 class PublishedVersion(msgspec.Struct, frozen=True):

@@ -29,6 +29,10 @@ MODEL: Final = "model/"
 """Prefix of the names of handlers that run a model."""
 CALLBACK_HANDLER: Final = "wsaios.callback"
 """The built-in handler that posts the outcome of a task or run to its callback URL."""
+COMMAND_HANDLER: Final = "wsaios.command"
+"""The built-in handler of `command` steps."""
+WORKFLOW_HANDLER: Final = "wsaios.workflow"
+"""The built-in handler of `workflow` steps. The child run has the same number as the step's task."""
 GRADES: Final = ("bulk", "default", "interactive")
 """The priority classes, lowest first. A task's priority determines its class."""
 BULK_TO: Final = -50

@@ -184,6 +184,7 @@ class StepView(msgspec.Struct, frozen=True):
         items: Length of its fan-out list, or None. Of these, `done` have finished and `failed` did not succeed.
         event: The event that it waits for, or will wait for.
         kept: Number of events buffered for it. If it is waiting, its filter has rejected them.
+        children: Ids of the child runs that it has started, in the order of its fan-out list.
     """
 
     id: str
@@ -200,6 +201,7 @@ class StepView(msgspec.Struct, frozen=True):
     failure: Failure | None = None
     event: str = ""
     kept: int = 0
+    children: tuple[str, ...] = ()
 
 
 class Overview(msgspec.Struct, frozen=True):

@@ -7,6 +7,8 @@ from typing import Any, Protocol
 
 import msgspec
 
+from wsaios.bootstrap.step_handlers import StepHandlers
+from wsaios.bootstrap.wiring import Wiring
 from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.models import resolve
 from wsaios.kernel.errors import CallerError, InvalidInput, UnknownHandler, WsaiosError
@@ -29,6 +31,8 @@ SUFFIXES = (".yaml", ".yml", ".json")
 
 class HasHandlers(Protocol):
     """The handler registration methods of a scheduler."""
+
+    _wiring: Wiring
 
     def add_handler(
         self,
@@ -76,7 +80,12 @@ async def plan_from(definition: Definition) -> WorkflowPlan:
 
 def register_plan_handlers(scheduler: HasHandlers, known: Specs, plan: WorkflowPlan) -> None:
     """Register every handler that a plan calls; see `register_handlers`."""
-    names = (each for step in plan.steps for each in (handler_of(step), *step.then))
+    names = dict.fromkeys(each for step in plan.steps for each in (handler_of(step), *step.then))
+    wiring = scheduler._wiring  # noqa: SLF001
+    for name, (function, options) in StepHandlers(wiring.service.workflows, wiring.lifecycle).by_name().items():
+        if name in names and name not in known:
+            scheduler.add_handler(name, function, **options)
+            known[name] = msgspec.structs.replace(known[name], implicit=True)
     register_handlers(scheduler, known, names, imports=plan.definition.imports)
 
 

@@ -23,6 +23,12 @@ _STEP: Final = 2
 class StepOptions(TypedDict, total=False):
     """The optional settings of a step; None omits a setting."""
 
+    command: Sequence[str] | None
+    env: Mapping[str, str] | None
+    cwd: str | None
+    stdin: str | None
+    workflow: str | None
+    version: int | None
     when: str | None
     foreach: str | None
     max_parallel: int | None
@@ -81,7 +87,7 @@ class Workflow:
     ) -> str:
         """Add a step and return its id, for use in the `depends_on` of other steps.
 
-        A step has one of `handler`, `http` and `model`, or only waits for an event (`wait_for`).
+        A step has one of `handler`, `http`, `model`, `command` and `workflow`, or only waits for an event (`wait_for`).
         """
         names = [depends_on] if isinstance(depends_on, str) else list(depends_on)
         given = {"id": id, "handler": handler, "http": http, "model": model, "args": args, **options}

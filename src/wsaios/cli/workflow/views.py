@@ -140,6 +140,9 @@ def _note(step: StepView) -> str:
     parts = []
     if step.items is not None:
         parts.append(f"{step.done:,} of {step.items:,}" + (f", {step.failed:,} failed" if step.failed else ""))
+    if step.children:
+        more = f" and {len(step.children) - 1:,} more" if len(step.children) > 1 else ""
+        parts.append(f"child {step.children[0]}{more}")
     if step.attempts > 1:
         parts.append(f"{step.attempts} attempts")
     if step.failure is not None:

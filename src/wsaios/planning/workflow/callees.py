@@ -28,7 +28,7 @@ def check_callees(definition: Definition, find: Find, findings: Findings) -> Non
             if isinstance(callee, CallerError):
                 at: Path = ("then", position - 1) if position else ("model" if step.model else "handler",)
                 findings.append(Finding(("steps", number, *at), "unknown-handler", f"step {step.id!r}: {callee}", name))
-            elif callee is not None and not position and step.http is None:
+            elif callee is not None and not position and (step.handler or step.model):
                 try:
                     check_names(step.args, callee)
                 except InvalidInput as error:

@@ -1,5 +1,6 @@
 """Checks on `command` steps, which keep the choice of the program with the author of a local definition."""
 
+from collections.abc import Callable
 from typing import Final
 
 from wsaios.kernel.task import COMMAND_HANDLER, WORKFLOW_HANDLER
@@ -12,6 +13,8 @@ _FIELDS: Final = {COMMAND_HANDLER: "command", WORKFLOW_HANDLER: "workflow"}
 
 def check_command(number: int, step: Step, findings: Findings, *, imports: bool) -> None:
     """Add a finding for each way in which a run's data, or a network client, could choose a step's program."""
+    if not (step.command or step.workflow or step.then or step.handler in _FIELDS):
+        return
 
     def report(message: str, *path: str | int) -> None:
         where: Path = ("steps", number, *path)
@@ -23,8 +26,11 @@ def check_command(number: int, step: Step, findings: Findings, *, imports: bool)
             report(f"{name} cannot be named; write a step with the field {_FIELDS[name]}", *at)
     if step.lane and (step.command or step.workflow):
         report("a command or a child workflow is started by the scheduler itself, so it takes no lane", "lane")
-    if not step.command:
-        return
+    if step.command:
+        _check_program(step, report, imports=imports)
+
+
+def _check_program(step: Step, report: Callable[..., None], *, imports: bool) -> None:
     program = step.command[0]
     if not imports:
         report(f"with imports: false there are no commands: {LOCAL_ONLY}", "command")

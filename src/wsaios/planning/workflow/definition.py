@@ -10,10 +10,10 @@ from typing import Any, Final, Literal
 import msgspec
 
 from wsaios.kernel.limit import Amounts, amounts
-from wsaios.kernel.task import API_HANDLER, MODEL, CallOptions, Options
+from wsaios.kernel.task import API_HANDLER, COMMAND_HANDLER, MODEL, WORKFLOW_HANDLER, CallOptions, Options
 
 OnFailure = Literal["fail", "continue"]
-WORK: Final = ("handler", "http", "model")
+WORK: Final = ("handler", "http", "model", "command", "workflow")
 """The kinds of work. A step has exactly one of these fields, or none if it only waits for an event."""
 
 
@@ -66,6 +66,12 @@ class Step(_Part, CallOptions, frozen=True, gc=False, kw_only=True):
     concurrency_key: str = ""
     resources: dict[str, float] = {}
     costs: dict[str, float] = {}
+    command: tuple[str, ...] = ()
+    env: dict[str, str] = {}
+    cwd: str = ""
+    stdin: str = ""
+    workflow: str = ""
+    version: int | None = None
 
     @property
     def options(self) -> Options | None:
@@ -81,7 +87,21 @@ def handler_of(step: Step) -> str:
     """Return the name of the handler that runs a step, or an empty string if the step only waits."""
     if step.http is not None:
         return API_HANDLER
+    if step.command or step.workflow:
+        return COMMAND_HANDLER if step.command else WORKFLOW_HANDLER
     return f"{MODEL}{step.model}" if step.model is not None else step.handler or ""
+
+
+def command_templates(step: Step) -> dict[str, Any]:
+    """Return the fields of a `command` step whose strings are templates."""
+    return {"command": list(step.command), "env": step.env, "cwd": step.cwd, "stdin": step.stdin}
+
+
+def work_of(step: Step) -> str:
+    """Describe the work of any step but an `http` one, or return an empty string if the step only waits."""
+    if step.command:
+        return f"command {step.command[0]}"
+    return f"workflow {step.workflow}" if step.workflow else step.handler or step.model or ""
 
 
 class Definition(_Part, frozen=True, gc=False):

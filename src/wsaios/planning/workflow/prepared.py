@@ -7,8 +7,8 @@ from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed
 from wsaios.kernel.expression import Expression, Expressions
 from wsaios.planning.workflow.address import UrlTemplate
-from wsaios.planning.workflow.definition import Step
-from wsaios.planning.workflow.template import Template, expressions_in, filled, prepared
+from wsaios.planning.workflow.definition import Step, command_templates
+from wsaios.planning.workflow.template import Template, expressions_in, filled, prepared, written
 
 Context = Mapping[str, JsonValue]
 
@@ -35,7 +35,7 @@ class PreparedStep:
         self._foreach = compiled(step.foreach) if step.foreach else None
         wait_for = step.wait_for
         self._filter = compiled(wait_for.filter) if wait_for is not None and wait_for.filter else None
-        self._args = prepared(step.args, compiled)
+        self._args = prepared(command_templates(step) if step.command else step.args, compiled)
         http = step.http
         call = {} if http is None else {"url": http.url, "json": http.json, "params": http.params}
         self._http = prepared({name: value for name, value in call.items() if value is not None}, compiled)
@@ -92,13 +92,25 @@ class PreparedStep:
         http = self.step.http
         if http is None:
             found: dict[str, Any] = filled(self._args, context)  # type: ignore[assignment]  # dict in, dict out
-            return found
+            return _step_arguments(self.step, found)
         call: dict[str, Any] = filled(self._http, context)  # type: ignore[assignment]  # dict in, dict out
         call["method"] = http.method
         call["allow_private"] = http.allow_private
         if self.step.timeout_s is not None:
             call["timeout"] = self.step.timeout_s
         return call
+
+
+def _step_arguments(step: Step, found: dict[str, Any]) -> dict[str, Any]:
+    """Convert a step's filled templates to the arguments of its handler. A command gets only text."""
+    if step.command:
+        return {
+            "argv": [written(each) for each in found["command"]],
+            "env": {name: written(value) for name, value in found["env"].items()},
+            "cwd": written(found["cwd"]) if step.cwd else None,
+            "stdin": written(found["stdin"]),
+        }
+    return {"name": step.workflow, "version": step.version, "values": found} if step.workflow else found
 
 
 class Output:

@@ -8,7 +8,8 @@ from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInp
 from wsaios.kernel.expression import Expression, Expressions, Reference
 from wsaios.kernel.task import MODEL
 from wsaios.planning.calls import stages_of
-from wsaios.planning.workflow.definition import Definition, Http, Step, handler_of
+from wsaios.planning.workflow.commands import check_command
+from wsaios.planning.workflow.definition import Definition, Http, Step, command_templates, handler_of
 from wsaios.planning.workflow.finding import Finding, Findings, Path
 from wsaios.planning.workflow.inputs import check_declarations
 from wsaios.planning.workflow.order import StepOrder, children_of, cycles, ordered, unreached
@@ -64,6 +65,7 @@ def check_rules(
     checker = _ExpressionChecker(definition, index, findings, language)
     for number, step in enumerate(definition.steps):
         _check_names(number, step, handlers, findings)
+        check_command(number, step, findings, imports=definition.imports)
         checker.step(number, step, parents[number])
     checker.output()
     if not any(_affects_graph(finding) for finding in findings):
@@ -191,6 +193,8 @@ class _ExpressionChecker:
             self._value((*here, "args"), step.args, names, number, known)
         if step.http is not None:
             self._value((*here, "http"), _call(step.http), names, number, known)
+        if step.command:
+            self._value(here, command_templates(step), names, number, known)
 
     def output(self) -> None:
         """Check the workflow's output, which may read any step."""
@@ -238,7 +242,7 @@ class _ExpressionChecker:
             return
         for reference in expression.references:
             self._reference(path, placeholder, reference, names, number, known)
-        if path[-1] in _BARE and path[0] == "steps" and path[_FIELD] not in {"args", "http"}:
+        if path[-1] in _BARE and path[0] == "steps" and path[_FIELD] not in {"args", "http", "env"}:
             self._check_type(path, expression)
 
     def _check_type(self, path: Path, expression: Expression) -> None:

@@ -5,10 +5,19 @@ from typing import Any, Final
 from wsaios.kernel.limit import MAX_AMOUNT, UNIT
 from wsaios.kernel.task import TENANT_NAME
 from wsaios.planning.calls import MAX_STAGES
+from wsaios.planning.workflow.definition import WORK
 
 IDENTIFIER: Final = "^[A-Za-z_][A-Za-z0-9_]{0,99}$"
 STEP_ID: Final = "^[A-Za-z_][A-Za-z0-9_-]{0,99}$"
 NAME: Final = f"^({TENANT_NAME}:)?[A-Za-z0-9_][A-Za-z0-9_.-]{{0,99}}$"
+REQUIRES: Final = {
+    "max_parallel": "foreach",
+    "env": "command",
+    "cwd": "command",
+    "stdin": "command",
+    "version": "workflow",
+}
+"""The step fields that are valid only with another field."""
 _LONGEST_S: Final = 100_000_000_000
 _MAX_COUNT: Final = 1_000_000
 
@@ -83,6 +92,26 @@ _STEP: Final = _object(
         "handler": _text("The name of a handler, or MODULE:FUNCTION."),
         "http": {"$ref": "#/$defs/http"},
         "model": _text("The name of a model."),
+        "command": {
+            "type": "array",
+            "items": {"type": "string"},
+            "minItems": 1,
+            "description": "A program and its arguments, run without a shell. The arguments may contain ${ … }.",
+        },
+        "env": {
+            "type": "object",
+            "propertyNames": {"pattern": IDENTIFIER},
+            "additionalProperties": {"type": "string"},
+            "description": "Variables added to the command's environment. Values may contain ${ … }.",
+        },
+        "cwd": _text("The command's working directory. May contain ${ … }.", 4_000),
+        "stdin": {"type": "string", "description": "The command's standard input. May contain ${ … }."},
+        "workflow": {
+            "type": "string",
+            "pattern": NAME,
+            "description": "The name of a published workflow to run as a child, with args as its input.",
+        },
+        "version": _number("integer", 1, 1 << 31, "The child's version number (default: chosen by its route)."),
         "args": {"type": "object", "description": "Arguments. Strings may contain ${ … } with " + _EXPRESSION + "."},
         "depends_on": {
             "type": "array",
@@ -109,15 +138,13 @@ _STEP: Final = _object(
         "costs": _amounts("requests", "Amounts that each task consumes from rate limits, such as tokens: 500."),
         **_ATTEMPT_OPTIONS,
     },
-    "One step. It calls a handler, sends an HTTP request, calls a model, or only waits for an event.",
+    "One step. It calls a handler, a model or an HTTP service, runs a command or a workflow, or only waits.",
 ) | {
     "oneOf": [
-        {"required": ["handler"]},
-        {"required": ["http"]},
-        {"required": ["model"]},
-        {"required": ["wait_for"], "not": {"anyOf": [{"required": [each]} for each in ("handler", "http", "model")]}},
+        *({"required": [each]} for each in WORK),
+        {"required": ["wait_for"], "not": {"anyOf": [{"required": [each]} for each in WORK]}},
     ],
-    "dependentRequired": {"max_parallel": ["foreach"]},
+    "dependentRequired": {field: [needed] for field, needed in REQUIRES.items()},
 }
 _KINDS: Final = ["string", "integer", "number", "boolean", "array", "object", "null"]
 _COUNT: Final[dict[str, Any]] = {"type": "integer", "minimum": 0}

@@ -9,7 +9,7 @@ from wsaios.kernel.views import amount
 from wsaios.planning.json_errors import json_type_name
 from wsaios.planning.workflow.definition import WORK
 from wsaios.planning.workflow.finding import MAX_FINDINGS, Finding, Findings, Path
-from wsaios.planning.workflow.schema import NAME, SCHEMA, STEP_ID
+from wsaios.planning.workflow.schema import NAME, REQUIRES, SCHEMA, STEP_ID
 
 _TYPES: Final = {
     "string": "a string",
@@ -31,6 +31,7 @@ _PATTERNS: Final = {
 _UNITS: Final = "unit names consist of letters, digits and _, such as gpu or tokens; {} are counted automatically"
 _NAMING_RULES: Final = {
     "input": "input names consist of letters, digits and _, and must not begin with a digit",
+    "env": "variable names consist of letters, digits and _, and must not begin with a digit",
     "resources": _UNITS.format("tasks"),
     "costs": _UNITS.format("requests"),
 }
@@ -43,6 +44,7 @@ _FOREIGN_FIELDS: Final = {
     "name": "id",
     "with": "args",
     "uses": "handler",
+    "run": "command",
 }
 """Field names from other workflow systems, mapped to their equivalents here."""
 _COUNTS: Final = {
@@ -108,7 +110,10 @@ def _findings_for(error: Any, document: Any, findings: Findings) -> list[Finding
         known = _properties(error.schema_path)
         return [_unknown(path, name, known, findings) for name in detail]
     if "dependentRequired" in error.schema_path:
-        return [Finding((*path, "max_parallel"), "type", "max_parallel requires foreach", "max_parallel", at_key=True)]
+        alone = [field for field, needed in REQUIRES.items() if field in value and needed not in value]
+        return [
+            Finding((*path, each), "type", f"{each} requires {REQUIRES[each]}", each, at_key=True) for each in alone
+        ]
     if kind == "required":
         name = str(detail)
         return [Finding(path, "missing-field", f"{_describe(path, document)} needs {name!r}", name)]
@@ -132,7 +137,9 @@ def _no_work(path: Path, step: Any, document: Any) -> list[Finding]:
     given = [name for name in WORK if name in step]
     what = _describe(path, document)
     if not given:
-        return [Finding(path, "missing-field", f"{what} needs one of handler, http, model or wait_for")]
+        return [
+            Finding(path, "missing-field", f"{what} needs one of handler, http, model, command, workflow or wait_for")
+        ]
     message = f"{what} has {' and '.join(given)}; keep only one of them"
     return [Finding((*path, given[1]), "type", message, given[1], at_key=True)]
 

@@ -13,7 +13,7 @@ from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.retry import POISON_DEATHS, POISON_LOSSES, SUSPECT_DEATHS
 from wsaios.kernel.states import State
-from wsaios.kernel.task import BatchState, Failure, Flag, Task
+from wsaios.kernel.task import WORKFLOW_HANDLER, BatchState, Failure, Flag, Task
 from wsaios.kernel.trigger import TriggerSpec
 from wsaios.ports import events as ev
 from wsaios.ports.components import CoreComponents
@@ -350,6 +350,9 @@ class Core:
             return
         if self._died and self._stopping:
             self._requeue_or_lose(task, "its owner was killed while shutting down")
+        elif self._died and self.table.shards[task.shard].handler == WORKFLOW_HANDLER:
+            # It only waits for a child run, which may outlast any number of crashes.
+            self._requeue_or_lose(task, "its owner died while it ran", ran=False)
         elif self._died:
             # A crash with a group of suspects running cannot be attributed to any one of them.
             task.body.deaths += task.body.deaths < SUSPECT_DEATHS or not task.body.flags & Flag.GROUPED

@@ -20,6 +20,7 @@ class Lifecycle:
     Attributes:
         waits: After each `start`, start no task until `go`: more urgent work may not have reached the core yet.
         drained: `hold` or `drain` was called, so `go` has no effect.
+        stopping: Set once `stop` lets no more tasks start, so that calls which only wait need not use the grace period.
     """
 
     def __init__(self, loop: Loop, engine: Engine, reader: CallThread, pruning: Pruning, grace_s: float) -> None:
@@ -30,6 +31,7 @@ class Lifecycle:
         self._grace_s = grace_s
         self._stopped = self._requeued = self.drained = False
         self.waits = False
+        self.stopping = asyncio.Event()
 
     async def start(self, who: str, first: Sequence[Event] = ()) -> RecoveryState:
         """Take ownership of the ledger and start.
@@ -37,6 +39,7 @@ class Lifecycle:
         Raises:
             LedgerOwned, LedgerTooNew, LedgerBroken, LedgerUnavailable: nothing was started.
         """
+        self.stopping = asyncio.Event()
         opening = await self._loop.start(who, first=first)
         if self.waits or self.drained:
             # This event reaches the first step, because nothing has been awaited since the driver task was created.
@@ -93,6 +96,7 @@ class Lifecycle:
             self._loop.post(Barrier(barrier))
             # No step runs while the ledger is unavailable, so limit this wait to the grace period too.
             done, _ = await asyncio.wait((asyncio.gather(barrier, return_exceptions=True),), timeout=self._grace_s)
+            self.stopping.set()
             await self._engine.drain(self._grace_s if done else 0.0)
             if self._loop.running():
                 # Recall attempts that no worker has started, so that even at-most-once tasks can be requeued.

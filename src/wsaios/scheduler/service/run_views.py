@@ -11,7 +11,7 @@ from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, Outcome, Task
 from wsaios.kernel.views import RunView, StepView, moment
-from wsaios.planning.workflow.definition import Step
+from wsaios.planning.workflow.definition import Step, work_of
 from wsaios.scheduler.core.workflows.recovery import state_of
 
 _ENDED: Final = int(StepState.SUCCEEDED)
@@ -38,7 +38,7 @@ def run_view(run: Run) -> RunView:
 def step_view(step: Step, rows: list[StepRow], tasks: Mapping[int, Task | Outcome], *, over: bool) -> StepView:
     """Build the view of one step from its rows and their tasks; `over` says that the run has finished."""
     head = next((row for row in rows if row.item == WHOLE), None)
-    does = f"http {step.http.url}" if step.http is not None else step.handler or step.model or ""
+    does = f"http {step.http.url}" if step.http is not None else work_of(step)
     does = " → ".join((does, *step.then)) if does else does
     does = does or (f"waits for {step.wait_for.event}" if step.wait_for is not None else "")
     plain = StepView(step.id, "pending", does, step.depends_on)

@@ -86,8 +86,10 @@ class WorkflowService:
         given: Mapping[str, object] | None,
         options: Mapping[str, Any],
         sent: ClientToken = FROM_HERE,
+        *,
+        child_of: int = 0,
     ) -> int:
-        """Start a run of a validated plan, and return its id once it is durable.
+        """Start a run of a validated plan, and return its id once it is durable. See `NewRun` for `child_of`.
 
         Raises:
             InvalidInput: an input is missing, undeclared or of the wrong type, or an option is invalid.
@@ -97,6 +99,7 @@ class WorkflowService:
         values = bind_input(plan.definition, given)
         self.ready(plan)
         new = with_run_options(NewRun(plan, msgspec.json.encode(values).decode()), options)
+        new.child_of = child_of
         refuse_unsigned(new.callback, signs=self._signs)
         if new.idempotency_key:
             asked = plan.version.encode() + b"\0" + _SORTED.encode(values)
@@ -255,8 +258,23 @@ class WorkflowService:
         for at in plan.order:
             step = plan.steps[at]
             view = with_wait_start(step, step_view(step, rows.get(at, []), tasks, over=over), views, run)
+            if step.workflow:
+                view = msgspec.structs.replace(view, children=await self._children(rows.get(at, [])))
             views[step.id] = with_event(step, view, kept)
         return list(views.values())
+
+    async def run_of_task(self, number: int) -> Run | None:
+        """Return the run of which a task is a step, or None. For the id of a child run, that is its parent."""
+        task = (await self._tasks([number])).get(number)
+        return None if task is None or task.body.step is None else await self._run(task.body.step[0])
+
+    async def _children(self, rows: list[StepRow]) -> tuple[str, ...]:
+        ids = [row.task for row in rows if row.task]
+        started: set[int] = set()
+        for cursor in range(0, len(ids), _PAGE):
+            answer = await self._read(self._reads.asked, RunsById(tuple(ids[cursor : cursor + _PAGE])))
+            started.update(run.id for run in answer.runs)
+        return tuple(encode(number, "run") for number in ids if number in started)
 
     async def plan(self, version: str) -> WorkflowPlan:
         """Load the plan of a stored definition version.

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Final
 
-from wsaios.planning.workflow.definition import Step
+from wsaios.planning.workflow.definition import Step, work_of
 from wsaios.planning.workflow.plan import WorkflowPlan
 
 MAX_STEPS: Final = 200
@@ -38,7 +38,7 @@ def mermaid(plan: WorkflowPlan, most: int = MAX_STEPS) -> Iterator[str]:
 
 
 def _box(step: Step) -> str:
-    first = step.handler or step.model or (f"{step.http.method} {step.http.url}" if step.http else "")
+    first = f"{step.http.method} {step.http.url}" if step.http else work_of(step)
     work = " → ".join((first, *step.then))
     event = f"waits for {step.wait_for.event}" if step.wait_for is not None else ""
     lines = [step.id, *(each for each in (work, event) if each), *(["for each item"] if step.foreach else [])]

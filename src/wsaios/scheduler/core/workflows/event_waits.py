@@ -11,7 +11,7 @@ from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInp
 from wsaios.kernel.run import EARLY, BufferedEvent, RunState, StepState
 from wsaios.kernel.task import Failure
 from wsaios.kernel.trigger import EmittedEvent
-from wsaios.planning.workflow.definition import Step
+from wsaios.planning.workflow.definition import Step, handler_of
 from wsaios.ports.events import Signal
 from wsaios.ports.ledger import Answer, IdempotencyOf, IdempotencyRow, ResultsOf
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -337,7 +337,7 @@ class EventWaits:
     def _deliver(self, live_run: LiveRun, number: int, data: str) -> None:
         step = live_run.plan.steps[number]
         self._leave(live_run, number)
-        if step.handler or step.http or step.model:
+        if handler_of(step):
             live_run.states[number] = StepState.TOLD
             live_run.events[number] = data
             self._steps.put(live_run, number, StepState.TOLD, data=data)

@@ -95,7 +95,14 @@ class CompiledWorkflow:
     def plain(self, number: int) -> bool:
         """Return whether a step needs no evaluation, which is true of most steps in large workflows."""
         step = self.plan.steps[number]
-        if step.when or step.foreach or step.wait_for is not None or step.http is not None:
+        if (
+            step.when
+            or step.foreach
+            or step.wait_for is not None
+            or step.http is not None
+            or step.command
+            or step.workflow
+        ):
             return False
         return not step.args or b"${" not in _encode(step.args)
 

@@ -20,7 +20,7 @@ from wsaios.kernel.expression import Expressions
 from wsaios.kernel.ids import encode
 from wsaios.kernel.run import EARLY, NewRun, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
-from wsaios.kernel.task import IDEMPOTENCY_WINDOW_S, Failure, Task
+from wsaios.kernel.task import IDEMPOTENCY_WINDOW_S, WORKFLOW_HANDLER, Failure, Task
 from wsaios.planning.workflow.plan import plan_of
 from wsaios.ports.events import Act, Scope, Signal, StartRun
 from wsaios.ports.ledger import Answer, ById, DefinitionOf, IdempotencyOf, IdempotencyRow, ResultsOf, RunsById, StepsOf
@@ -85,7 +85,9 @@ class Runs:
         new = event.run
         pairs = [(RUN + new.tenant, new.idempotency_key)] if new.idempotency_key else []
         sent = [(CLIENT, event.client_token)] if event.client_token else []
-        if pairs or (sent and event.again):
+        if new.child_of:
+            self._table.ask(RunsById((new.child_of,)), partial(self._start_child, event))
+        elif pairs or (sent and event.again):
             asked = (*pairs, *sent)
             self._table.ask(IdempotencyOf(asked, self._table.now_us), partial(self._keys_found, event, pairs, sent))
         else:
@@ -168,7 +170,7 @@ class Runs:
             self._update_requeued()
         if self._effects is not table.effects:
             self._effects, self._outcomes_seen = table.effects, 0
-        if not self._live_runs and not self._steps.more():
+        if not self._live_runs and not self._recovered and not self._steps.more():
             self._outcomes_seen = len(table.effects.closed)
             return
         if not self._deferred:
@@ -188,6 +190,8 @@ class Runs:
             live_run = self._live_runs.get(step[0]) if step is not None else None
             if live_run is not None:
                 self._steps.ended(live_run, each.outcome, each.result)
+            if step is not None and each.handler == WORKFLOW_HANDLER:
+                self.end(each.outcome.id, f"its step in {encode(step[0], 'run')} has ended")
 
     def _update_requeued(self) -> None:
         """Cancel or pause requeued tasks, and tasks at a new stage, if their run is now stopping or paused."""
@@ -226,6 +230,17 @@ class Runs:
             commit.steps.extend(rows.values())
             self._steps.rows = {}
 
+    def _start_child(self, event: StartRun, answer: Answer) -> None:
+        """Start the child run of a step's task, unless it exists. A task that has ended could no longer cancel it."""
+        number = event.run.child_of
+        task = self._table.tasks.get(number)
+        if answer.runs or self.is_unfinished(number):
+            self._table.reply(event.token, number)
+        elif task is None or task.state != State.RUNNING:
+            self._table.reply(event.token, error=NotPossible("start a child of", encode(number), "not running", ""))
+        else:
+            self._begin(event, [], [])
+
     def _keys_found(self, event: StartRun, pairs: list[Pair], sent: list[Pair], answer: Answer) -> None:
         for row in answer.keys:
             self._keys.setdefault((row.tenant, row.key), row)
@@ -249,7 +264,7 @@ class Runs:
         table.reply(event.token, self._create(event.run, pairs, sent, compiled or CompiledWorkflow(plan)))
 
     def _create(self, new: NewRun, pairs: list[Pair], sent: list[Pair], compiled: CompiledWorkflow) -> int:
-        table, number = self._table, self._next()
+        table, number = self._table, new.child_of or self._next()
         run = self._new_run(new, number)
         rows = [IdempotencyRow(*pair, number, new.digest, table.now_us + _WINDOW_US) for pair in pairs]
         rows += [IdempotencyRow(*pair, number, "", table.now_us + CLIENT_WINDOW_US) for pair in sent]

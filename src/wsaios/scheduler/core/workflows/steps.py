@@ -436,7 +436,7 @@ class Steps:
 
 
 def _field(step: Step) -> str:
-    return "http" if step.http is not None else "args"
+    return "http" if step.http is not None else "command" if step.command else "args"
 
 
 def _decode_event(prepared: PreparedStep, event_json: str) -> Any:

@@ -1,0 +1,138 @@
+"""Steps that run a program."""
+
+import asyncio
+import json
+import sys
+
+import pytest
+
+from tests.servers.process_groups import HANGING, gone, pids_in
+from wsaios import Scheduler, Workflow
+from wsaios.kernel.errors import InvalidDefinition, RunFailed, TaskFailed
+
+SHOW = "import json, os, sys; print(json.dumps([sys.argv[1:], os.environ['WHO'], os.getcwd(), sys.stdin.read()]))"
+
+
+@pytest.fixture
+async def scheduler(tmp_path):
+    async with Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=0) as started:
+        yield started
+
+
+def one(command, declared=(), **fields):
+    step = {"id": "a", "command": command, "max_attempts": 1, **fields}
+    return {"name": "w", "input": {name: {} for name in declared}, "steps": [step], "output": "${steps.a.result}"}
+
+
+async def result_of(scheduler, definition, **values):
+    return await (await scheduler.run_workflow(definition, input=values)).result(60)
+
+
+async def test_each_expression_fills_one_argument_as_text(scheduler, tmp_path):
+    text = f"a b; touch {tmp_path}/made $(id) `id` * \"'\n${{input.n}} 中"
+    command = [sys.executable, "-I", "-c", SHOW, "${input.text}", "${input.n}", "n=${[input.n]}", ""]
+    fields = {"env": {"WHO": "${input.n}"}, "cwd": "${input.folder}", "stdin": "${input.text}"}
+    definition = one(command, ("text", "n", "folder"), **fields)
+    result = await result_of(scheduler, definition, text=text, n=7, folder=str(tmp_path))
+    assert json.loads(result.pop("stdout")) == [[text, "7", "n=[7]", ""], "7", str(tmp_path), text]
+    assert result == {"exit_code": 0, "stderr": "", "truncated": False}
+    assert not (tmp_path / "made").exists()
+
+
+async def test_only_the_end_of_long_or_binary_output_is_kept(scheduler):
+    script = r"head -c 3000000 /dev/zero; printf '\377end'; head -c 3000000 /dev/zero >&2"
+    result = await result_of(scheduler, one(["sh", "-c", script], stdin="unread" * 100_000))
+    assert (len(result["stdout"]), len(result["stderr"]), result["truncated"]) == (65_536, 65_536, True)
+    assert result["stdout"].endswith("\0\ufffdend")
+
+
+async def test_a_non_zero_exit_is_retried_and_fails_with_the_end_of_stderr(scheduler):
+    script = "seq 100000 >&2; echo disk full >&2; exit 3"
+    run = await scheduler.run_workflow(one(["sh", "-c", script], max_attempts=2, backoff_initial_s=0))
+    with pytest.raises(RunFailed, match=r"(?s)sh exited with code 3: .*100000\ndisk full$"):
+        await run.result(60)
+    (step,) = await run.steps()
+    assert (step.attempts, step.does) == (2, "command sh")
+
+
+@pytest.mark.parametrize(
+    ("command", "fields", "said"),
+    [
+        (["no-such-program"], {}, "cannot start 'no-such-program'"),
+        (["true"], {"cwd": "/no/such/folder"}, "in '/no/such/folder'"),
+        (["echo", "${'a\\x00b'}"], {}, "null byte"),
+    ],
+)
+async def test_a_program_that_cannot_start_is_not_retried(scheduler, command, fields, said):
+    run = await scheduler.run_workflow(one(command, max_attempts=3, **fields))
+    with pytest.raises(RunFailed, match=said):
+        await run.result(60)
+    assert (await run.steps())[0].attempts == 1
+
+
+@pytest.mark.parametrize("end", ["cancel", "stop", pytest.param("timeout", marks=pytest.mark.slow)])
+async def test_the_whole_process_group_is_killed(scheduler, tmp_path, end):
+    fields = {"timeout_s": 3} if end == "timeout" else {}
+    run = await scheduler.run_workflow(one(["sh", "-c", HANGING], cwd=str(tmp_path), **fields))
+    pids = await pids_in(tmp_path)
+    if end == "timeout":
+        assert "TimedOut" in (await run.wait(60)).failure.message
+    else:
+        await (run.cancel() if end == "cancel" else scheduler.stop())
+    await gone(pids)
+
+
+async def test_a_background_process_does_not_outlive_its_command(scheduler):
+    result = await result_of(scheduler, one(["sh", "-c", "sleep 600 & echo $!"]))
+    await gone([int(result["stdout"])])
+
+
+async def test_commands_fan_out_after_an_event(scheduler):
+    flow = Workflow("w", output="${steps.a.result.map(r, r.stdout)}")
+    flow.step("a", command=["echo", "${event.data}${item}"], foreach="[1, 2]", wait_for={"event": "go"})
+    run = await scheduler.run_workflow(flow)
+    await run.signal("go", "x")
+    assert await run.result(60) == ["x1\n", "x2\n"]
+
+
+async def test_the_handler_refuses_a_task_that_is_no_step(scheduler, tmp_path):
+    await result_of(scheduler, one(["true"]))
+    arguments = {"argv": ["touch", "made"], "env": {}, "cwd": str(tmp_path), "stdin": ""}
+    with pytest.raises(TaskFailed, match="only as a step"):
+        await (await scheduler.submit("wsaios.command", arguments)).result(60)
+    assert not await asyncio.to_thread((tmp_path / "made").exists)
+
+
+@pytest.mark.parametrize(
+    ("fields", "said"),
+    [
+        ({"command": "echo hi"}, "must be a list"),
+        ({"command": []}, "at least 1 element"),
+        ({"command": ["sleep", 1]}, "must be a string"),
+        ({"command": ["${input.x}"]}, "program must be a literal"),
+        ({"command": ["bin/${input.x}"]}, "program must be a literal"),
+        ({"command": ["ls"], "env": {"PATH": "${input.x}"}}, "PATH selects the program"),
+        ({"command": ["./run"], "cwd": "${input.x}"}, "absolute path"),
+        ({"command": ["ls"], "env": {"A=B": ""}}, "variable names"),
+        ({"command": ["ls", "${input.y}"]}, "no input 'y'"),
+        ({"command": ["ls"], "stdin": "${item}"}, "only in a step with foreach"),
+        ({"command": ["ls"], "args": {"a": 1}}, "takes no args"),
+        ({"command": ["ls"], "lane": "thread"}, "takes no lane"),
+        ({"command": ["ls"], "handler": "h"}, "keep only one"),
+        ({"handler": "h", "cwd": "."}, "cwd requires command"),
+        ({"handler": "h", "version": 1}, "version requires workflow"),
+        ({"handler": "wsaios.command", "args": {"argv": "${input.x}"}}, "cannot be named"),
+        ({"handler": "h", "then": ["wsaios.workflow"]}, "cannot be named"),
+        ({"workflow": "${input.x}"}, "must begin with a letter"),
+    ],
+)
+def test_flaws_are_found_before_a_run(fields, said):
+    flow = Workflow("w", input={"x": {}})
+    flow.step("a", **fields)
+    with pytest.raises(InvalidDefinition, match=said):
+        flow.check()
+
+
+async def test_a_definition_without_imports_has_no_commands(scheduler):
+    with pytest.raises(InvalidDefinition, match="imports: false"):
+        await scheduler.run_workflow(one(["true"]) | {"imports": False})

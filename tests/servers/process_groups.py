@@ -1,0 +1,27 @@
+"""A shell script that hangs with a child process, and waits for its start and its end."""
+
+import asyncio
+import subprocess
+
+HANGING = "trap '' TERM; sleep 600 & echo $$ $! > pids.new; mv pids.new pids; wait"
+
+
+async def until(holds):
+    async with asyncio.timeout(60):
+        while not holds():  # noqa: ASYNC110  # another process gives no event
+            await asyncio.sleep(0.01)
+
+
+async def pids_in(folder):
+    await until((folder / "pids").exists)
+    return [int(each) for each in (folder / "pids").read_text().split()]
+
+
+async def gone(pids):
+    await until(lambda: not any(map(_alive, pids)))
+
+
+def _alive(pid):
+    """A zombie counts as gone: the first process of a container may never collect it."""
+    state = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True, text=True, check=False).stdout
+    return state.strip()[:1] not in {"", "Z"}
