@@ -23,5 +23,7 @@ async def gone(pids):
 
 def _alive(pid):
     """A zombie counts as gone: the first process of a container may never collect it."""
-    state = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True, text=True, check=False).stdout
+    state = subprocess.run(
+        ["/bin/ps", "-o", "stat=", "-p", str(pid)], capture_output=True, text=True, check=False
+    ).stdout
     return state.strip()[:1] not in {"", "Z"}

@@ -66,7 +66,7 @@ async def test_a_version_can_be_chosen(scheduler):
 
 
 @pytest.mark.parametrize(
-    ("definition", "said"),
+    "definition, said",
     [
         (
             parent(args={"n": -1}),

@@ -56,7 +56,7 @@ async def test_a_non_zero_exit_is_retried_and_fails_with_the_end_of_stderr(sched
 
 
 @pytest.mark.parametrize(
-    ("command", "fields", "said"),
+    "command, fields, said",
     [
         (["no-such-program"], {}, "cannot start 'no-such-program'"),
         (["true"], {"cwd": "/no/such/folder"}, "in '/no/such/folder'"),
@@ -104,7 +104,7 @@ async def test_the_handler_refuses_a_task_that_is_no_step(scheduler, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("fields", "said"),
+    "fields, said",
     [
         ({"command": "echo hi"}, "must be a list"),
         ({"command": []}, "at least 1 element"),
