@@ -12,6 +12,7 @@ from wsaios.config.lanes import RemoteLane
 from wsaios.engines.remote.engine import Ownership, RemoteEngine
 from wsaios.engines.remote.router import Router
 from wsaios.engines.remote.supply import Supply
+from wsaios.engines.remote.transport import WorkerPool
 from wsaios.kernel.task import HandlerSpec, LaneSpec
 from wsaios.ports.engine import Engine, Work
 from wsaios.ports.events import HandlerRegistered, LaneRegistered
@@ -34,6 +35,7 @@ class RemoteLanes:
         engine: The engine for the scheduler's loop.
         loop: That loop; set it before the start.
         schemas: The JSON Schemas of the arguments of workers' handlers.
+        pools: The lanes whose number of workers the scheduler can change.
     """
 
     loop: Loop
@@ -51,9 +53,12 @@ class RemoteLanes:
         self._engines: dict[str, RemoteEngine] = {}
         self._lanes = {name: LaneRegistered(LaneSpec(name, 0), frozenset()) for name in configs}
         self.schemas: dict[str, dict[str, Any]] = {}
+        self.pools: dict[str, WorkerPool] = {}
         self._identity = ""
         for name, config in configs.items():
             transport = transports_of(config)[0](name, config, log.warning)
+            if isinstance(transport, WorkerPool):
+                self.pools[name] = transport
             self._engines[name] = engine = RemoteEngine(name, config, transport, warn=log.warning)
             engine.on_supply = partial(self._supplied, name)
             for handler in config.handlers:

@@ -134,6 +134,19 @@ def drain(
             print_lines([f"{view.id} is draining; calls still running: {view.running}"])
 
 
+@worker.command()
+def remove(
+    *,
+    config: ConfigOption = None,
+    lane: Annotated[str | None, typer.Option("--lane", help="The Ray lane; optional if there is only one.")] = None,
+) -> None:
+    """Kill the actors that a stopped scheduler left on a Ray cluster. A running scheduler replaces them."""
+    with reporting_errors():
+        from wsaios.sdk.ray_worker import remove_workers
+
+        print_lines([f"removed {name}" for name in remove_workers(config, Path.cwd(), lane)] or ["no actors"])
+
+
 def _pairs(option: str, given: list[str] | None) -> dict[str, str]:
     pairs = [each.partition("=") for each in given or ()]
     if not all(all(pair) for pair in pairs):

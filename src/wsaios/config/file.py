@@ -12,7 +12,7 @@ from wsaios.config.celery_apps import CeleryApp, celery_config, with_app_lanes
 from wsaios.config.cluster import ClusterConfig, cluster_config
 from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.documents import read_document
-from wsaios.config.lanes import LaneConfig, lanes_config
+from wsaios.config.lanes import LaneConfig, lanes_config, with_file
 from wsaios.config.models import ModelConfig, PoolConfig, Price, model_config
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.planning.calls import check_name
@@ -54,7 +54,7 @@ def read_config(path: str | Path | None, folder: Path) -> Config:
     try:
         check_table("", document, _SECTIONS)
         config = Config(file.parent, **{name: _SECTIONS[name](name, table) for name, table in document.items()})
-        return msgspec.structs.replace(config, lanes=with_app_lanes(config.lanes, config.celery))
+        return msgspec.structs.replace(config, lanes=with_app_lanes(with_file(config.lanes, file), config.celery))
     except InvalidInput as error:
         raise InputError(source, error.field, error.reason) from None
 

@@ -2,12 +2,15 @@
 
 import os
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Annotated, Final, Literal
 from urllib.parse import urlsplit
 
 import msgspec
+from msgspec.structs import replace
 
 from wsaios.config.convert import check_table, convert, key_path
+from wsaios.config.ray_lane import RayLane, split_ray_lane
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import LaneKind, LaneSpec
 from wsaios.planning.calls import check_name
@@ -35,9 +38,10 @@ class RemoteLane(msgspec.Struct, frozen=True):
         secret_env: The environment variable with the secret that signs messages. If it is named, it must be set.
         missed_heartbeats: A worker counts as lost once it has missed this many heartbeats in a row.
         adopt_s: How long a starting scheduler waits for workers to say which attempts they hold.
+        ray: The keys that only the engine ``ray`` has. They stand in the lane's own table.
     """
 
-    engine: Literal["celery"]
+    engine: Literal["celery", "ray"]
     broker: str = ""
     balance: Balance = "least_connections"
     handlers: tuple[str, ...] = ()
@@ -45,9 +49,13 @@ class RemoteLane(msgspec.Struct, frozen=True):
     heartbeat_s: Annotated[float, msgspec.Meta(ge=0.01, le=3600)] = 5.0
     missed_heartbeats: Annotated[int, msgspec.Meta(ge=1, le=10_000)] = 3
     adopt_s: Annotated[float, msgspec.Meta(ge=0, le=3600)] = 2.0
+    ray: RayLane | None = None
 
     def secret(self) -> bytes:
         """Return the secret that signs messages, or nothing. Raises `InvalidInput` if `secret_env` is not set."""
+        if self.ray is not None:
+            # Whoever can reach an actor can already run any code on the cluster.
+            return b""
         found = os.environ.get(self.secret_env or SECRET_VARIABLE, "")
         if self.secret_env and not found:
             raise InvalidInput("secret_env", f"the environment variable {self.secret_env} is not set")
@@ -75,6 +83,15 @@ def remote_lanes(lanes: Mapping[str, LaneConfig]) -> dict[str, RemoteLane]:
     return {name: lane for name, lane in lanes.items() if isinstance(lane, RemoteLane)}
 
 
+def with_file(lanes: Mapping[str, LaneConfig], file: Path) -> dict[str, LaneConfig]:
+    """Give the Ray lanes the path of the configuration file, which their actors read too."""
+    return dict(lanes) | {
+        name: replace(lane, ray=replace(lane.ray, file=str(file.absolute())))
+        for name, lane in remote_lanes(lanes).items()
+        if lane.ray is not None
+    }
+
+
 def local_lanes(lanes: Mapping[str, LaneConfig], given: Sequence[LaneSpec] = ()) -> tuple[LaneSpec, ...]:
     """Return the lanes `given` in code with the file's local lanes. The file's slots win, and other settings are kept.
 
@@ -85,7 +102,7 @@ def local_lanes(lanes: Mapping[str, LaneConfig], given: Sequence[LaneSpec] = ())
     for name, lane in lanes.items():
         if isinstance(lane, LocalLane):
             before = found.get(name, LaneSpec(name, lane.slots))
-            found[name] = msgspec.structs.replace(before, slots=lane.slots, kind=lane.kind or before.kind)
+            found[name] = replace(before, slots=lane.slots, kind=lane.kind or before.kind)
         elif name in found:
             raise InvalidInput(f"lanes[{name!r}]", "it is remote in the configuration file; remove it from the code")
     return tuple(found.values())
@@ -100,9 +117,13 @@ def _lane(path: str, name: str, table: object) -> LaneConfig:
     given = check_table(path, table)
     if given.get("engine", "local") == "local":
         return convert(path, {"kind": name, **given} if name in {"thread", "process"} else given, LocalLane)
-    lane = convert(path, given, RemoteLane)
     if name in _BUILT_IN:
         raise InvalidInput(path, "a built-in lane cannot be remote; give the lane another name")
+    if given["engine"] == "ray":
+        shared, ray = split_ray_lane(path, given)
+        return replace(convert(path, shared, RemoteLane), ray=ray)
+    check_table(path, given, [key for key in RemoteLane.__struct_fields__ if key != "ray"])
+    lane = convert(path, given, RemoteLane)
     try:
         address = urlsplit(lane.broker)
         valid = address.scheme in _BROKERS and bool(address.hostname) and address.port != 0

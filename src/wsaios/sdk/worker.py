@@ -23,6 +23,7 @@ from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.remote.capacity import GPU
 from wsaios.engines.remote.messages import Load, Offer, Registration
+from wsaios.engines.remote.transport import WorkerTransport
 from wsaios.engines.remote.worker import Worker
 from wsaios.kernel.errors import InvalidInput, MissingExtra, UnknownHandler
 from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER, MODEL, LaneSpec, Processes
@@ -53,14 +54,24 @@ class WorkerProgram:
 
     Args:
         app: Its handlers are offered too. Without it, only those in `options` or in the lane's table are.
+        hosted: The worker's id and transport, if its host provides them, as a Ray actor does.
 
     Raises:
         InvalidInput, UnknownHandler, MissingExtra: names the option, handler or library.
     """
 
-    def __init__(self, path: str | None, folder: Path, options: WorkerOptions, app: Scheduler | None = None) -> None:
+    def __init__(
+        self,
+        path: str | None,
+        folder: Path,
+        options: WorkerOptions,
+        app: Scheduler | None = None,
+        hosted: tuple[str, WorkerTransport] | None = None,
+    ) -> None:
         config = read_config(path, folder)
-        self.lane, lane = _lane_of(config, options.lane)
+        self.lane, lane = lane_of(config, options.lane)
+        warn = StderrLog().warning
+        worker, transport = hosted or (_new_id(), transports_of(lane)[1](self.lane, lane, warn))
         self._options = _checked(options)
         self.slots = check_integer(
             "--slots", len(usable_cpus()) if options.slots is None else options.slots, 1, MAX_SLOTS
@@ -84,15 +95,13 @@ class WorkerProgram:
         lanes = {
             str(kind): LaneSpec(kind, self.slots, kind, processes.get(kind, Processes())) for kind in kinds.values()
         }
-        warn = StderrLog().warning
-        transport = transports_of(lane)[1](self.lane, lane, warn)
         try:
             from wsaios.engines.remote import machine  # noqa: PLC0415
         except ModuleNotFoundError as error:
             raise MissingExtra(f"{error.name}, which a worker needs,", lane.engine) from error
         self._machine = machine
         self.worker = Worker(
-            f"{re.sub(r'[^A-Za-z0-9.-]', '-', socket.gethostname())}-{secrets.token_hex(3)}",
+            worker,
             self.lane,
             lane,
             transport,
@@ -153,7 +162,12 @@ class WorkerProgram:
         return Load(*self._machine.cpu_and_memory(), await asyncio.to_thread(self._machine.gpu), loaded)
 
 
-def _lane_of(config: Config, name: str | None) -> tuple[str, RemoteLane]:
+def _new_id() -> str:
+    return f"{re.sub(r'[^A-Za-z0-9.-]', '-', socket.gethostname())}-{secrets.token_hex(3)}"
+
+
+def lane_of(config: Config, name: str | None) -> tuple[str, RemoteLane]:
+    """Return the remote lane of that name, or without a name the only one. Raises `InvalidInput`."""
     remote = remote_lanes(config.lanes)
     if not remote:
         raise InvalidInput("--config", 'no lane is remote; add [lanes.NAME] with engine = "celery" and a broker')

@@ -5,7 +5,7 @@ acknowledged. It should keep their order, since a gap is only closed at a later 
 """
 
 from collections.abc import Callable
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 Deliver = Callable[[bytes], None]
 """Takes one message; may be called from any thread. Pass ``b""`` for an unreadable one, so that it is counted."""
@@ -32,6 +32,19 @@ class SchedulerTransport(Protocol):
 
     async def close(self) -> None:
         """Try briefly to send what is queued, and stop."""
+
+
+@runtime_checkable
+class WorkerPool(Protocol):
+    """A scheduler's end that also starts the workers. `size` is their wanted number, and each has `slots`."""
+
+    size: int
+    min_size: int
+    max_size: int
+    slots: int
+
+    def resize(self, size: int) -> int:
+        """Change the number of workers within its bounds, and return the new number. Surplus ones are drained."""
 
 
 class WorkerTransport(Protocol):

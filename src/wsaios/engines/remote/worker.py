@@ -116,6 +116,20 @@ class Worker:
             self._state = "draining"
             self._draining.set()
 
+    @property
+    def busy(self) -> int:
+        """The number of running calls."""
+        return len(self._engine.running())
+
+    @property
+    def draining(self) -> bool:
+        """Whether it takes no more calls."""
+        return self._state != "active"
+
+    def send_heartbeat(self) -> None:
+        """Send a heartbeat now, for a scheduler that has just begun to listen."""
+        self._send(0, self._heartbeat())
+
     async def _serve(self) -> None:
         with suppress(TimeoutError):
             async with self._grace:

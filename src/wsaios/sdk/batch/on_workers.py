@@ -1,9 +1,12 @@
-"""Stand-ins for a batch's handler or model class if only the workers of its lane can import it. None is ever called."""
+"""A batch in a remote lane: its Ray actors, and stand-ins for a handler or model class that only workers can import."""
 
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
+
+from wsaios.config.lanes import RemoteLane
 from wsaios.inference.custom import CustomModel
 from wsaios.kernel.errors import UnknownHandler
 from wsaios.sdk.handler_import import import_function
@@ -34,3 +37,10 @@ def allow_missing_class(model: ServedModel) -> None:
             _ = model.backend.source
         except UnknownHandler:
             model.backend.source = _AnyModel
+
+
+def with_own_actors(lane: RemoteLane, handler: str, batch_size: int | None) -> RemoteLane:
+    """Give a Ray lane actors that load the batch's handler and end with the command. Other lanes stay as they are."""
+    if lane.ray is None:
+        return lane
+    return replace(lane, handlers=(handler,), ray=replace(lane.ray, detached=False, batch_size=batch_size))

@@ -31,7 +31,7 @@ from wsaios.planning.limits import of_handler, rate_of
 from wsaios.planning.openai.batch_lines import ID_FIELD
 from wsaios.sdk.batch.budget import Budget
 from wsaios.sdk.batch.input_file import InputFile, InputTable
-from wsaios.sdk.batch.on_workers import allow_missing_class, function_or_stand_in
+from wsaios.sdk.batch.on_workers import allow_missing_class, function_or_stand_in, with_own_actors
 from wsaios.sdk.batch.openai_file import refuse_options, request_lines
 from wsaios.sdk.batch.output.kept_columns import KeptColumns
 from wsaios.sdk.batch.prompts import PromptOptions, prompts_of
@@ -127,7 +127,8 @@ class BatchPlan(msgspec.Struct, frozen=True):
     @property
     def remote(self) -> dict[str, RemoteLane]:
         """The batch's lane by its name, if that lane is remote."""
-        return _remote_lane(self.request, self.models)
+        lanes, request = _remote_lane(self.request, self.models), self.request
+        return {name: with_own_actors(lane, request.callee, request.batch_size) for name, lane in lanes.items()}
 
     def meta(self) -> dict[str, Any]:
         """Return the metadata stored with the batch, which distinguishes it from other batches."""

@@ -1,0 +1,169 @@
+"""`ActorPool`: keeps the wanted number of actors, and relays their messages. It runs in the driver process."""
+
+import asyncio
+import secrets
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Final
+
+import ray
+from ray.exceptions import ActorUnavailableError, RayError
+
+from wsaios.engines.ray.cluster import find_actors, revision_of, start_actor
+from wsaios.engines.ray.pipe import FromDriver, Gone, Problem, Ready, Relay, Setup
+
+_RETRY_S: Final = 1.0
+_MAX_RETRY_S: Final = 30.0
+_CLOSE_S: Final = 2.0
+_SLOW_START_S: Final = 30.0
+
+
+class _Actor:
+    """The driver's view of one actor.
+
+    Attributes:
+        used: It has sent a message, or an earlier driver started it; so it may hold calls.
+        leaving: It is draining, and no longer counts towards the pool's size.
+    """
+
+    def __init__(self, name: str, handle: Any, *, used: bool) -> None:
+        self.name = name
+        self.handle = handle
+        self.used = used
+        self.leaving = False
+        self.busy = 0
+        self.answered = asyncio.Event()
+        self.outgoing: list[bytes] = []
+        self.filled = asyncio.Event()
+        self.delivered = asyncio.Event()
+        self.delivered.set()
+        self.task: asyncio.Task[None] | None = None
+
+
+class ActorPool:
+    """Replaces actors that end, and drains those that are surplus or run outdated code."""
+
+    def __init__(self, setup: Setup, tell: Callable[[FromDriver], None], group: asyncio.TaskGroup) -> None:
+        self._setup = setup
+        self._tell = tell
+        self._group = group
+        self._id = secrets.token_hex(8)
+        self._revision = revision_of(setup) if setup.ray.outlives_scheduler else secrets.token_hex(3)
+        self._actors: dict[str, _Actor] = {}
+        self._size = setup.ray.actors
+        self._retry_s = _RETRY_S
+        self._started = self._closed = False
+
+    async def start(self) -> None:
+        """Take over the actors of earlier schedulers, and start the missing ones."""
+        for name, handle in find_actors(self._setup.lane).items():
+            self._add(_Actor(name, handle, used=True)).leaving = name.split("-")[-2] != self._revision
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._setup.adopt_s):
+                for actor in list(self._actors.values()):
+                    await actor.answered.wait()
+        self._tell(Ready())
+        self._started = True
+        self.resize(self._size)
+
+    def resize(self, size: int) -> None:
+        """Start or drain actors until `size` remain. Those that have not started go first, then the least busy."""
+        self._size = size
+        if self._closed or not self._started:
+            return
+        staying = [actor for actor in self._actors.values() if not actor.leaving]
+        staying.sort(key=lambda actor: (actor.answered.is_set(), actor.busy), reverse=True)
+        for actor in staying[size:]:
+            actor.leaving = True
+            if actor.used:
+                actor.handle.drain.remote()
+            else:
+                ray.kill(actor.handle)
+        for _ in range(size - len(staying)):
+            self._add(_Actor(*start_actor(self._setup, self._revision), used=False))
+
+    def send(self, worker: str, messages: list[bytes]) -> None:
+        """Queue messages for an actor, or drop them if it is gone."""
+        actor = self._actors.get(worker)
+        if actor is not None:
+            actor.outgoing += messages
+            actor.filled.set()
+            actor.delivered.clear()
+
+    async def close(self) -> None:
+        """Try briefly to deliver what is queued, and stop relaying."""
+        self._closed = True
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_CLOSE_S):
+                for actor in list(self._actors.values()):
+                    await actor.delivered.wait()
+        for actor in self._actors.values():
+            if actor.task is not None:
+                actor.task.cancel()
+
+    def _add(self, actor: _Actor) -> _Actor:
+        self._actors[actor.name] = actor
+        actor.task = self._group.create_task(self._serve(actor))
+        return actor
+
+    async def _serve(self, actor: _Actor) -> None:
+        helpers = [self._group.create_task(each) for each in (self._deliver(actor), self._warn_if_slow(actor))]
+        try:
+            error = await self._poll(actor)
+        except RayError as died:
+            error = "" if actor.leaving else str(died)
+        finally:
+            for helper in helpers:
+                helper.cancel()
+        ray.kill(actor.handle)
+        actor.answered.set()
+        self._tell(Gone(actor.name))
+        if error:
+            self._tell(Problem(f"a Ray actor {'died' if actor.used else 'cannot start'}; replacing it", error))
+        if error and not actor.used:
+            # It keeps its place in the pool meanwhile, so that a broken handler does not start actors in a tight loop.
+            wait_s, self._retry_s = self._retry_s, min(2 * self._retry_s, _MAX_RETRY_S)
+            await asyncio.sleep(wait_s)
+        del self._actors[actor.name]
+        self.resize(self._size)
+
+    async def _poll(self, actor: _Actor) -> str:
+        """Relay an actor's messages until its worker ends, and return the text of its error."""
+        while True:
+            try:
+                messages, actor.busy, draining, error = await actor.handle.poll.remote(self._id)
+            except ActorUnavailableError:
+                await asyncio.sleep(_RETRY_S)
+                continue
+            if messages:
+                actor.used, self._retry_s = True, _RETRY_S
+                self._tell(Relay(actor.name, messages))
+            actor.answered.set()
+            if error is not None:
+                return str(error)
+            if actor.leaving and not draining:
+                actor.handle.drain.remote()
+            elif draining and not actor.leaving:
+                actor.leaving = True
+                self.resize(self._size)
+
+    async def _deliver(self, actor: _Actor) -> None:
+        """Make one call at a time, because Ray does not keep the order of calls to an async actor."""
+        while True:
+            await actor.filled.wait()
+            actor.filled.clear()
+            messages, actor.outgoing = actor.outgoing, []
+            # The scheduler repeats what was lost, and `_poll` notices a death.
+            with suppress(RayError):
+                await actor.handle.deliver.remote(messages)
+            if not actor.outgoing:
+                actor.delivered.set()
+
+    async def _warn_if_slow(self, actor: _Actor) -> None:
+        await asyncio.sleep(_SLOW_START_S)
+        if not actor.answered.is_set():
+            lane = self._setup.ray
+            wanted = {"CPU": lane.cpus, "GPU": lane.gpus, **lane.resources}
+            free = ray.available_resources()
+            amounts = (f"{name} {each:g} (free: {free.get(name, 0):g})" for name, each in wanted.items() if each)
+            self._tell(Problem("a Ray actor has not started yet", f"{actor.name} asks for {', '.join(amounts)}"))
