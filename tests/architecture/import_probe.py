@@ -16,7 +16,7 @@ from pathlib import Path
 
 FOREIGN = ("KMP_DUPLICATE_LIB_OK",)  # threadpoolctl sets it for the OpenMP of other libraries
 # Their own imports read system files; only adapters that need them import them.
-LIBRARIES = ("openpyxl", "celery.worker.consumer", "psutil", "prometheus_client")
+LIBRARIES = ("openpyxl", "celery.worker.consumer", "psutil", "ray", "prometheus_client")
 CODE = (".py", ".pyc", ".so", ".pth")
 REFUSED = (
     "socket.",
