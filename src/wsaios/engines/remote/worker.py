@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -43,6 +44,9 @@ from wsaios.ports.engine import (
 )
 from wsaios.ports.workers import WorkerState
 
+_RESTORE_PATIENCE: Final = 10
+"""How many times `missed_heartbeats` a worker keeps its calls for a newer owner before it serves an older epoch."""
+
 
 class Worker:
     """Serves the newest owner of one ledger at a time.
@@ -77,6 +81,7 @@ class Worker:
         self._link: Link[Joined | Sequence[Report]] = Link()
         self._ledger = ""
         self._session: Session = (0, 0)
+        self._left: set[tuple[str, Session]] = set()
         self._missed = config.missed_heartbeats + 1
         self._state: WorkerState = "active"
         self._load = Load()
@@ -182,11 +187,24 @@ class Worker:
                     else:
                         self._control(each)
 
-    async def _join(self, command: Command) -> bool:
-        """Open the command's session, unless the current owner is newer or of another ledger, and is still heard."""
-        continues = command.ledger == self._ledger and command.session > self._session
-        if isinstance(command.body, Leaving) or (self._hears() and not continues):
+    def _may_start_over(self, command: Command) -> bool:
+        """Return whether to drop all calls for an owner that is older than the current one, or of another ledger."""
+        if self._hears():
             return False
+        if command.ledger != self._ledger or self._missed > _RESTORE_PATIENCE * self._config.missed_heartbeats:
+            return True
+        # An older epoch is that of a ledger restored from a backup or, more often, of a leader that was replaced.
+        return not self._engine.running() and not any(ended_by(report) for report in self._unacknowledged())
+
+    async def _join(self, command: Command) -> bool:
+        """Open the command's session if the worker may, and return whether it did."""
+        continues = command.ledger == self._ledger and command.session > self._session
+        # A session's message numbers are gone once it is left. Its owner, if alive, opens a new one.
+        if isinstance(command.body, Leaving) or (command.ledger, command.session) in self._left:
+            return False
+        if not (continues or self._may_start_over(command)):
+            return False
+        self._left.add((self._ledger, self._session))
         if not continues:
             # Attempts of different ledgers can have the same ids.
             await self._engine.start(self._report)

@@ -8,8 +8,9 @@ import pytest
 from tests.conformance.engine.remote import Wire, WorkerEnd, no_load
 from wsaios.config.lanes import RemoteLane
 from wsaios.engines.local import Handlers, LocalEngine
+from wsaios.engines.local.tracker import silent
 from wsaios.engines.remote.engine import Ownership, RemoteEngine
-from wsaios.engines.remote.messages import Offer, Registration
+from wsaios.engines.remote.messages import Codec, Command, Notice, Offer, Registration, Run
 from wsaios.engines.remote.worker import Worker
 from wsaios.kernel.task import HandlerSpec, LaneSpec
 from wsaios.ports.engine import Attempt, Ended, Work, WorkerLost
@@ -164,3 +165,38 @@ async def test_a_call_that_outlasts_the_grace_period_is_reported_as_lost():
         lane.worker.drain(0.01)
         await until(lambda: not owner.workers())
         assert owner.reports == [WorkerLost([(1, 1)], "worker w was stopped")]
+
+
+def late_command(lane, session, number=0, body=None):
+    command = Command("w", "ledger", session, number, 0, body)
+    lane.wire.send("w", Codec("lane", b"", Notice, silent).encode(command))
+
+
+async def test_a_late_command_of_a_replaced_owner_cancels_no_call_between_two_owners():
+    async with Lane() as lane:
+        second = await lane.owner(Ownership("ledger", 2))
+        await second.submit(works(1))
+        await until(lambda: lane.runs)
+        await second.stop()
+        late_command(lane, (1, 1))
+        third = await lane.owner(Ownership("ledger", 3, [(1, 1)]))
+        assert (third.adopted, lane.cancelled) == ([[(1, 1)]], [])
+
+
+async def test_a_worker_does_not_return_to_a_session_that_it_has_left():
+    async with Lane() as lane:
+        lane.gate.set()
+        await lane.owner(Ownership("ledger", 1))
+        second = await lane.owner(Ownership("ledger", 2))
+        await second.stop()
+        late_command(lane, (1, 1), 1, [Run(works(1))])
+        third = await lane.owner(Ownership("ledger", 3))
+        await third.submit(works(2))
+        assert await third.drain(60)
+        assert lane.runs == {2: 1}
+
+
+async def test_an_idle_worker_serves_a_ledger_that_was_restored_to_an_older_epoch():
+    async with Lane() as lane:
+        await (await lane.owner(Ownership("ledger", 9))).stop()
+        assert (await lane.owner(Ownership("ledger", 4))).workers()
