@@ -24,9 +24,23 @@ def remote_measures(*, quick: bool) -> list[Measure]:
         ),
         Figure("ideal_s", "the ideal makespan", "s", detail=True),
     )
+    leader = (
+        Figure("per_s", "one-second tasks on simulated workers", "/s"),
+        Figure("cpu_us", "the leader's CPU time per task", "µs"),
+        Figure("idle_percent", "the leader's CPU use for heartbeats alone", "%"),
+    )
+    fleets = [(20, 8, 200)] if quick else [(100, 8, 8000), (1000, 8, 30_000), (100, 80, 30_000)]
+    keys = (Figure("moved_percent", "keys that move when a ninth worker joins eight", "%"),)
     n, rounds = (500, 2) if quick else (50_000, 30)
     return [
         Measure("remote.overhead", "remote", overhead, {"what": "overhead", "n": n}),
         Measure("remote.scaling", "remote", scaling, {"what": "scaling", "workers": workers, "rounds": rounds}),
         Measure("remote.balance", "remote", balance, {"what": "balance", "rounds": rounds}),
+        Measure("remote.keys", "moved_keys", keys, {"n": n}, durable=False),
+        *(
+            Measure(
+                f"remote.leader.{count}x{slots}", "many_workers", leader, {"workers": count, "slots": slots, "n": n}
+            )
+            for count, slots, n in fleets
+        ),
     ]
