@@ -78,6 +78,7 @@ class RemoteEngine:
         self._active: dict[str, Member] = {}
         self._supply = Supply()
         self._offered: set[str] = set()
+        self._publishing: asyncio.Handle | None = None
 
     async def start(self, sink: OutcomeSink) -> None:
         """Find the workers, and adopt the running attempts that they hold."""
@@ -87,10 +88,12 @@ class RemoteEngine:
         self.on_supply(self._supply)
         await self._roster.open(self.ownership.ledger, self.ownership.epoch)
         self._adoptable = set()
+        self.changed()
 
     async def stop(self) -> None:
         """Disconnect. Calls keep running on their workers, for the next owner to adopt."""
         self._sink, self._active, self._supply = None, {}, Supply()
+        self._cancel_publishing()
         self._calls.clear()
         await self._roster.close()
 
@@ -153,7 +156,9 @@ class RemoteEngine:
         return self._roster.codec.dropped
 
     def workers(self) -> list[WorkerView]:
-        """Describe the workers."""
+        """Describe the workers. What each of them offers has been published."""
+        if self._publishing is not None:
+            self.changed()
         return [member.view(self.lane) for _, member in sorted(self._roster.members.items()) if member.joined]
 
     def drain_worker(self, worker: str) -> WorkerView | None:
@@ -179,10 +184,13 @@ class RemoteEngine:
                 self.adopted.append(keys)
         if obsolete:
             self._roster.tell(member, Control(cancel=obsolete))
-        self.changed()
+        # Summing up takes a pass over all workers, so those that join together share one.
+        if self._publishing is None:
+            self._publishing = asyncio.get_running_loop().call_soon(self.changed)
 
     def changed(self) -> None:
         """Publish what the workers offer now, and place the waiting calls accordingly."""
+        self._cancel_publishing()
         joined = [member for member in self._roster.members.values() if member.joined]
         self._active = {member.id: member for member in joined if not member.draining}
         draining = sum(member.capacity.busy for member in joined if member.draining)
@@ -208,6 +216,11 @@ class RemoteEngine:
         # The scheduler must learn of the missing slots first, or it would fill them again.
         self.changed()
         self._report(reports)
+
+    def _cancel_publishing(self) -> None:
+        if self._publishing is not None:
+            self._publishing.cancel()
+            self._publishing = None
 
     def _take(self, work: Work) -> Receipt:
         if self._sink is None or work.lane != self.lane or work.handler not in self._offered or not work.attempts:

@@ -27,8 +27,9 @@ def supply_of(workers: Sequence[Capacity], draining_calls: int, before: Supply) 
     calls: Counter[str] = Counter()
     offers: dict[str, Offer] = {}
     for each in workers:
-        total.update(each.resources)
-        largest.update({unit: max(amount, largest.get(unit, 0)) for unit, amount in each.resources.items()})
+        for unit, amount in each.resources.items():
+            total[unit] += amount
+            largest[unit] = max(amount, largest.get(unit, 0))
         # The description of the worker that joined last wins, as it should during an upgrade.
         offers.update(each.registration.handlers)
         for name in each.registration.handlers:
