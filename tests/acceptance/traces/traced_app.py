@@ -1,0 +1,3 @@
+from tests.acceptance.traces.traced_jobs import build
+
+app = build()
