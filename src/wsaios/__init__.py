@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from wsaios.bootstrap.json_log import use_json_logs
     from wsaios.bootstrap.settings import Settings
     from wsaios.engines.invoke.context import Context
     from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
@@ -73,6 +74,7 @@ __all__ = [
     "errors",
     "policies",
     "submit_in",
+    "use_json_logs",
 ]
 
 _EXPORTS = {
@@ -118,6 +120,7 @@ _EXPORTS = {
     "Why": "wsaios.kernel.views",
     "Workflow": "wsaios.sdk.workflows",
     "submit_in": "wsaios.sdk.remote.transaction",
+    "use_json_logs": "wsaios.bootstrap.json_log",
 }
 
 _MODULES = {"errors": "wsaios.kernel.errors", "policies": "wsaios.kernel.policy"}

@@ -18,11 +18,12 @@ from wsaios.kernel.run import Published
 from wsaios.kernel.task import MODEL
 from wsaios.kernel.views import RunView
 from wsaios.planning.workflow.commands import LOCAL_ONLY
+from wsaios.ports.trace_context import continued
 
 
 async def start(caller: Caller, request: requests.RunStart) -> int:
     """Start a run for the caller's tenant, of a definition or of a workflow that it can see."""
-    options = run_options(caller, request.options)
+    options = run_options(caller, continued(request.options))
     checked = replace(request, options=options, token=caller.token(request.token))
     if request.definition:
         checked = replace(checked, definition=_restricted(caller, request.definition))

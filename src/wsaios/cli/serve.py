@@ -9,7 +9,14 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from wsaios.cli.errors import reporting_errors
-from wsaios.cli.options import ConfigOption, LedgerOption, MetricsHostOption, MetricsPortOption
+from wsaios.cli.options import (
+    ConfigOption,
+    LedgerOption,
+    LogFormat,
+    LogFormatOption,
+    MetricsHostOption,
+    MetricsPortOption,
+)
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
 
@@ -62,6 +69,7 @@ def serve(  # noqa: C901  # one argument for each option
     config: ConfigOption = None,
     metrics_port: MetricsPortOption = None,
     metrics_host: MetricsHostOption = "127.0.0.1",
+    log_format: LogFormatOption = LogFormat.TEXT,  # noqa: ARG001  # its callback applies it
 ) -> None:
     """Run a scheduler and serve its REST API, until SIGINT or SIGTERM.
 

@@ -6,7 +6,14 @@ from typing import Annotated
 import typer
 
 from wsaios.cli.errors import reporting_errors
-from wsaios.cli.options import ConfigOption, LedgerOption, MetricsHostOption, MetricsPortOption
+from wsaios.cli.options import (
+    ConfigOption,
+    LedgerOption,
+    LogFormat,
+    LogFormatOption,
+    MetricsHostOption,
+    MetricsPortOption,
+)
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
 
@@ -37,6 +44,7 @@ def work(
     *,
     metrics_port: MetricsPortOption = None,
     metrics_host: MetricsHostOption = "127.0.0.1",
+    log_format: LogFormatOption = LogFormat.TEXT,  # noqa: ARG001  # its callback applies it
 ) -> None:
     """Run a scheduler that executes the ledger's tasks and fires its triggers, until SIGINT or SIGTERM.
 
@@ -81,6 +89,8 @@ async def _work(
         scheduler.add_handler(name, import_function(name, origin), lane=lane)
     if rules is not None:
         await scheduler.watch_rules(origin / rules)
+    if (traces := scheduler._traces) is not None:  # noqa: SLF001  # not part of the public API
+        traces.share()
     await scheduler.start()
     try:
         if folder is not None:

@@ -8,7 +8,15 @@ import typer
 
 from wsaios.cli.connect import open_client
 from wsaios.cli.errors import reporting_errors
-from wsaios.cli.options import ConfigOption, JsonOption, LedgerOption, MetricsHostOption, MetricsPortOption
+from wsaios.cli.options import (
+    ConfigOption,
+    JsonOption,
+    LedgerOption,
+    LogFormat,
+    LogFormatOption,
+    MetricsHostOption,
+    MetricsPortOption,
+)
 from wsaios.cli.terminal.output import plain, print_json, print_lines
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
@@ -53,6 +61,7 @@ def start(
     ] = 30.0,
     metrics_port: MetricsPortOption = None,
     metrics_host: MetricsHostOption = "127.0.0.1",
+    log_format: LogFormatOption = LogFormat.TEXT,  # noqa: ARG001  # its callback applies it
 ) -> None:
     """Run the tasks of a remote lane, until SIGINT or SIGTERM drains the worker."""
     with reporting_errors():

@@ -14,6 +14,7 @@ from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.documents import read_document
 from wsaios.config.lanes import LaneConfig, lanes_config, with_file
 from wsaios.config.models import ModelConfig, PoolConfig, Price, model_config
+from wsaios.config.traces import TracesConfig, traces_config
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.planning.calls import check_name
 
@@ -31,6 +32,7 @@ class Config(msgspec.Struct, frozen=True):
     lanes: dict[str, LaneConfig] = {}
     celery: dict[str, CeleryApp] = {}
     cluster: ClusterConfig | None = None
+    traces: TracesConfig = TracesConfig()
 
 
 def read_config(path: str | Path | None, folder: Path) -> Config:
@@ -82,5 +84,6 @@ _SECTIONS: Final[dict[str, Callable[[str, object], Any]]] = {
     "lanes": lanes_config,
     "celery": celery_config,
     "cluster": cluster_config,
+    "traces": traces_config,
 }
 """The parser of each top-level table. Each is a field of `Config`."""

@@ -154,6 +154,7 @@ class NewRun(msgspec.Struct):
     idempotency_key: str = ""
     digest: str = ""
     callback: str = ""
+    traceparent: str | None = None
     child_of: int = 0
 
 

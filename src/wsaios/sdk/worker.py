@@ -20,7 +20,6 @@ from wsaios.config.file import Config, read_config
 from wsaios.config.lanes import RemoteLane, remote_lanes
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.schema import arguments_schema
-from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.remote.capacity import GPU
 from wsaios.engines.remote.messages import Load, Offer, Registration
 from wsaios.engines.remote.transport import WorkerTransport
@@ -32,6 +31,7 @@ from wsaios.ports.telemetry import LaneLoad
 from wsaios.sdk.definitions import register_handlers
 from wsaios.sdk.embedded.scheduler import Scheduler
 from wsaios.sdk.handler_import import import_function
+from wsaios.sdk.observed_engine import ObservedEngine
 
 _MAX_GPUS: Final = 1024
 
@@ -100,12 +100,16 @@ class WorkerProgram:
         except ModuleNotFoundError as error:
             raise MissingExtra(f"{error.name}, which a worker needs,", lane.engine) from error
         self._machine = machine
+        emit = None if host._traces is None else host._traces.emit
+        self._engine = ObservedEngine(
+            host._handlers, lanes, warn, emit, {"wsaios.worker.id": worker, "wsaios.lane": self.lane}
+        )
         self.worker = Worker(
             worker,
             self.lane,
             lane,
             transport,
-            LocalEngine(host._handlers, lanes, warn=warn),
+            self._engine,
             lanes=kinds,
             registration=self._registration,
             measure=self._measure,
@@ -119,10 +123,15 @@ class WorkerProgram:
         # The cache of answers is in the ledger, which a worker cannot reach.
         models.answers = None
         models.preload()
+        if (traces := self._host._traces) is not None:
+            traces.start()
+            traces.share()
         try:
             await self.worker.run()
         finally:
             await models.unload()
+            if traces is not None:
+                await traces.stop()
 
     def serving_metrics(self, host: str, port: int) -> AbstractAsyncContextManager[str]:
         """Serve Prometheus metrics during the block, and yield their URL."""
@@ -130,7 +139,7 @@ class WorkerProgram:
 
         async def scrape() -> bytes:
             load = LaneLoad(self.slots, len(self.worker._engine.running()))
-            return exposition.worker_text(self.lane, load, connected=self.worker._hears())
+            return exposition.worker_text(self.lane, load, self._engine.outcomes(), connected=self.worker._hears())
 
         return endpoint.serving(scrape, host, port)
 

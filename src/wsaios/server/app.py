@@ -9,6 +9,7 @@ from functools import partial
 
 from wsaios.access.gate import Access
 from wsaios.api.online import OnlineCalls
+from wsaios.bootstrap.log import redirected
 from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import HandlerSpec
@@ -61,7 +62,8 @@ class Server:
             online_wait_s=partial(online_wait_s, scheduler),
             openai=BatchRunner(responder, access, wiring.log, wiring.settings.limits.payload_bytes),
         )
-        self.app = build_app(self.gateway, ROUTES, self.lifespan)
+        provider = None if scheduler._traces is None else scheduler._traces.provider
+        self.app = build_app(self.gateway, ROUTES, self.lifespan, provider)
         self.app.router.routes.extend(client_protocol.routes.bind(self.gateway))
         self.app.router.routes.extend(metrics_routes(scheduler._enable_metrics().scrape).bind(self.gateway))
         self.app.router.routes.extend(dashboard_routes())
@@ -73,8 +75,8 @@ class Server:
         await self.scheduler.start()
         try:
             key = await self.gateway.access.ensure_key()
-            if key is not None:
-                sys.stderr.write(f"new admin key, shown only this once: {key}\n")
+            if key is not None and not redirected("warning", line := f"new admin key, shown only this once: {key}"):
+                sys.stderr.write(f"{line}\n")
             async with self.gateway.openai.running(), self.gateway.access.enforcing_quotas():
                 yield
         finally:

@@ -33,6 +33,8 @@ async def serve(server: Server, listeners: Sequence[Listener], started: Callable
     """
     allow_many_connections()
     scheduler, stop = server.scheduler, asyncio.Event()
+    if scheduler._traces is not None:
+        scheduler._traces.share()
     signals = Signals(stop.set)
     signals.listen(signal.SIGTERM, signal.SIGINT)
     async with AsyncExitStack() as stack:

@@ -33,10 +33,13 @@ def scheduler_text(gauges: Gauges, counts: Counts) -> bytes:
     return _text([*_load(gauges), *_totals(counts)])
 
 
-def worker_text(lane: str, load: LaneLoad, *, connected: bool) -> bytes:
-    """Return the metrics of a worker."""
+def worker_text(lane: str, load: LaneLoad, attempts: Mapping[str, int], *, connected: bool) -> bytes:
+    """Return the metrics of a worker. `attempts` counts the finished ones by outcome."""
     heard = GaugeMetricFamily("wsaios_worker_connected", "1 while the worker hears a scheduler.", int(connected))
-    return _text([*_slots({lane: load}), heard])
+    outcomes = CounterMetricFamily("wsaios_worker_attempts", "Attempts that finished.", labels=["lane", "outcome"])
+    for outcome, count in attempts.items():
+        outcomes.add_metric([lane, outcome], count)
+    return _text([*_slots({lane: load}), heard, outcomes])
 
 
 def _load(gauges: Gauges) -> Iterator[Metric]:

@@ -106,7 +106,8 @@ def test_a_job_of_the_batch_api_joins_the_trace_of_the_request_that_created_it(s
     file = http.post(f"{url}/v1/files", data={"purpose": "batch"}, files={"file": ("in.jsonl", line)}).json()
     job = {"input_file_id": file["id"], "endpoint": "/v1/chat/completions", "completion_window": "24h"}
     http.post(f"{url}/v1/batches", json=job, headers=headers).raise_for_status()
-    assert tree(system.collector.wait(trace, 7)) == below("POST /v1/batches", below("batch model/chat", MODEL_TASK))
+    row = [MODEL_TASK[0], "  pending", *MODEL_TASK[1:]]
+    assert tree(system.collector.wait(trace, 8)) == below("POST /v1/batches", below("batch model/chat", row))
 
 
 def test_a_grpc_call_is_traced(system):
@@ -124,7 +125,9 @@ def test_a_grpc_call_is_traced(system):
 def test_an_unsampled_caller_gets_no_spans_and_an_invalid_one_a_new_trace(system):
     (quiet, unsampled), (wrong, invalid) = new_trace("00"), new_trace("zz")
     for headers in (unsampled, invalid):
-        system.served.http.post(f"{system.served.url}/v1/chat/completions", json=CHAT, headers=headers).raise_for_status()
+        system.served.http.post(
+            f"{system.served.url}/v1/chat/completions", json=CHAT, headers=headers
+        ).raise_for_status()
     first, second = (request.headers["traceparent"].split("-") for request in system.model.requests[-2:])
     assert (first[1], first[3]) == (quiet, "00")
     assert tree(system.collector.wait(second[1], 6)) == below("POST /v1/chat/completions", MODEL_TASK)

@@ -83,7 +83,7 @@ async def test_submissions_continue_the_current_span_also_from_clients_and_handl
 async def test_a_run_keeps_its_trace_across_a_restart(traced, collector, url, traceparent):
     async with traced(url) as scheduler:
         run = await scheduler.run_workflow(FLOW, traceparent=traceparent)
-        while (await run.status()).steps.get("waiting") != 1:  # noqa: ASYNC110  # no event signals this state
+        while "waiting" not in [step.state for step in await run.steps()]:  # noqa: ASYNC110  # no event signals it
             await asyncio.sleep(0.01)
     async with traced(url) as scheduler:
         again = wsaios.Run(scheduler, run.number)
@@ -98,7 +98,7 @@ async def test_a_run_keeps_its_trace_across_a_restart(traced, collector, url, tr
 async def test_a_large_batch_is_one_trace_with_a_hundred_of_its_rows(traced, collector):
     async with traced() as scheduler:
         await (await scheduler.submit_many("echo", [{}] * 2000)).wait()
-    assert tree(collector.spans) == ["batch echo", *[f"  {line}" for line in ECHO] * 100]
+    assert tree(collector.spans) == ["batch echo", *["  task echo", "    pending", "    queue", "    attempt"] * 100]
     assert collector.named("batch echo")[0].attributes["wsaios.batch.succeeded"] == 2000
 
 
@@ -139,10 +139,10 @@ async def test_rows_of_different_traces_in_one_model_call_get_their_own_spans(tr
     calls, other = [], "1" * 32
     async with traced(ratio=0) as scheduler:
         scheduler.add_model("upper", Upper(), batch_size=3)
-        await scheduler.pause()
+        await scheduler.pause("all")
         parents = (None, PARENT, PARENT.replace(TRACE, other))
         tasks = [await scheduler.submit("model/upper", {"prompt": "x"}, traceparent=each) for each in parents]
-        await scheduler.resume()
+        await scheduler.resume("all")
         await asyncio.gather(*(task.result() for task in tasks))
     assert calls == [3]
     assert sorted(span.trace for span in collector.named("chat upper")) == [TRACE, other]

@@ -16,7 +16,7 @@ from wsaios.planning.workflow.finding import Finding, Findings
 from wsaios.planning.workflow.shape import validator
 
 Declarations = Mapping[str, Mapping[str, Any]]
-OPTIONS: Final = ("priority", "tenant", "idempotency_key", "callback")
+OPTIONS: Final = ("priority", "tenant", "idempotency_key", "callback", "traceparent")
 _encode: Final = msgspec.json.Encoder().encode
 
 
@@ -74,6 +74,8 @@ def with_run_options(new: NewRun, options: Mapping[str, Any]) -> NewRun:
             new.priority = check_integer(key, value, -(1 << 31), 1 << 31)
         elif key == "tenant":
             new.tenant = check_name(key, value) or DEFAULT_TENANT
+        elif key == "traceparent":
+            new.traceparent = check_name(key, value)
         elif key == "callback":
             new.callback = address(key, value)
         else:

@@ -18,6 +18,7 @@ from wsaios.bootstrap.http_handler import HttpHandler
 from wsaios.bootstrap.lanes import CALLBACK_LANE
 from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.bootstrap.settings import GRACE_S, Settings, allows_private, check_settings
+from wsaios.bootstrap.traces import trace_exporter, trace_loop
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.components.goals import GoalQueue
 from wsaios.components.optimizer import ParamOptimizer
@@ -50,6 +51,7 @@ from wsaios.planning.calls import (
 from wsaios.planning.limits import limits_of, of_handler
 from wsaios.planning.workflow.plan import WorkflowPlan
 from wsaios.ports.events import Closed
+from wsaios.ports.trace_context import continued
 from wsaios.scheduler.service.submit import Limits
 from wsaios.sdk.definitions import (
     Definition,
@@ -151,6 +153,9 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         self._specs: dict[str, HandlerSpec] = {}
         self._schemas: dict[str, dict[str, Any] | None] = {}
         self._wiring = Wiring(self.url, chosen, self._handlers, self._specs, self._remote)
+        self._traces = trace_exporter(configured.traces, self._wiring.log)
+        if self._traces is not None:
+            trace_loop(self._wiring.loop, self._traces)
         self._service = self._wiring.service
         self._dispatcher = Dispatcher(self._service)
         self._declarations = Declarations(self._service.triggers.declare, self._declaration_failed)
@@ -321,6 +326,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             raise InvalidInput("name", f"the model {name!r} is already declared, in code or in the configuration file")
         model = self._models.add(name, config, source)
         self.add_handler(handler, model, batch_size=model.batch_size, running=model.running)
+        if self._traces is not None:
+            model.trace(self._traces.emit)
         model.limits.publish = self._register
         self._register(model.limits.attach(self._specs[handler]))
         if self._started:
@@ -424,6 +431,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             self._wiring.lifecycle.drained = self._startup.ending()
         await self._replace_earlier()
         self.home.bind()
+        if self._traces is not None:
+            self._traces.start()
         STARTED.add(self)
         self._wiring.loop.waiters.listen(self._count_closed, waits=False)
         lease_s = self._wiring.settings.lease_s
@@ -477,6 +486,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         await self._api.close()
         await self._callback.close()
         await self._models.unload()
+        if self._traces is not None:
+            await self._traces.stop()
         self.home.unbind()
 
     @on_scheduler_loop
@@ -524,7 +535,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         - `idempotency_key`: submitting again with the same key returns the same task.
         - `depends_on`: tasks that must succeed first.
         - `concurrency_key`, `concurrency_limit`: at most that many tasks with the same key run at a time.
-        - `traceparent`: a W3C trace context, passed to the handler.
+        - `traceparent`: the W3C trace context to continue. Defaults to the current OpenTelemetry span.
         - `then`: handlers that the result passes through, in order.
         - `callback`: a URL that is notified when the task finishes.
 
@@ -533,7 +544,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             QueueFull: the error says when to retry.
             Unacknowledged: the outcome is unknown; submit again with the same `idempotency_key`.
         """
-        return Task(self, await self._service.submissions.submit(handler, arguments, options))
+        return Task(self, await self._service.submissions.submit(handler, arguments, continued(options)))
 
     @on_scheduler_loop
     async def submit_each(self, calls: Sequence[tuple[str, Mapping[str, object]]]) -> list[str]:
@@ -561,8 +572,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         Raises:
             InvalidInput: names the invalid row (counted from 1).
         """
-        meta = {"name": name} if name else {}
-        return Batch(self, await self._service.submissions.submit_many(handler, rows, options, keep=keep, meta=meta))
+        meta, traced = {"name": name} if name else {}, continued(options)
+        return Batch(self, await self._service.submissions.submit_many(handler, rows, traced, keep=keep, meta=meta))
 
     async def as_completed(self, tasks: Batch | Iterable[Task]) -> AsyncIterator[Task]:
         """Yield each task once, as it finishes in any state; tasks that have already finished come first."""
@@ -608,8 +619,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
     ) -> Run:
         """Start a workflow run from a file, a `Workflow`, a dict or a published name; it is durable on return.
 
-        Options: `priority` (added to that of each step), and `tenant`, `idempotency_key` and `callback` as for
-        `submit`.
+        Options: `priority` (added to that of each step), and `tenant`, `idempotency_key`, `callback` and
+        `traceparent` as for `submit`.
 
         Raises:
             InvalidDefinition: lists every flaw.
@@ -618,8 +629,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         """
         called, workflows = name_in(definition), self._service.workflows
         if called:
-            return Run(self, await workflows.start_named(called, input, options))
-        return Run(self, await workflows.start(await plan_from(definition), input, options))
+            return Run(self, await workflows.start_named(called, input, continued(options)))
+        return Run(self, await workflows.start(await plan_from(definition), input, continued(options)))
 
     @on_scheduler_loop
     @forward_on_standby

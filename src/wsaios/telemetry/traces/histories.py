@@ -46,8 +46,7 @@ def task_spans(closed: Closed, parent: TraceContext) -> Iterator[Span]:
             context = attempt_span(parent, outcome.id, entry[2])
             yield Span("attempt", context, own, entry[1], following[1], {"wsaios.state": then.word}, failure)
         else:
-            # The row of a batch goes from being staged to running, without an entry for being ready.
-            wait = "queue" if then == State.RUNNING else _WAITS.get(was, was.word)
+            wait = _WAITS.get(was, was.word)
             yield Span(wait, parent.child(f"wait {own.span_id} {at}"), own, entry[1], following[1])
 
 

@@ -188,7 +188,8 @@ class Runs:
             self._outcomes_seen += 1
             step = each.outcome.body.step
             live_run = self._live_runs.get(step[0]) if step is not None else None
-            if live_run is not None:
+            if live_run is not None and step is not None:
+                each.step = live_run.id_of(step[1])
                 self._steps.ended(live_run, each.outcome, each.result)
             if step is not None and each.handler == WORKFLOW_HANDLER:
                 self.end(each.outcome.id, f"its step in {encode(step[0], 'run')} has ended")
@@ -287,6 +288,7 @@ class Runs:
         plan, now = new.plan, self._table.now_us
         run = Run(number, int(RunState.RUNNING), plan.version, plan.name, new.tenant, new.priority, now)
         run.input, run.callback = new.input, new.callback
+        self._steps.traces.begin(number, new.traceparent)
         return run
 
     def _open(self, run: Run, compiled: CompiledWorkflow, rows: list[StepRow]) -> None:
@@ -342,6 +344,7 @@ class Runs:
 
         if version not in compiled_workflows:
             self._table.ask(DefinitionOf(version), defined)
+        self._steps.traces.load(run.id)
         self._table.ask(StepsOf(run.id, -1, -1, _ALL), steps_found)
 
     def _loaded(self, run: Run, compiled: CompiledWorkflow | str, rows: list[StepRow]) -> None:
@@ -552,6 +555,7 @@ class Runs:
         run.state, run.ended_us, run.failure = int(state), max(1, self._table.now_us), failure
         self._touched[run.id] = run
         self._table.effects.runs.append(run)
+        self._steps.traces.end(run.id)
         if run.callback:
             self._table.callbacks_due.append(run)
 

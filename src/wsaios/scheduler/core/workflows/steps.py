@@ -23,6 +23,7 @@ from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.workflows.event_matching import STEP_BUDGET
 from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, LiveRun, ResultCache
+from wsaios.scheduler.core.workflows.run_traces import RunTraces
 
 _MAX_PER_STEP: Final = 4096
 """Maximum number of workflow steps and items started per core step. Expensive expressions lower the number."""
@@ -70,6 +71,7 @@ class Steps:
         self._finished = finished
         self.language: Expressions = NoLanguage()
         self.cache = ResultCache()
+        self.traces = RunTraces(table)
         self.waits: Callable[[LiveRun, int], None]
         self.rows: dict[tuple[int, int, int], StepRow] = {}
         self.gone: list[tuple[int, int, int]] = []
@@ -418,6 +420,7 @@ class Steps:
         priority = defaults.get("priority", 0) if step.priority is None else step.priority
         new = NewTask(name, payload, 0, step.lane, run.tenant, run.priority + priority)
         new.options, new.concurrency_key = step.options, step.concurrency_key or defaults.get("concurrency_key", "")
+        new.traceparent = self.traces.by_run.get(run.id)
         if step.deadline_s is not None:
             new.deadline_us = run.created_us + round(step.deadline_s * 1e6)
         if step.then:
