@@ -7,6 +7,7 @@ from typing import Annotated, NoReturn
 import typer
 
 from wsaios.cli.access import audit, key
+from wsaios.cli.anomalies.command import anomalies
 from wsaios.cli.batch.commands import batch
 from wsaios.cli.cluster import cluster
 from wsaios.cli.doctor import doctor
@@ -61,6 +62,7 @@ app.command()(audit)
 app.command()(simulate)
 app.command()(tune)
 app.command()(loadtest)
+app.command()(anomalies)
 app.command()(doctor)
 
 

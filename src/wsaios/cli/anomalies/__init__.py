@@ -1,0 +1,1 @@
+"""The ``wsaios anomalies`` command."""

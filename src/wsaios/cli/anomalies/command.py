@@ -1,0 +1,19 @@
+"""``wsaios anomalies``: find the anomalies in a recorded time series."""
+
+from typing import Final
+
+from wsaios.cli.anomalies.options import AnomalyOptions
+from wsaios.cli.struct_options import command_of
+
+
+def _anomalies(options: AnomalyOptions) -> None:
+    """Find where a time series, from a file or from Prometheus, departs from its forecast.
+
+    Exits with 1 if it finds an anomaly.
+    """
+    from wsaios.cli.anomalies.run import anomalies as run
+
+    run(options)
+
+
+anomalies: Final = command_of(_anomalies, AnomalyOptions, "anomalies")

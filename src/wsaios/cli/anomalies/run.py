@@ -1,0 +1,85 @@
+"""Read the series of ``wsaios anomalies``, and print what is found in them."""
+
+import math
+import os
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+import typer
+
+from wsaios.cli.anomalies.options import AnomalyOptions
+from wsaios.cli.errors import reporting_errors
+from wsaios.cli.exit_codes import SOME_FAILED
+from wsaios.cli.terminal.output import print_json, print_lines, printable, table
+from wsaios.cli.terminal.streams import print_stderr
+from wsaios.config.anomalies import ForecastConfig
+from wsaios.config.cluster import check_url
+from wsaios.config.convert import convert
+from wsaios.kernel.errors import InvalidInput
+from wsaios.monitor.anomalies.readers import read_prometheus, read_table
+from wsaios.monitor.anomalies.series import Findings, Series, default_train_steps, find_anomalies
+
+
+def anomalies(options: AnomalyOptions) -> None:
+    """Run the command."""
+    with reporting_errors(as_json=options.as_json):
+        config, found, too_short = _config(options), [], []
+        for series in _read(options):
+            train_steps = options.train_steps or default_train_steps(len(series.values))
+            try:
+                found.append(find_anomalies(series, msgspec.structs.replace(config, train_steps=train_steps)))
+            except InvalidInput as error:
+                too_short.append(error)
+        if not found:
+            raise too_short[0]
+    for skipped in too_short:
+        print_stderr(f"wsaios: skipped {printable(str(skipped))}")
+    if options.as_json:
+        print_json(found)
+    else:
+        print_lines(line for each in found for line in _lines(each))
+    if any(each.anomalies for each in found):
+        raise typer.Exit(SOME_FAILED)
+
+
+def _config(options: AnomalyOptions) -> ForecastConfig:
+    given = {name: getattr(options, name) for name in ("model", "season", "sigmas", "steps", "train_steps")}
+    try:
+        return convert("", {name: value for name, value in given.items() if value is not None}, ForecastConfig)
+    except InvalidInput as error:
+        reason = "must be smoothing or lstm" if error.field == "model" else error.reason
+        raise InvalidInput(f"--{error.field.replace('_', '-')}", reason) from None
+
+
+def _read(options: AnomalyOptions) -> list[Series]:
+    if "://" not in options.source:
+        if options.query is not None:
+            raise InvalidInput("--query", "needs the URL of Prometheus, such as http://HOST:9090, in place of a file")
+        return [read_table(Path(options.source), options.time_column, options.value_column)]
+    url, headers = check_url("URL", options.source), {}
+    if options.query is None:
+        raise InvalidInput("--query", "is needed for Prometheus")
+    if not math.isfinite(options.hours + options.step_s):
+        raise InvalidInput("--hours and --step", "must be finite numbers")
+    if options.token_env is not None:
+        token = os.environ.get(options.token_env, "").strip()
+        if not (token and token.isascii() and token.isprintable()):
+            raise InvalidInput("--token-env", "must name an environment variable that holds one line of ASCII")
+        headers["Authorization"] = f"Bearer {token}"
+    seconds = options.hours * 3600
+    return read_prometheus(
+        url, options.query, end_s=time.time(), seconds=seconds, step_s=options.step_s, headers=headers
+    )
+
+
+def _lines(found: Findings) -> Iterator[str]:
+    count = len(found.anomalies)
+    yield (
+        f"{printable(found.series)}: {count:,} {'anomaly' if count == 1 else 'anomalies'} in {found.points:,} points, "
+        f"judged from {found.judged_from:%Y-%m-%d %H:%M:%S} UTC"
+    )
+    if count:
+        rows = [(a.fired_at, a.resolved_at or "-", f"{a.value:,.6g}", f"{a.expected:,.6g}") for a in found.anomalies]
+        yield from table(("FIRED", "RESOLVED", "VALUE", "EXPECTED"), rows)

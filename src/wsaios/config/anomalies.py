@@ -1,0 +1,116 @@
+"""The ``[anomalies]`` table: alerts about what is unusual, rather than above a fixed threshold."""
+
+from importlib.util import find_spec
+from typing import Annotated, Any, Final, Literal
+
+import msgspec
+
+from wsaios.config.convert import check_table, convert
+from wsaios.kernel.errors import InvalidInput, MissingExtra
+
+_Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e8)]
+_Sigmas = Annotated[float, msgspec.Meta(gt=0, le=100)]
+_Count = Annotated[int, msgspec.Meta(ge=1, le=100_000)]
+_Amount = Annotated[float, msgspec.Meta(ge=0, le=1e15)]
+MIN_TRAINING_STEPS: Final = 100
+
+
+class Detector(msgspec.Struct, frozen=True):
+    """What every detector has. `degrades`: whether its alert leads to degraded mode, where that is configured."""
+
+    enabled: bool = True
+    degrades: bool = False
+
+
+class OverdueConfig(Detector, frozen=True):
+    """Work is overdue once it exceeds `sigmas` on a log scale, `factor` times its usual time, and `min_s`.
+
+    Attributes:
+        warm_up: The successes of a handler or workflow that are needed to know its usual time.
+    """
+
+    sigmas: _Sigmas = 4.0
+    factor: Annotated[float, msgspec.Meta(ge=1, le=1e6)] = 2.0
+    min_s: _Seconds = 60.0
+    warm_up: _Count = 5
+
+
+class FailuresConfig(Detector, frozen=True):
+    """`count` failures in a row are an anomaly until the next success, or until none has come for `forget_s`."""
+
+    count: _Count = 3
+    forget_s: _Seconds = 900.0
+
+
+class ResourcesConfig(Detector, frozen=True):
+    """CPU or memory is an anomaly after `samples` in a row that are more than `sigmas` above the baseline.
+
+    Attributes:
+        min_rise: A value must also exceed the baseline by this share of it.
+        min_cpu: CPU use up to this share is never an anomaly.
+        warm_up: The samples that are needed to know the baseline.
+    """
+
+    sigmas: _Sigmas = 2.0
+    samples: _Count = 6
+    min_rise: _Amount = 0.1
+    min_cpu: Annotated[float, msgspec.Meta(ge=0, le=1)] = 0.5
+    warm_up: _Count = 30
+
+
+class ForecastConfig(Detector, frozen=True):
+    """A series is an anomaly after `steps` in a row that are more than `sigmas` from their forecasts.
+
+    Attributes:
+        season: The steps after which the series repeats itself; 0 if it does not.
+        train_steps: The LSTM is trained on this many steps, and again whenever as many have passed.
+        step_s: A step of a lane's series is the mean over this time.
+        min_queue_length, min_latency_ms: A lane's series must also exceed its forecast by this much.
+    """
+
+    model: Literal["smoothing", "lstm"] = "smoothing"
+    sigmas: _Sigmas = 3.0
+    steps: _Count = 3
+    season: Annotated[int, msgspec.Meta(ge=0, le=100_000)] = 0
+    train_steps: Annotated[int, msgspec.Meta(ge=MIN_TRAINING_STEPS, le=100_000)] = 1440
+    step_s: Annotated[float, msgspec.Meta(ge=0.01, le=86_400)] = 60.0
+    min_queue_length: _Amount = 100.0
+    min_latency_ms: _Amount = 100.0
+
+
+class AnomaliesConfig(msgspec.Struct, frozen=True):
+    """The detectors. Running work, CPU and memory are examined every `interval_s`."""
+
+    enabled: bool = True
+    interval_s: Annotated[float, msgspec.Meta(ge=0.01, le=3600)] = 10.0
+    overdue: OverdueConfig = OverdueConfig()
+    failures: FailuresConfig = FailuresConfig()
+    resources: ResourcesConfig = ResourcesConfig()
+    forecast: ForecastConfig = ForecastConfig()
+
+
+_TABLES: Final[dict[str, type[Detector]]] = {
+    "overdue": OverdueConfig,
+    "failures": FailuresConfig,
+    "resources": ResourcesConfig,
+    "forecast": ForecastConfig,
+}
+
+
+def anomalies_config(path: str, section: object) -> AnomaliesConfig:
+    """Validate the ``anomalies`` section. Raises `InvalidInput` with the path of the offending key."""
+    given: dict[str, Any] = dict(check_table(path, section))
+    tables = {name: convert(f"{path}.{name}", given.pop(name, {}), kind) for name, kind in _TABLES.items()}
+    config = msgspec.structs.replace(convert(path, given, AnomaliesConfig), **tables)
+    if config.enabled and config.forecast.enabled and config.forecast.model == "lstm":
+        try:
+            require_torch()
+        except MissingExtra as error:
+            raise InvalidInput(f"{path}.forecast.model", str(error)) from None
+    return config
+
+
+def require_torch() -> None:
+    """Raise `MissingExtra` unless torch is installed, without importing it."""
+    if find_spec("torch") is None:
+        raise MissingExtra("torch, which the LSTM forecaster needs,", "lstm")

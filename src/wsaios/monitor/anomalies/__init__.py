@@ -1,0 +1,1 @@
+"""Detect what is unusual in durations, outcomes, resource use and time series."""
