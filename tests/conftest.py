@@ -9,6 +9,7 @@ import hypothesis
 import pytest
 
 from tests.servers.postgres import PostgresServer, served
+from tests.servers.rabbitmq import RabbitServer, served_rabbitmq
 
 _SERVERS: Final = pytest.StashKey[ExitStack]()
 
@@ -58,3 +59,10 @@ def postgres(request: pytest.FixtureRequest) -> PostgresServer:
 def durable_postgres(request: pytest.FixtureRequest) -> PostgresServer:
     """A PostgreSQL server as it should be run, for tests of what survives."""
     return _until_the_end(request.session, durable=True)
+
+
+@pytest.fixture(scope="session")
+def rabbitmq(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RabbitServer]:
+    """A RabbitMQ server, one for all tests of this process, since it is slow to start."""
+    with served_rabbitmq(tmp_path_factory.mktemp("rabbitmq")) as server:
+        yield server

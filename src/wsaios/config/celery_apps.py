@@ -2,10 +2,10 @@
 
 from collections.abc import Mapping
 from typing import Annotated, Final
-from urllib.parse import urlsplit
 
 import msgspec
 
+from wsaios.config.brokers import REDIS, check_address
 from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.lanes import LaneConfig, LocalLane, routes_of
 from wsaios.kernel.errors import InvalidInput
@@ -14,18 +14,21 @@ from wsaios.planning.calls import ATTEMPT_OPTIONS, check_name, retries
 _BUILT_IN_LANES: Final = ("default", "thread", "process", "callback")
 
 
-class CeleryApp(msgspec.Struct, frozen=True):
+class CeleryApp(msgspec.Struct, frozen=True, kw_only=True):
     """An existing Celery application.
 
     Attributes:
+        broker_env, backend_env: The environment variables with the addresses, instead of `broker` and `backend`.
         tasks: The names of its tasks, which become handlers.
         slots: The most tasks that are queued or running in Celery at a time.
         terminate: Whether a cancel or timeout also ends the worker process that runs the task.
         options: The defaults of its tasks, such as ``timeout_s``.
     """
 
-    broker: str
-    backend: str
+    broker: str = ""
+    backend: str = ""
+    broker_env: str | None = None
+    backend_env: str | None = None
     tasks: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
     slots: Annotated[int, msgspec.Meta(ge=1)]
     queue: Annotated[str, msgspec.Meta(min_length=1)] = "celery"
@@ -39,8 +42,8 @@ def celery_config(path: str, section: object) -> dict[str, CeleryApp]:
     for name, table in check_table(path, section).items():
         place = key_path(path, name)
         apps[check_name(place, name)] = app = convert(place, table, CeleryApp)
-        _check_address(f"{place}.broker", app.broker)
-        _check_address(f"{place}.backend", app.backend)
+        check_address(f"{place}.broker", app.broker, app.broker_env)
+        check_address(f"{place}.backend", app.backend, app.backend_env, REDIS)
         options = check_table(f"{place}.options", app.options, ATTEMPT_OPTIONS)
         try:
             retries(options)
@@ -61,14 +64,3 @@ def with_app_lanes(lanes: Mapping[str, LaneConfig], apps: Mapping[str, CeleryApp
                 raise InvalidInput(f"{place}.tasks", f"{task!r} is already in lane {routed[task]!r}")
         found[name] = LocalLane(app.slots, kind="async", handlers=app.tasks)
     return found
-
-
-def _check_address(path: str, url: str) -> None:
-    try:
-        address = urlsplit(url)
-        valid = address.scheme in {"redis", "rediss"} and bool(address.hostname) and address.port != 0
-    except ValueError:
-        valid = False
-    if not valid:
-        # The address may hold a password, so it is not repeated.
-        raise InvalidInput(path, "must be an address such as redis://127.0.0.1:6379/0")

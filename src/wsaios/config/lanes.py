@@ -4,11 +4,11 @@ import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, Final, Literal
-from urllib.parse import urlsplit
 
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.config.brokers import check_address
 from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.ray_lane import RayLane, split_ray_lane
 from wsaios.kernel.errors import InvalidInput
@@ -18,7 +18,6 @@ from wsaios.planning.calls import check_name
 Balance = Literal["least_connections", "round_robin", "weighted", "consistent_hash", "load"]
 SECRET_VARIABLE: Final = "WSAIOS_WORKER_SECRET"  # noqa: S105  # the variable's name
 _BUILT_IN: Final = ("default", "thread", "process", "callback")
-_BROKERS: Final = ("redis", "rediss")
 
 
 class LocalLane(msgspec.Struct, frozen=True):
@@ -39,6 +38,7 @@ class RemoteLane(msgspec.Struct, frozen=True):
         missed_heartbeats: A worker counts as lost once it has missed this many heartbeats in a row.
         adopt_s: How long a starting scheduler waits for workers to say which attempts they hold.
         ray: The keys that only the engine ``ray`` has. They stand in the lane's own table.
+        broker_env: The environment variable with the broker's address, instead of `broker`.
     """
 
     engine: Literal["celery", "ray"]
@@ -50,6 +50,7 @@ class RemoteLane(msgspec.Struct, frozen=True):
     missed_heartbeats: Annotated[int, msgspec.Meta(ge=1, le=10_000)] = 3
     adopt_s: Annotated[float, msgspec.Meta(ge=0, le=3600)] = 2.0
     ray: RayLane | None = None
+    broker_env: str | None = None
 
     def secret(self) -> bytes:
         """Return the secret that signs messages, or nothing. Raises `InvalidInput` if `secret_env` is not set."""
@@ -124,12 +125,5 @@ def _lane(path: str, name: str, table: object) -> LaneConfig:
         return replace(convert(path, shared, RemoteLane), ray=ray)
     check_table(path, given, [key for key in RemoteLane.__struct_fields__ if key != "ray"])
     lane = convert(path, given, RemoteLane)
-    try:
-        address = urlsplit(lane.broker)
-        valid = address.scheme in _BROKERS and bool(address.hostname) and address.port != 0
-    except ValueError:
-        valid = False
-    if not valid:
-        # The address may hold a password, so it is not repeated.
-        raise InvalidInput(f"{path}.broker", "must be an address such as redis://127.0.0.1:6379/0")
+    check_address(f"{path}.broker", lane.broker, lane.broker_env)
     return lane

@@ -18,7 +18,7 @@ FAULTY: dict[str, Callable[[], Rig]] = {f"faulty-{seed}": partial(SimulatedRig, 
 
 
 # Each name in BROKERS is a fixture that returns the settings of a remote lane.
-BROKERS = ["celery_on_redis"]
+BROKERS = ["celery_on_redis", "celery_on_rabbitmq"]
 SLOW = [pytest.param(name, marks=pytest.mark.slow) for name in ("remote", *BROKERS)]
 
 
@@ -26,6 +26,11 @@ SLOW = [pytest.param(name, marks=pytest.mark.slow) for name in ("remote", *BROKE
 def celery_on_redis(tmp_path_factory):
     with served_redis(tmp_path_factory.mktemp("redis")) as server:
         yield {"engine": "celery", "broker": server.url, "heartbeat_s": 0.2}
+
+
+@pytest.fixture(scope="session")
+def celery_on_rabbitmq(rabbitmq):
+    return {"engine": "celery", "broker": rabbitmq.url, "heartbeat_s": 0.2}
 
 
 @pytest.fixture(params=[*EXACT, *SLOW])
@@ -50,8 +55,6 @@ def _rig(request: pytest.FixtureRequest) -> Rig:
     if request.param == "remote":
         return RemoteRig()
     if request.param in BROKERS:
-        if request.node.callspec.params.get("lane") == "process":
-            pytest.skip("a transport treats all lanes alike, and `remote` covers this one")
         return RemoteRig(**request.getfixturevalue(request.param))
     return (EXACT | FAULTY)[request.param]()
 

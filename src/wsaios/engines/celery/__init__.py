@@ -1,1 +1,1 @@
-"""Celery as a transport for remote lanes: commands are Celery tasks, and reports return over a Redis stream."""
+"""Celery as a transport for remote lanes: commands are Celery tasks, and reports return over the same broker."""

@@ -4,15 +4,21 @@ import asyncio
 import uuid
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
+from amqp import AMQPError, NotFound
+from amqp.exceptions import MessageNacked
 from celery import Celery, states
 from kombu.exceptions import DecodeError, OperationalError
 from redis import RedisError
 
+from wsaios.config.brokers import REDIS, address_of
 from wsaios.config.celery_apps import CeleryApp
-from wsaios.engines.celery.stream import TIMEOUT_S
+from wsaios.config.convert import key_path
+from wsaios.engines.celery.broker import TIMEOUT_S, broker_settings, is_amqp
+from wsaios.engines.celery.rabbitmq import Line
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.local.tracker import Warn
@@ -20,7 +26,7 @@ from wsaios.engines.local.tracker import Warn
 _FIRST_POLL_S: Final = 0.01
 _LONGEST_POLL_S: Final = 1.0
 _RESEND_S: Final = 2.0
-_UNREACHABLE: Final = (OperationalError, RedisError, OSError)
+_UNREACHABLE: Final = (OperationalError, RedisError, AMQPError, MessageNacked, OSError)
 
 
 class Revoked(GiveUp):
@@ -41,8 +47,12 @@ class ExistingTasks:
         self._leaving = leaving
         self._warn = partial(warn, lane=name)
         self._failing = False
+        path = key_path("celery", name)
+        broker = address_of(f"{path}.broker", config.broker, config.broker_env)
+        backend = address_of(f"{path}.backend", config.backend, config.backend_env, REDIS)
         # With a backend, the sender would subscribe to each result, and nothing would read the subscription.
-        self._sender, self._reader = _app(config, "disabled"), _app(config, config.backend)
+        self._sender, self._reader = _app(broker, "disabled"), _app(broker, backend)
+        self._line = Line(self._sender) if is_amqp(broker) else None
         # One thread each keeps a revoke behind its send, and lets results arrive while the broker is down.
         self._sending = ThreadPoolExecutor(1, "wsaios-celery-send")
         self._reading = ThreadPoolExecutor(1, "wsaios-celery-read")
@@ -80,13 +90,30 @@ class ExistingTasks:
         raise error
 
     async def _send(self, task: str, arguments: dict[str, Any], celery_id: str, context: Context) -> None:
-        send = partial(self._sender.send_task, task, kwargs=arguments, task_id=celery_id, queue=self._config.queue)
         try:
-            await asyncio.wrap_future(self._sending.submit(send))
+            await asyncio.wrap_future(self._sending.submit(self._publish, task, arguments, celery_id))
+        except NotFound:
+            raise RetryAfter(_RESEND_S, f"RabbitMQ has no queue {self._config.queue!r}; start a worker") from None
         except _UNREACHABLE as error:
             reason = f"cannot reach the Celery broker: {error}"
             # The message may have arrived all the same.
             raise (GiveUp(reason) if context.at_most_once else RetryAfter(_RESEND_S, reason)) from None
+
+    def _publish(self, task: str, arguments: dict[str, Any], celery_id: str) -> None:
+        send = partial(self._sender.send_task, task, kwargs=arguments, task_id=celery_id, queue=self._config.queue)
+        if self._line is None:
+            send()
+            return
+        # The application declares its queue: RabbitMQ refuses a second declaration with other arguments.
+        if self._line.is_open:
+            # A connection that broke while it was idle is replaced now, when nothing can be sent twice.
+            with suppress(*_UNREACHABLE), self._line.use() as connection:
+                connection.default_channel.queue_declare(self._config.queue, passive=True)
+        checked = self._line.is_open
+        with self._line.use() as connection:
+            if not checked:
+                connection.default_channel.queue_declare(self._config.queue, passive=True)
+            send(connection=connection, declare=[])
 
     async def _outcome(self, celery_id: str, context: Context) -> dict[str, Any]:
         """Poll until the task has finished. An outage of the backend is waited out, since the task may be running."""
@@ -120,14 +147,11 @@ class ExistingTasks:
             self._warn("cannot revoke a Celery task; it may still run", id=celery_id, reason=str(error))
 
 
-def _app(config: CeleryApp, backend: str) -> Any:
+def _app(broker: str, backend: str) -> Any:
     app = Celery("wsaios", backend=backend, set_as_current=False, fixups=[])
     timeouts = {"socket_timeout": TIMEOUT_S, "socket_connect_timeout": TIMEOUT_S}
     app.conf.update(
-        # These take precedence over CELERY_BROKER_URL, which may be set for another application.
-        broker_read_url=config.broker,
-        broker_write_url=config.broker,
-        broker_transport_options={**timeouts, "max_retries": 0},
+        broker_settings(broker),
         task_publish_retry=False,
         task_serializer="json",
         result_serializer="json",

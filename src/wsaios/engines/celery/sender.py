@@ -14,17 +14,23 @@ class Sender:
 
     def __init__(self, failed: Callable[[Exception], None]) -> None:
         self._failed = failed
+        self._last: Callable[[], None] = lambda: None
         self._calls: SimpleQueue[Callable[[], object] | None] = SimpleQueue()
         self.put = self._calls.put
         self._thread = threading.Thread(target=self._run, name="wsaios-sender", daemon=True)
         self._thread.start()
 
-    async def close(self) -> None:
-        """Wait briefly for the queued calls."""
+    async def close(self, last: Callable[[], None]) -> None:
+        """Wait briefly for the queued calls. The thread then calls `last`, even if one of them has failed."""
+        self._last = last
         self.put(None)
         await asyncio.to_thread(self._thread.join, _CLOSE_S)
 
     def _run(self) -> None:
+        self._call_all()
+        self._last()
+
+    def _call_all(self) -> None:
         while (call := self._calls.get()) is not None:
             try:
                 call()

@@ -11,27 +11,25 @@ from celery import Celery
 from celery.bootsteps import CLOSE
 from celery.worker.consumer import Consumer
 
+from wsaios.config.brokers import address_of
+from wsaios.config.convert import key_path
 from wsaios.config.lanes import RemoteLane
+from wsaios.engines.celery.broker import TASK, Broker, broker_settings, is_amqp
+from wsaios.engines.celery.pieces import joining, split
+from wsaios.engines.celery.rabbitmq import RabbitMq
+from wsaios.engines.celery.redis_stream import RedisStream
 from wsaios.engines.celery.sender import Sender
-from wsaios.engines.celery.stream import TIMEOUT_S, Stream
 from wsaios.engines.local.tracker import Warn
 from wsaios.engines.remote.transport import Deliver
 
-TASK: Final = "wsaios.command"
 _RETRY_S: Final = 0.5
 
 
-def queue_of(lane: str, worker: str) -> str:
-    """Return the name of a worker's queue."""
-    return f"wsaios.{lane}.{worker}"
-
-
-def _app(config: RemoteLane) -> Any:
+def _app(url: str) -> Any:
     app = Celery("wsaios", set_as_current=False, fixups=[])
     app.conf.update(
-        # These take precedence over CELERY_BROKER_URL, which may be set for another application.
-        broker_read_url=config.broker,
-        broker_write_url=config.broker,
+        # Both ends repeat what was lost, so Redis need not keep unacknowledged messages.
+        broker_settings(url, ack_emulation=False),
         task_serializer="msgpack",
         accept_content=["msgpack"],
         task_ignore_result=True,
@@ -39,13 +37,7 @@ def _app(config: RemoteLane) -> Any:
         worker_enable_remote_control=False,
         worker_prefetch_multiplier=0,
         broker_connection_retry_on_startup=True,
-        # Both ends repeat what was lost, so the broker need not keep unacknowledged messages.
-        broker_transport_options={
-            "ack_emulation": False,
-            "socket_timeout": TIMEOUT_S,
-            "socket_connect_timeout": TIMEOUT_S,
-            "max_retries": 0,
-        },
+        broker_channel_error_retry=True,
     )
     return app
 
@@ -56,19 +48,20 @@ class _End:
     def __init__(self, lane: str, config: RemoteLane, warn: Warn) -> None:
         self._lane = lane
         self._config = config
+        self._url = address_of(f"{key_path('lanes', lane)}.broker", config.broker, config.broker_env)
         self._warn = warn
         self._failing = False
 
     def _state(self, error: Exception | None) -> None:
         if error is not None and not self._failing:
-            self._warn("cannot reach the broker; retrying", lane=self._lane, reason=str(error))
+            self._warn("cannot reach the broker; retrying", lane=self._lane, reason=str(error) or repr(error))
         elif error is None and self._failing:
             self._warn("the broker is reachable again", lane=self._lane)
         self._failing = error is not None
 
-    def _delete_queue(self, stream: Stream, worker: str) -> None:
-        queue = queue_of(self._lane, worker)
-        stream.client.delete(queue, f"_kombu.binding.{queue}")
+    def _connect(self, app: Any) -> Broker:
+        kept_s = self._config.heartbeat_s * (self._config.missed_heartbeats + 1)
+        return RabbitMq(app, self._lane, kept_s) if is_amqp(self._url) else RedisStream(self._url, self._lane, kept_s)
 
 
 class CelerySchedulerTransport(_End):
@@ -80,8 +73,9 @@ class CelerySchedulerTransport(_End):
         return not self._failing
 
     async def open(self, deliver: Deliver) -> None:
-        """Start to follow the stream, and wait until its recent messages are delivered or the broker has failed."""
-        self._app, self._stream = _app(self._config), Stream(self._lane, self._config)
+        """Start to follow the reports, and wait until the recent ones are delivered or the broker has failed."""
+        self._app = _app(self._url)
+        self._broker = self._connect(self._app)
         self._sender, self._closed = Sender(self._state), threading.Event()
         closed, caught_up = self._closed, threading.Event()
 
@@ -94,24 +88,23 @@ class CelerySchedulerTransport(_End):
             if not closed.is_set():
                 deliver(message)
 
-        follow = partial(Stream(self._lane, self._config).follow, receive, closed, state)
+        follow = partial(self._connect(self._app).follow, joining(receive), closed, state)
         threading.Thread(target=follow, name="wsaios-reports", daemon=True).start()
         await asyncio.to_thread(caught_up.wait, self._config.adopt_s)
 
     def send(self, worker: str, message: bytes) -> None:
         """Publish a task to the worker's queue."""
-        queue = queue_of(self._lane, worker)
-        self._sender.put(partial(self._app.send_task, TASK, (message,), queue=queue, argsrepr="", ignore_result=True))
+        for piece in split(message):
+            self._sender.put(partial(self._broker.command, self._app, worker, piece))
 
     def forget(self, worker: str) -> None:
-        """Delete the worker's queue. Redis creates it again for the next message."""
-        self._sender.put(partial(self._delete_queue, self._stream, worker))
+        """Release the worker's queue."""
+        self._sender.put(partial(self._broker.forget, worker))
 
     async def close(self) -> None:
         """Send what is queued, and disconnect."""
         self._closed.set()
-        await self._sender.close()
-        self._stream.close()
+        await self._sender.close(self._broker.close)
         self._app.close()
 
 
@@ -120,33 +113,35 @@ class CeleryWorkerTransport(_End):
 
     async def open(self, worker: str, deliver: Deliver) -> None:
         """Start the Celery worker."""
-        self._worker, self._stream = worker, Stream(self._lane, self._config)
+        app, receive = _app(self._url), joining(deliver)
+        self._worker, self._broker = worker, self._connect(app)
+        queue = self._broker.queue(worker)
+        app.conf.update(task_queues=[queue], task_default_queue=queue.name, task_default_exchange=queue.exchange.name)
         self._sender, self._closed = Sender(self._state), threading.Event()
         self._controller: Any = None
-        app = _app(self._config)
 
         def command(*arguments: object, **_: object) -> None:
-            deliver(arguments[0] if arguments and isinstance(arguments[0], bytes) else b"")
+            receive(arguments[0] if arguments and isinstance(arguments[0], bytes) else b"")
 
         app.task(command, name=TASK, shared=False, typing=False)
         consumer = _consumer(partial(deliver, b""), self._closed)
         threading.Thread(target=self._consume, args=(app, consumer, deliver), name="wsaios-celery", daemon=True).start()
 
     def send(self, message: bytes) -> None:
-        """Append a message to the lane's stream."""
-        self._sender.put(partial(self._add, message))
+        """Publish a message to the lane's schedulers."""
+        for piece in split(message):
+            self._sender.put(partial(self._report, piece))
 
     async def close(self) -> None:
         """Send what is queued, and stop the Celery worker at its next poll."""
         self._closed.set()
         if self._controller is not None:
             self._controller.consumer.blueprint.state = CLOSE
-        self._sender.put(partial(self._delete_queue, self._stream, self._worker))
-        await self._sender.close()
-        self._stream.close()
+        self._sender.put(partial(self._broker.forget, self._worker))
+        await self._sender.close(self._broker.close)
 
-    def _add(self, message: bytes) -> None:
-        self._stream.add(message)
+    def _report(self, message: bytes) -> None:
+        self._broker.report(self._worker, message)
         self._state(None)
 
     def _consume(self, app: Any, consumer: type, deliver: Deliver) -> None:
@@ -155,7 +150,6 @@ class CeleryWorkerTransport(_End):
         while not self._closed.is_set():
             self._controller = app.WorkController(
                 hostname=self._worker,
-                queues=[queue_of(self._lane, self._worker)],
                 pool_cls="solo",
                 concurrency=1,
                 consumer_cls=consumer,
@@ -186,6 +180,8 @@ def _consumer(malformed: Callable[[], None], closed: threading.Event) -> type:
             # The sender logs the outage in one line.
             with suppress(Exception):
                 self.connection.collect()
+
+        on_connection_error_before_connected = on_connection_error_after_connected
 
         def on_decode_error(self, message: Any, _: Exception) -> None:
             malformed()

@@ -1,0 +1,73 @@
+"""What the Celery transport needs from Redis or RabbitMQ, and Celery's settings for each."""
+
+import socket
+import ssl
+import threading
+from collections.abc import Callable
+from typing import Any, Final, Protocol
+from urllib.parse import urlsplit
+
+from wsaios.config.brokers import AMQP
+from wsaios.engines.remote.transport import Deliver
+
+TASK: Final = "wsaios.command"
+TIMEOUT_S: Final = 5.0
+State = Callable[[Exception | None], None]
+"""Takes the error whenever a use of the broker has failed, and None whenever one has succeeded."""
+_KEEP_ALIVE: Final = {"TCP_KEEPIDLE": 5, "TCP_KEEPINTVL": 2, "TCP_KEEPCNT": 3, "TCP_USER_TIMEOUT": 10_000}
+
+
+class Broker(Protocol):
+    """One thread's connection to the broker of a lane. It connects when it is used; its methods block, and raise."""
+
+    def queue(self, worker: str) -> Any:
+        """Return the definition of a worker's queue, without any I/O."""
+
+    def command(self, app: Any, worker: str, message: bytes) -> None:
+        """Publish a Celery task with this message to a worker's queue."""
+
+    def forget(self, worker: str) -> None:
+        """Release the queue of a worker that seems gone. If it is alive, later commands must still reach it."""
+
+    def report(self, worker: str, message: bytes) -> None:
+        """Publish a worker's message to all schedulers, and keep it for a few heartbeat intervals for later ones."""
+
+    def follow(self, deliver: Deliver, closed: threading.Event, state: State) -> None:
+        """Deliver the recent reports and then each new one, until `closed`. Calls `state` once it has caught up."""
+
+    def close(self) -> None:
+        """Disconnect. Never raises."""
+
+
+def queue_of(lane: str, worker: str) -> str:
+    """Return the name of a worker's queue."""
+    return f"wsaios.{lane}.{worker}"
+
+
+def is_amqp(url: str) -> bool:
+    """Return whether the address is that of RabbitMQ."""
+    return urlsplit(url).scheme in AMQP
+
+
+def broker_settings(url: str, **redis_options: object) -> dict[str, Any]:
+    """Return Celery's settings for a broker, with time limits, and with certificates verified."""
+    address = urlsplit(url)
+    options: dict[str, object] = {"socket_timeout": TIMEOUT_S, "socket_connect_timeout": TIMEOUT_S, **redis_options}
+    if is_amqp(url):
+        # A `solo` worker sends no AMQP heartbeats, so only TCP can notice that the broker's host is gone.
+        probes = {getattr(socket, name): value for name, value in _KEEP_ALIVE.items() if hasattr(socket, name)}
+        # Without confirms, a publisher never learns that the broker refuses its messages.
+        options = {"confirm_publish": True, "socket_settings": probes}
+    # By default, Celery accepts any certificate from Redis, and one for any host from RabbitMQ.
+    tls = {
+        "amqps": {"cert_reqs": ssl.CERT_REQUIRED, "server_hostname": address.hostname},
+        "rediss": {"ssl_cert_reqs": ssl.CERT_REQUIRED},
+    }
+    return {
+        # These take precedence over CELERY_BROKER_URL, which may be set for another application.
+        "broker_read_url": url,
+        "broker_write_url": url,
+        "broker_use_ssl": tls.get(address.scheme, False),
+        "broker_connection_timeout": TIMEOUT_S,
+        "broker_transport_options": {**options, "max_retries": 0},
+    }

@@ -1,0 +1,144 @@
+"""A lane on RabbitMQ. Reports go through a fanout exchange, to each scheduler's queue and to a queue of recent ones."""
+
+import secrets
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Any, Final
+
+from kombu import Exchange, Queue
+
+from wsaios.engines.celery.broker import TASK, TIMEOUT_S, State, queue_of
+from wsaios.engines.remote.transport import Deliver
+
+QUEUE_EXPIRES_S: Final = 60.0
+"""RabbitMQ deletes a worker's queue once it has had no consumer for this long."""
+_CLASSIC: Final = {"x-queue-type": "classic"}
+_TRANSIENT: Final = 1
+_LONGEST_KEPT_MS: Final = 2**32 - 1
+_PROBE_S: Final = 1.0
+_RETRY_S: Final = 0.5
+
+
+class Line:
+    """One thread's connection. It is opened when it is used, and discarded after any error."""
+
+    def __init__(self, app: Any) -> None:
+        self._app = app
+        self._connection: Any = None
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the next use needs no new connection."""
+        return self._connection is not None
+
+    @contextmanager
+    def use(self) -> Iterator[Any]:
+        """Yield the kombu connection."""
+        try:
+            if self._connection is None:
+                self._connection = self._app.connection_for_write()
+                self._connection.ensure_connection(max_retries=0)
+                # Most calls of py-amqp take no time limit.
+                self._connection.connection.sock.settimeout(TIMEOUT_S)
+            yield self._connection
+        except BaseException:
+            connection, self._connection = self._connection, None
+            if connection is not None:
+                with suppress(Exception):
+                    connection.collect()
+            raise
+
+    def close(self) -> None:
+        """Disconnect. Never raises."""
+        if self._connection is not None:
+            with suppress(Exception), self.use() as connection:
+                connection.release()
+            self._connection = None
+
+
+class RabbitMq:
+    """The `Broker` on RabbitMQ. Definitions are durable, since RabbitMQ deprecates others; messages are not."""
+
+    def __init__(self, app: Any, lane: str, kept_s: float) -> None:
+        self._lane = lane
+        self._line = Line(app)
+        self._exchange = Exchange(f"wsaios.{lane}.reports", "fanout")
+        self._recent = Queue(self._exchange.name, self._exchange, queue_arguments=_CLASSIC)
+        # On each message rather than on the queue, whose arguments could not follow a change of the settings.
+        self._expiration = str(min(int(kept_s * 1000), _LONGEST_KEPT_MS))
+
+    def queue(self, worker: str) -> Any:
+        """Return the definition of a worker's queue."""
+        name = queue_of(self._lane, worker)
+        return Queue(name, routing_key=name, expires=QUEUE_EXPIRES_S, queue_arguments=_CLASSIC)
+
+    def command(self, app: Any, worker: str, message: bytes) -> None:
+        """Publish a task to a worker's queue. It is dropped if the queue has expired."""
+        with self._line.use() as connection:
+            options = {"queue": self.queue(worker), "declare": [], "delivery_mode": _TRANSIENT, "retry": False}
+            app.send_task(TASK, (message,), connection=connection, argsrepr="", ignore_result=True, **options)
+
+    def forget(self, worker: str) -> None:
+        """Leave the queue to expire."""
+
+    def report(self, worker: str, message: bytes) -> None:
+        """Publish to the exchange."""
+        declared = self._line.is_open
+        with self._line.use() as connection:
+            if not declared:
+                # The answer to a first heartbeat may come before Celery has declared the queue.
+                for queue in (self._recent, self.queue(worker)):
+                    queue(connection.default_channel).declare()
+            self._publish(connection, message)
+
+    def follow(self, deliver: Deliver, closed: threading.Event, state: State) -> None:
+        """Deliver the recent reports and then each new one, until `closed`."""
+        while not closed.is_set():
+            try:
+                with self._line.use() as connection:
+                    self._read(connection, deliver, closed, state)
+            except Exception as error:  # noqa: BLE001  # py-amqp raises many unrelated classes for a lost connection
+                state(error)
+                closed.wait(_RETRY_S)
+        self.close()
+
+    def close(self) -> None:
+        """Disconnect."""
+        self._line.close()
+
+    def _read(self, connection: Any, deliver: Deliver, closed: threading.Event, state: State) -> None:
+        token, caught_up = secrets.token_hex(8), threading.Event()
+
+        def receive(message: Any) -> None:
+            probe = message.properties.get("correlation_id")
+            if probe is None:
+                deliver(message.body if isinstance(message.body, bytes) else b"")
+            elif probe == token:
+                caught_up.set()
+
+        channel = connection.default_channel
+        own = Queue(f"{self._exchange.name}.{token}", self._exchange, durable=False, exclusive=True)
+        for queue in (self._recent, own):
+            queue(channel).declare()
+        self._publish(connection, b"", correlation_id=token)
+        # Nothing is acknowledged, so closing the channel puts the recent reports back for the next scheduler.
+        with connection.channel() as reading, suppress(TimeoutError):
+            reading.basic_consume(self._recent.name, callback=receive)
+            while not caught_up.is_set():
+                connection.drain_events(timeout=_PROBE_S)
+        channel.basic_consume(own.name, callback=receive, no_ack=True)
+        while not closed.is_set():
+            # A broker that is short of memory or disk blocks only publishers. Its workers must not count as lost.
+            self._publish(connection, b"", correlation_id=token)
+            state(None)
+            until_s = time.monotonic() + _PROBE_S
+            while (left_s := until_s - time.monotonic()) > 0:
+                with suppress(TimeoutError):
+                    connection.drain_events(timeout=left_s)
+
+    def _publish(self, connection: Any, body: bytes, **properties: str) -> None:
+        channel = connection.default_channel
+        message = channel.prepare_message(body, properties={"expiration": self._expiration, **properties})
+        channel.basic_publish(message, exchange=self._exchange.name)
