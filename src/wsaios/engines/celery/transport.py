@@ -160,6 +160,9 @@ class CeleryWorkerTransport(_End):
             )
             with suppress(SystemExit):
                 self._controller.start()
+            # Celery leaves its connection open, and RabbitMQ keeps a queue for as long as it has a consumer.
+            with suppress(Exception):
+                self._controller.consumer.connection.collect()
             # Celery stops when an entry of its queue is not a message at all.
             if not self._closed.wait(_RETRY_S):
                 deliver(b"")
@@ -175,6 +178,12 @@ def _consumer(malformed: Callable[[], None], closed: threading.Event) -> type:
     class CommandConsumer(Consumer):  # type: ignore[misc]
         def ensure_connected(self, conn: Any) -> Any:
             return conn.ensure_connection(interval_start=1, interval_step=0, interval_max=1, callback=check_closed)
+
+        def perform_pending_operations(self) -> None:
+            super().perform_pending_operations()
+            # `close` may have come before this consumer started.
+            if closed.is_set():
+                self.blueprint.state = CLOSE
 
         def on_connection_error_after_connected(self, _: Exception) -> None:
             # The sender logs the outage in one line.
