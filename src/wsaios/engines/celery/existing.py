@@ -2,6 +2,7 @@
 
 import asyncio
 import uuid
+import weakref
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -53,6 +54,8 @@ class ExistingTasks:
         # With a backend, the sender would subscribe to each result, and nothing would read the subscription.
         self._sender, self._reader = _app(broker, "disabled"), _app(broker, backend)
         self._line = Line(self._sender) if is_amqp(broker) else None
+        if self._line is not None:
+            weakref.finalize(self, self._line.discard)
         # One thread each keeps a revoke behind its send, and lets results arrive while the broker is down.
         self._sending = ThreadPoolExecutor(1, "wsaios-celery-send")
         self._reading = ThreadPoolExecutor(1, "wsaios-celery-read")

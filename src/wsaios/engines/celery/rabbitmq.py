@@ -44,11 +44,15 @@ class Line:
                 self._connection.connection.sock.settimeout(TIMEOUT_S)
             yield self._connection
         except BaseException:
-            connection, self._connection = self._connection, None
-            if connection is not None:
-                with suppress(Exception):
-                    connection.collect()
+            self.discard()
             raise
+
+    def discard(self) -> None:
+        """Close the socket without waiting for the broker. Never raises."""
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            with suppress(Exception):
+                connection.collect()
 
     def close(self) -> None:
         """Disconnect. Never raises."""
