@@ -75,6 +75,7 @@ test: test-setup ## run the tests of every subsystem, except the slow ones
 test-slow: test-setup ## run the slow tests: crash rounds, real timeouts and server outages
 	@tools/chromium.sh
 	@tools/prometheus.sh
+	@tools/rabbitmq.sh
 	-@$(PY) -m tests.servers.transformers_serve
 	$(PYTEST) -m slow
 # The OpenAI API again, with the previous major version of the official client.
