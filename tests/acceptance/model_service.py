@@ -54,7 +54,8 @@ def events(*values: object) -> Reply:
 class ModelService(ThreadingHTTPServer):
     """Answers from `ANSWERS`, or with the prompt in upper case. A text's vector is its length, then 1.
 
-    Every `refuses`-th call gets status 429. `script` can replace the reply to any request.
+    Every `refuses`-th call gets status 429. `script` can replace the reply to any request. A GET is a health check:
+    it is answered with `status`, and its path and key are recorded in `checks`.
     """
 
     daemon_threads = True
@@ -68,6 +69,8 @@ class ModelService(ThreadingHTTPServer):
         self.calls = count(1)
         self.refuses = refuses
         self.refused = 0
+        self.status = 200
+        self.checks: list[tuple[str, str | None]] = []
         self.requests: list[Request] = []
         self.script: Callable[[Request], Reply | None] = lambda _: None
 
@@ -118,6 +121,12 @@ class _Call(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
     server: ModelService
+
+    def do_GET(self) -> None:
+        self.server.checks.append((self.path, self.headers["authorization"]))
+        self.send_response(self.server.status)
+        self.send_header("content-length", "0")
+        self.end_headers()
 
     def do_POST(self) -> None:
         asked = json.loads(self.rfile.read(int(self.headers["content-length"])))

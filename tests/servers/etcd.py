@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import ssl
 import subprocess
 import time
 from contextlib import contextmanager, suppress
@@ -16,14 +17,25 @@ _TRIES = 3
 
 
 class EtcdCluster:
-    """Members are numbered from 0. `urls` are their client URLs."""
+    """Members are numbered from 0. `urls` are their client URLs.
 
-    def __init__(self, folder, size):
+    With a folder of `certificates`, they use its certificate for TLS, and require it from clients.
+    """
+
+    def __init__(self, folder, size, certificates=None):
         ports = set()
         while len(ports) < 2 * size:
             ports.add(free_port())
         urls = [f"http://127.0.0.1:{port}" for port in ports]
         self.urls, self._peers = urls[:size], urls[size:]
+        self._tls, self._verify = {}, True
+        if certificates is not None:
+            self.urls = [url.replace("http", "https") for url in self.urls]
+            certificate, key = certificates / "cert.pem", certificates / "key.pem"
+            self._tls = {"cert-file": certificate, "key-file": key, "trusted-ca-file": certificate}
+            self._tls["client-cert-auth"] = "true"
+            self._verify = ssl.create_default_context(cafile=certificate)
+            self._verify.load_cert_chain(certificate, key)
         self._folder = folder
         self._processes = {}
 
@@ -32,7 +44,7 @@ class EtcdCluster:
         for number in set(range(len(self.urls))) - set(self._processes):
             self._spawn(number)
         until_s = time.monotonic() + _START_S
-        with httpx.Client(trust_env=False) as http:
+        with httpx.Client(trust_env=False, verify=self._verify) as http:
             while time.monotonic() < until_s and all(each.poll() is None for each in self._processes.values()):
                 with suppress(httpx.HTTPError):
                     if all(http.get(f"{url}/health").is_success for url in self.urls):
@@ -49,6 +61,7 @@ class EtcdCluster:
 
     def _spawn(self, number):
         settings = {
+            **self._tls,
             "name": f"m{number}",
             "data-dir": self._folder / f"m{number}",
             "listen-client-urls": self.urls[number],
@@ -65,14 +78,14 @@ class EtcdCluster:
 
 
 @contextmanager
-def served_etcd(folder, size=3):
+def served_etcd(folder, size=3, certificates=None):
     """Run a cluster during the block. Without the program, skip the test, or fail it in CI."""
     if shutil.which("etcd") is None:
         lacking(MISSING)
     for attempt in range(_TRIES):
         home = folder / f"etcd{attempt}"
         home.mkdir()
-        cluster = EtcdCluster(home, size)
+        cluster = EtcdCluster(home, size, certificates)
         try:
             if cluster.start():
                 yield cluster

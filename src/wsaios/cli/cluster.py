@@ -12,6 +12,7 @@ from wsaios.cli.terminal.output import plain, print_json, print_lines
 from wsaios.kernel.errors import InputError
 
 if TYPE_CHECKING:
+    from wsaios.cluster.members import Member
     from wsaios.cluster.status import ClusterStatus
 
 cluster = typer.Typer(name="cluster", help="Show the schedulers that are registered in etcd.", no_args_is_help=True)
@@ -40,19 +41,35 @@ def status(config: ConfigOption = None, *, as_json: JsonOption = False) -> None:
 
 def _lines(found: "ClusterStatus") -> list[str]:
     leader = f"leader {found.leader}" if found.leader else "no leader is registered"
-    lines = [f"cluster {found.name}: {leader if found.quorum else 'members unknown, because etcd has no quorum'}"]
+    unknown = "members unknown, because etcd has no quorum or refuses access"
+    lines = [f"cluster {found.name}: {leader if found.quorum else unknown}"]
     roles = {found.successor: "standby, next", found.leader: "leader"}
     members = [
-        (each.id, roles.get(each.id, "replaced" if each.role == "leader" else each.role), each.health, each.address)
+        (
+            each.id,
+            roles.get(each.id, "replaced" if each.role == "leader" else each.role),
+            each.health,
+            each.address,
+            _checks(each, found.members),
+        )
         for each in found.members
     ]
     if members:
-        lines += ["", *_aligned([("MEMBER", "ROLE", "HEALTH", "ADDRESS"), *members])]
+        lines += ["", *_aligned([("MEMBER", "ROLE", "HEALTH", "ADDRESS", "CHECKS"), *members])]
     return [
         *lines,
         "",
         *_aligned([("ETCD", "HEALTH"), *((each.url, each.problem or "healthy") for each in found.etcd)]),
     ]
+
+
+def _checks(member: "Member", members: "list[Member]") -> str | None:
+    from wsaios.cluster.members import checks_of
+
+    verdicts = checks_of(member, members)
+    if problems := [each for each in verdicts.values() if each]:
+        return f"failing for {len(problems)} of {len(verdicts)}: {problems[0]}"
+    return "passing" if verdicts else None
 
 
 def _aligned(rows: list[tuple[str | None, ...]]) -> list[str]:

@@ -1,7 +1,6 @@
 """A client of etcd's JSON gateway, with the few calls that membership needs."""
 
 import asyncio
-import ssl
 from base64 import b64encode
 from collections.abc import Sequence
 from contextlib import suppress
@@ -10,11 +9,12 @@ from typing import Any, Final, TypeVar
 import httpx
 import msgspec
 
+from wsaios.cluster.credentials import Credentials, read_credentials
 from wsaios.kernel.errors import ClusterUnavailable
 
 T = TypeVar("T")
 TIMEOUT_S: Final = 2.0
-_FAILURES: Final = (httpx.HTTPError, msgspec.DecodeError, TimeoutError)
+_FAILURES: Final = (httpx.HTTPError, OSError, msgspec.DecodeError)
 
 
 class Entry(msgspec.Struct):
@@ -41,15 +41,19 @@ class _Renewal(msgspec.Struct):
     result: _Lease
 
 
+class _Login(msgspec.Struct):
+    token: str
+
+
 class Etcd:
     """Sends each call to the member that last answered, then to the others. Calls raise `ClusterUnavailable`."""
 
-    def __init__(self, urls: Sequence[str], timeout_s: float = TIMEOUT_S) -> None:
+    def __init__(
+        self, urls: Sequence[str], timeout_s: float = TIMEOUT_S, credentials: Credentials | None = None
+    ) -> None:
         self._urls = list(urls)
         self._timeout_s = timeout_s
-        # Loading the system's certificates takes tens of milliseconds.
-        secure = any(url.lower().startswith("https") for url in urls)
-        tls = ssl.create_default_context() if secure else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls, self._login = credentials or read_credentials(urls)
         self._http = httpx.AsyncClient(verify=tls, trust_env=False, timeout=None)  # noqa: S113  # each call has one
 
     async def grant(self, ttl_s: int) -> int:
@@ -88,10 +92,10 @@ class Etcd:
                     if lines > 1:
                         return
 
-    async def problem_of(self, url: str) -> str:
-        """Return why one member cannot serve a read that needs the quorum, or an empty string if it can."""
+    async def problem_of(self, url: str, key: str) -> str:
+        """Return why one member cannot read a key with the quorum, or an empty string if it can."""
         try:
-            await self._post(url, "kv/range", {"key": _base64(b"health")}, _Range)
+            await self._post(url, "kv/range", {"key": _base64(key.encode())}, _Range)
         except _FAILURES as error:
             return _reason(error)
         return ""
@@ -113,7 +117,15 @@ class Etcd:
 
     async def _post(self, url: str, path: str, body: dict[str, Any], kind: type[T]) -> T:
         async with asyncio.timeout(self._timeout_s):
-            response = await self._http.post(f"{url}/v3/{path}", json=body)
+            has_token = self._login is None or "authorization" in self._http.headers
+            response = await self._http.post(f"{url}/v3/{path}", json=body) if has_token else None
+            # A token expires, and a restart of etcd or a change of its users ends it.
+            if response is None or (self._login and response.is_client_error):
+                self._http.headers.pop("authorization", None)
+                answer = await self._http.post(f"{url}/v3/auth/authenticate", json=self._login)
+                token = msgspec.json.decode(answer.raise_for_status().content, type=_Login).token
+                self._http.headers["authorization"] = token
+                response = await self._http.post(f"{url}/v3/{path}", json=body)
         # The gateway writes 64-bit integers as strings.
         return msgspec.json.decode(response.raise_for_status().content, type=kind, strict=False)
 

@@ -19,6 +19,7 @@ class Member(msgspec.Struct, frozen=True):
         id: its host, its process id and a random suffix.
         address: the URL of its service, if it has one.
         epoch: the ledger's epoch if it is the leader, else 0.
+        checks: why each other member fails this one's health checks, or an empty string if it passes them.
     """
 
     id: str
@@ -26,6 +27,7 @@ class Member(msgspec.Struct, frozen=True):
     health: Health = "healthy"
     address: str | None = None
     epoch: int = 0
+    checks: dict[str, str] = {}
 
 
 def prefix_of(cluster: str) -> str:
@@ -46,6 +48,11 @@ async def read_members(etcd: Etcd, cluster: str) -> tuple[list[Member], int]:
 def leader_of(members: Sequence[Member]) -> Member | None:
     """Return the leader. One that was replaced stays registered until its lease ends, so the epoch decides."""
     return max((each for each in members if each.role == "leader"), key=lambda each: each.epoch, default=None)
+
+
+def checks_of(member: Member, members: Sequence[Member]) -> dict[str, str]:
+    """Return the verdict on a member of each other member that has one: a problem, or an empty string."""
+    return {each.id: each.checks[member.id] for each in members if member.id in each.checks}
 
 
 def successor_of(members: Sequence[Member]) -> Member | None:

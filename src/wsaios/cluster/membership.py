@@ -11,9 +11,12 @@ from typing import Final
 
 import msgspec
 
+from wsaios.cluster.credentials import read_credentials
 from wsaios.cluster.etcd import TIMEOUT_S, Etcd
 from wsaios.cluster.members import Health, Member, Role, prefix_of, read_members, successor_of
 from wsaios.config.cluster import ClusterConfig
+from wsaios.health.checker import Checker
+from wsaios.health.probe import Target
 from wsaios.kernel.errors import ClusterUnavailable
 from wsaios.scheduler.runtime.log import Log
 
@@ -30,9 +33,11 @@ class Membership:
     """
 
     def __init__(self, config: ClusterConfig, describe: Callable[[], tuple[Role, Health, int]], log: Log) -> None:
-        """Prepare, without any I/O. `describe` returns the scheduler's current role, health and epoch."""
+        """Prepare, without connecting. `describe` returns the scheduler's current role, health and epoch."""
         self.address: str | None = None
         self._config = config
+        self._credentials = read_credentials(config.etcd)
+        self._checker = Checker(config.health, self._targets, self._health_changed)
         self._describe = describe
         self._log = log
         self._id = ""
@@ -45,10 +50,12 @@ class Membership:
         """Start to register and to watch the other members."""
         self._id = f"{socket.gethostname()}-{os.getpid()}-{token_hex(2)}"
         # A silent member of etcd must leave time to renew the lease through another.
-        self._etcd = etcd = Etcd(self._config.etcd, min(TIMEOUT_S, self._config.lease_s / _RENEWALS_PER_LEASE))
+        timeout_s = min(TIMEOUT_S, self._config.lease_s / _RENEWALS_PER_LEASE)
+        self._etcd = etcd = Etcd(self._config.etcd, timeout_s, self._credentials)
         self._tasks = [
             asyncio.create_task(self._register(etcd), name="wsaios-cluster-lease"),
             asyncio.create_task(self._watch(etcd), name="wsaios-cluster-watch"),
+            asyncio.create_task(self._checker.run(), name="wsaios-cluster-health"),
         ]
 
     async def leave(self) -> None:
@@ -74,6 +81,16 @@ class Membership:
         elected = successor_of(self._members)
         return (elected is not None and elected.id == self._id) or free_for_s >= self._config.lease_s
 
+    def _targets(self) -> dict[str, Target]:
+        others = [each for each in self._members if each.address and each.id != self._id]
+        return {each.id: Target(f"{each.address}/readyz") for each in others}
+
+    def _health_changed(self, member: str, problem: str) -> None:
+        if problem:
+            self._log.warning("a scheduler fails its health checks", member=member, reason=problem)
+        else:
+            self._log.warning("a scheduler passes its health checks again", member=member)
+
     async def _register(self, etcd: Etcd) -> None:
         key, stored, renew_at_s = prefix_of(self._config.name) + self._id, None, 0.0
         while True:
@@ -83,7 +100,7 @@ class Membership:
                         self._lease, stored = await etcd.grant(self._config.lease_s), None
                     renew_at_s = now_s + self._config.lease_s / _RENEWALS_PER_LEASE
                 role, health, epoch = self._describe()
-                member = Member(self._id, role, health, self.address, epoch)
+                member = Member(self._id, role, health, self.address, epoch, dict(self._checker.verdicts))
                 if member != stored:
                     await etcd.put(key, msgspec.json.encode(member), self._lease)
                     stored = member

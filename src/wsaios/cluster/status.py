@@ -5,7 +5,7 @@ import asyncio
 import msgspec
 
 from wsaios.cluster.etcd import Etcd
-from wsaios.cluster.members import Member, leader_of, read_members, successor_of
+from wsaios.cluster.members import Member, checks_of, leader_of, prefix_of, read_members, successor_of
 from wsaios.config.cluster import ClusterConfig
 from wsaios.kernel.errors import ClusterUnavailable
 
@@ -32,7 +32,7 @@ async def cluster_status(config: ClusterConfig) -> ClusterStatus:
     """Check each member of etcd, and read the schedulers' records."""
     etcd = Etcd(config.etcd)
     try:
-        problems = await asyncio.gather(*map(etcd.problem_of, config.etcd))
+        problems = await asyncio.gather(*(etcd.problem_of(url, prefix_of(config.name)) for url in config.etcd))
         members = None if all(problems) else (await read_members(etcd, config.name))[0]
     except ClusterUnavailable:
         members = None
@@ -44,7 +44,7 @@ async def cluster_status(config: ClusterConfig) -> ClusterStatus:
 
 
 async def service_addresses(config: ClusterConfig) -> list[str]:
-    """Return the URLs of the schedulers' services, the leader's first.
+    """Return the URLs of the schedulers' services, the leader's first and those that fail health checks last.
 
     Raises:
         ClusterUnavailable: no member of etcd has a quorum.
@@ -55,5 +55,6 @@ async def service_addresses(config: ClusterConfig) -> list[str]:
     finally:
         await etcd.close()
     leader = leader_of(members)
-    members.sort(key=lambda each: (each is not leader, each.health == "no ledger"))
+    failing = {each.id for each in members if any(checks_of(each, members).values())}
+    members.sort(key=lambda each: (each.id in failing, each is not leader, each.health == "no ledger"))
     return [each.address for each in members if each.address]

@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from wsaios.config.convert import convert
+from wsaios.config.health import HealthConfig, with_health
 from wsaios.kernel.errors import InvalidInput
 
 _NAME: Final = re.compile(r"[A-Za-z0-9_.-]{1,100}")
@@ -19,16 +20,18 @@ class ClusterConfig(msgspec.Struct, frozen=True):
         etcd: The client URLs of etcd's members.
         name: Separates the schedulers of different ledgers in one etcd.
         lease_s: A scheduler that is silent for this long is no longer a member. etcd allows no less than 2.
+        health: How schedulers check each other's service.
     """
 
     etcd: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
     name: str = "default"
     lease_s: Annotated[int, msgspec.Meta(ge=2, le=3600)] = 5
+    health: HealthConfig = HealthConfig()
 
 
 def cluster_config(path: str, section: object) -> ClusterConfig:
     """Validate the ``cluster`` section. Raises `InvalidInput` with the path of the offending key."""
-    config = convert(path, section, ClusterConfig)
+    config = convert(path, with_health(path, section), ClusterConfig)
     if not _NAME.fullmatch(config.name):
         raise InvalidInput(f"{path}.name", "must have 1 to 100 letters, digits, dots, hyphens or underscores")
     return msgspec.structs.replace(config, etcd=tuple(check_url(f"{path}.etcd", url) for url in config.etcd))

@@ -8,7 +8,8 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from wsaios.config.convert import check_table, convert, key_path
+from wsaios.config.convert import convert, key_path
+from wsaios.config.health import HealthConfig, with_health
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import MAX_BATCH_SIZE
 from wsaios.planning.answer_schema import check_schema
@@ -26,7 +27,7 @@ _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _CLASS: Final = re.compile(r"[\w.]+:[\w.]+")
 _OWN_CLASS: Final = "MODULE:CLASS"
 _ONLY_FOR: Final = {
-    **dict.fromkeys(("base_url", "api_key_env", "endpoints", "timeout_s"), (OPENAI,)),
+    **dict.fromkeys(("base_url", "api_key_env", "endpoints", "timeout_s", "health"), (OPENAI,)),
     **dict.fromkeys(("model", "batch_tokens"), (OPENAI, TRANSFORMERS)),
     **dict.fromkeys(("pool_size", "memory_mib"), (TRANSFORMERS, _OWN_CLASS)),
     "device": (TRANSFORMERS,),
@@ -76,6 +77,7 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
         cache, cache_ttl_s: Whether to answer identical requests from the ledger, and how long to keep an answer.
         online_reserved: How many of the `running` calls a server keeps free for online calls.
         online_wait_s: How long an online call may wait to start.
+        health: The active health check of the endpoints; by default HTTP if there are several, and otherwise none.
     """
 
     backend: str = OPENAI
@@ -105,6 +107,7 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     cache_ttl_s: Annotated[float, msgspec.Meta(gt=0, le=1e10)] = 30 * 86_400.0
     online_reserved: Annotated[int, msgspec.Meta(ge=0, le=100_000)] | None = None
     online_wait_s: Annotated[float, msgspec.Meta(gt=0, le=86_400)] = 300.0
+    health: HealthConfig | None = None
 
 
 class PoolConfig(msgspec.Struct, frozen=True):
@@ -119,7 +122,7 @@ def model_config(path: str, table: object) -> ModelConfig:
     Raises:
         InvalidInput: its `field` is the path of the offending key, starting with `path`.
     """
-    given = dict(check_table(path, table))
+    given = with_health(path, table)
     if isinstance(endpoints := given.get("endpoints"), list | tuple):
         at = key_path(path, "endpoints")
         given["endpoints"] = [_endpoint(f"{at}[{index}]", each) for index, each in enumerate(endpoints)]

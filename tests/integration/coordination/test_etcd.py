@@ -130,4 +130,4 @@ def test_work_goes_on_when_the_leader_a_member_of_etcd_and_the_quorum_are_lost(e
         until_s = time.monotonic() + PATIENCE_S
         while (shown := status()).exit_code and time.monotonic() < until_s:
             time.sleep(0.1)
-        assert ["leader", "healthy", standby.url] in [line.split()[1:] for line in shown.output.splitlines()]
+        assert ["leader", "healthy", standby.url] in [line.split()[1:4] for line in shown.output.splitlines()]

@@ -1,6 +1,6 @@
 """Choose among the endpoints of a model by weight, with a circuit breaker for each."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
 FAILURES_TO_OPEN: Final = 5
@@ -21,10 +21,12 @@ class Balancer:
         self._failures = [0] * len(weights)
         self._probe_at_s = [0.0] * len(weights)
 
-    def order(self) -> tuple[list[int], list[int]]:
+    def order(self, skipped: Collection[int] = ()) -> tuple[list[int], list[int]]:
         """Return the available endpoints in the order in which to try them, and those whose circuit is open."""
         now_s, weights = self._now_s(), self._weights
-        every = sorted(range(len(weights)), key=lambda index: -weights[index])
+        every = sorted(
+            (index for index in range(len(weights)) if index not in skipped), key=lambda index: -weights[index]
+        )
         unavailable = [index for index in every if self._is_open(index) and now_s < self._probe_at_s[index]]
         available = [index for index in every if index not in unavailable]
         if weighted := [index for index in available if weights[index]]:

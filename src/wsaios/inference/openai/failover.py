@@ -5,6 +5,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from http import HTTPStatus
 from typing import Final, TypeVar
 
+from wsaios.config.health import HealthConfig
+from wsaios.health.checker import Checker
+from wsaios.health.probe import Target
 from wsaios.inference.openai.balancer import Balancer
 from wsaios.inference.openai.errors import ApiError, ConnectionFailed
 from wsaios.inference.openai.server import Server
@@ -19,23 +22,34 @@ _TRY_LATER: Final = frozenset({408, 429, 503, 529})
 
 
 class Failover:
-    """Tries each endpoint at most once per request, and never waits between them."""
+    """Tries each endpoint at most once per request, and never waits between them.
 
-    def __init__(self, servers: Sequence[Server], weights: Sequence[float], warn: Warn, cause_of: CauseOf) -> None:
+    Attributes:
+        checker: The active health checks of the endpoints, by their index. The owner runs it.
+    """
+
+    def __init__(
+        self, servers: Sequence[Server], weights: Sequence[float], warn: Warn, cause_of: CauseOf, health: HealthConfig
+    ) -> None:
         self._servers = servers
         self._balancer = Balancer(weights, time.monotonic)
         self._warn = warn
         self._cause_of = cause_of
+        targets = [Target(each.url("/models"), each.key.headers, each.proxy, each.tls) for each in servers]
+        self.checker = Checker(health, lambda: dict(enumerate(targets)), self._health_changed)
 
     async def call(self, send: Callable[[Server], Awaitable[T]], *, at_most_once: bool) -> T:
         """Return the first result of `send`. An error that the request itself causes, such as 400, is raised at once.
 
         If every endpoint fails, a temporary error is raised in preference to an account error, because the request can
         still succeed later. For the same reason, open circuits are tried if there is no temporary error to raise.
+        Unhealthy endpoints are skipped, unless all are.
         """
         if len(self._servers) == 1:
             return await send(self._servers[0])
-        available, unavailable = self._balancer.order()
+        unhealthy = [index for index, problem in self.checker.verdicts.items() if problem]
+        skipped = unhealthy if len(unhealthy) < len(self._servers) else []
+        available, unavailable = self._balancer.order(skipped)
         errors: dict[Cause, Exception] = {}
         for index in (*available, *unavailable):
             if available and index in unavailable and errors.keys() - {Cause.ACCOUNT}:
@@ -56,7 +70,17 @@ class Failover:
             else:
                 self._balancer.succeeded(index)
                 return result
+        if skipped and errors.keys() == {Cause.ACCOUNT}:
+            # The account's error is left out, because its words would classify this one too.
+            label = self._servers[skipped[0]].label
+            raise ConnectionFailed(f"{label} fails its health checks, and the other endpoints refuse the account")
         raise errors[min(errors, key=lambda cause: cause == Cause.ACCOUNT)]
+
+    def _health_changed(self, index: int, problem: str) -> None:
+        if problem:
+            self._warn("a model endpoint is unhealthy", endpoint=self._servers[index].label, reason=problem)
+        else:
+            self._warn("a model endpoint is healthy again", endpoint=self._servers[index].label)
 
 
 def _is_request_error(error: Exception, cause: Cause) -> bool:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
+from wsaios.config.health import HealthConfig
 from wsaios.config.models import Api, ModelConfig
 from wsaios.inference.openai.allowance import OnAllowance
 from wsaios.inference.openai.answers import check_answer, piece_of, vectors_of, whole_response
@@ -45,20 +46,33 @@ class OpenAiModel:
         self._cause_of = cause_of
         self._client: HttpClient
         self._failover: Failover
+        self._health = config.health or HealthConfig("http" if len(self.endpoints) > 1 else "none")
+        self._checking: asyncio.Task[None] | None = None
 
     def servers(self) -> list[Server]:
         """Read keys, proxies and certificates from the environment. Raises `ModelUnavailable` if one is invalid."""
         return [server_of(self._name, each) for each in self.endpoints]
 
+    def health(self) -> list[str]:
+        """Return ``healthy``, ``unhealthy`` or ``unchecked`` for each endpoint."""
+        verdicts = {} if self._checking is None else self._failover.checker.verdicts
+        problems = [verdicts.get(index) for index in range(len(self.endpoints))]
+        return ["unchecked" if each is None else "unhealthy" if each else "healthy" for each in problems]
+
     async def load(self) -> None:
-        """Create the connection pool. Sends nothing."""
+        """Create the connection pool, and schedule the health checks. Sends nothing yet."""
         from wsaios.inference.openai.client import HttpClient  # noqa: PLC0415  # aiohttp is slow to import
 
-        self._failover = Failover(self.servers(), [each.weight for each in self.endpoints], self._warn, self._cause_of)
+        weights = [each.weight for each in self.endpoints]
+        self._failover = Failover(self.servers(), weights, self._warn, self._cause_of, self._health)
+        self._checking = asyncio.create_task(self._failover.checker.run(), name="wsaios-model-health")
         self._client = HttpClient(self._timeout_s, self.on_allowance)
 
     async def unload(self) -> None:
-        """Close the connections."""
+        """End the health checks, and close the connections."""
+        checking, self._checking = self._checking, None
+        if checking is not None and checking.cancel():
+            await asyncio.wait([checking])
         await self._client.close()
 
     async def generate(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:

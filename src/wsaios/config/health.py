@@ -1,0 +1,39 @@
+"""The ``health`` key of ``[cluster]`` and of ``[models.NAME]``: how servers are checked."""
+
+import re
+from typing import Annotated, Final, Literal
+
+import msgspec
+
+from wsaios.config.convert import check_table, convert, key_path
+from wsaios.kernel.errors import InvalidInput
+
+_TCP_DEFAULTS: Final = {"interval_s": 3.0, "timeout_ms": 1000, "failures": 2}
+_PATH: Final = re.compile(r"/[!-~]*")
+
+
+class HealthConfig(msgspec.Struct, frozen=True):
+    """An active health check. The defaults are those of HTTP.
+
+    Attributes:
+        failures: A server is unhealthy after failing this many checks in a row, and healthy after passing one.
+        path: What an HTTP check requests instead of the default, from the root of the server.
+    """
+
+    check: Literal["http", "tcp", "none"] = "http"
+    interval_s: Annotated[float, msgspec.Meta(ge=0.01, le=86_400)] = 5.0
+    timeout_ms: Annotated[int, msgspec.Meta(ge=1, le=600_000)] = 2000
+    failures: Annotated[int, msgspec.Meta(ge=1, le=10_000)] = 3
+    path: str | None = None
+
+
+def with_health(path: str, table: object) -> dict[str, object]:
+    """Return a table with its ``health`` key validated. Raises `InvalidInput` with the path of the offending key."""
+    found, place = dict(check_table(path, table)), key_path(path, "health")
+    if found.get("health") is not None:
+        given = check_table(place, found["health"])
+        health = convert(place, {**_TCP_DEFAULTS, **given} if given.get("check") == "tcp" else given, HealthConfig)
+        if health.path is not None and (health.check != "http" or not _PATH.fullmatch(health.path)):
+            raise InvalidInput(f"{place}.path", 'needs check = "http", and must be a path such as /health')
+        found["health"] = health
+    return found

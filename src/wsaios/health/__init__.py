@@ -1,0 +1,1 @@
+"""Active health checks, for schedulers and for the endpoints of models."""

@@ -1,0 +1,111 @@
+"""Active health checks, and their effect on a model with several endpoints."""
+
+import asyncio
+import socket
+from contextlib import asynccontextmanager
+
+import pytest
+
+from tests.acceptance.model_service import KEY, error
+from tests.integration.models.backend import loaded, question, refusing_url
+from wsaios.config.cluster import cluster_config
+from wsaios.config.health import HealthConfig
+from wsaios.config.models import model_config
+from wsaios.engines.provider.classify import cause_of
+from wsaios.health.checker import Checker
+from wsaios.health.probe import Target, problem_of
+from wsaios.kernel.errors import InvalidInput
+from wsaios.ports.engine import Cause
+
+PATIENT = {"timeout_ms": 60_000}
+QUICK = {"interval_s": 0.01, "failures": 1, **PATIENT}
+
+
+async def until_health(model, *expected):
+    async with asyncio.timeout(60):
+        while model.health() != list(expected):  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+
+
+@asynccontextmanager
+async def pair(service, spare, warnings):
+    endpoints = [{"base_url": service.url}, {"base_url": spare.url, "weight": 0}]
+    async with loaded(lambda text, **_: warnings.append(text), endpoints=endpoints, health=QUICK) as model:
+        yield model
+
+
+async def test_an_unhealthy_endpoint_gets_no_calls_until_it_passes_or_all_are_unhealthy(service, spare):
+    warnings = []
+    async with pair(service, spare, warnings) as model:
+        for statuses, health, calls in [
+            ((503, 200), ("unhealthy", "healthy"), (0, 1)),
+            ((200, 200), ("healthy", "healthy"), (1, 1)),
+            ((503, 503), ("unhealthy", "unhealthy"), (2, 1)),
+        ]:
+            service.status, spare.status = statuses
+            await until_health(model, *health)
+            assert (await model.generate([question()]))[0].value == "TEA"
+            assert (len(service.requests), len(spare.requests)) == calls
+    assert [each.split(" is ")[1] for each in warnings] == ["unhealthy", "healthy again", "unhealthy", "unhealthy"]
+    assert service.checks[0] == ("/v1/models", f"Bearer {KEY}")
+
+
+async def test_an_account_error_stays_temporary_while_another_endpoint_is_unhealthy(service, spare):
+    service.status, spare.script = 503, lambda _: error(401, "revoked")
+    async with pair(service, spare, []) as model:
+        await until_health(model, "unhealthy", "healthy")
+        (failure,) = await model.generate([question()])
+    assert ("fails its health checks" in str(failure), service.requests) == (True, [])
+    assert cause_of(failure) != Cause.ACCOUNT
+
+
+@pytest.mark.parametrize("count, checked", [(1, False), (2, True)])
+async def test_a_single_endpoint_is_not_checked_by_default(service, count, checked):
+    async with loaded(endpoints=[{"base_url": service.url}] * count):
+        await asyncio.sleep(0)
+        assert any(task.get_name() == "wsaios-model-health" for task in asyncio.all_tasks()) == checked
+
+
+async def test_only_failures_in_a_row_count_and_a_removed_server_is_forgotten(service):
+    targets, seen = {"a": Target(service.url)}, []
+    checker = Checker(HealthConfig(**PATIENT), lambda: targets, lambda *_: None)
+    for service.status in (500, 500, 200, 500, 500, 500, 200):
+        await checker.check()
+        seen.append(checker.verdicts.get("a"))
+    assert seen == [None, None, "", "", "", "the status 500", ""]
+    targets.clear()
+    await checker.check()
+    assert not checker.verdicts
+
+
+@pytest.mark.parametrize(
+    "status, settings, problem",
+    [(404, {}, ""), (501, {}, ""), (404, {"path": "/health"}, "the status 404"), (503, {"check": "tcp"}, "")],
+)
+async def test_what_an_answer_means(service, status, settings, problem):
+    service.status = status
+    assert await problem_of(Target(service.url), HealthConfig(**settings, **PATIENT)) == problem
+    assert [path for path, _ in service.checks] == ([] if "check" in settings else [settings.get("path", "/v1")])
+
+
+@pytest.mark.parametrize("check", ["http", "tcp"])
+async def test_a_refused_connection_fails(check):
+    with refusing_url() as url:
+        assert await problem_of(Target(url), HealthConfig(check, **PATIENT)) == "cannot connect (Connection refused)"
+
+
+async def test_a_silent_server_fails():
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        target = Target(f"http://127.0.0.1:{silent.getsockname()[1]}")
+        assert await problem_of(target, HealthConfig(timeout_ms=20)) == "no answer within 20 ms"
+
+
+def test_each_kind_of_check_has_its_defaults():
+    assert cluster_config("", {"etcd": ["http://127.0.0.1:1"]}).health == HealthConfig("http", 5, 2000, 3)
+    assert model_config("", {"health": {"check": "tcp"}}).health == HealthConfig("tcp", 3, 1000, 2)
+
+
+@pytest.mark.parametrize("health", [{"failures": 0}, {"path": "@host"}, {"path": "/x", "check": "tcp"}, {"fails": 1}])
+def test_an_invalid_setting_names_its_key(health):
+    with pytest.raises(InvalidInput, match=f"m.health.{next(iter(health))}"):
+        model_config("m", {"health": health})
