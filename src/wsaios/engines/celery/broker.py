@@ -14,7 +14,7 @@ TASK: Final = "wsaios.command"
 TIMEOUT_S: Final = 5.0
 State = Callable[[Exception | None], None]
 """Takes the error whenever a use of the broker has failed, and None whenever one has succeeded."""
-_KEEP_ALIVE: Final = {"TCP_KEEPIDLE": 5, "TCP_KEEPINTVL": 2, "TCP_KEEPCNT": 3, "TCP_USER_TIMEOUT": 10_000}
+_KEEP_ALIVE: Final = {"TCP_KEEPIDLE": 2, "TCP_KEEPINTVL": 2, "TCP_KEEPCNT": 4, "TCP_USER_TIMEOUT": 10_000}
 
 
 class Broker(Protocol):
@@ -52,10 +52,11 @@ def is_amqp(url: str) -> bool:
 def broker_settings(url: str, **redis_options: object) -> dict[str, Any]:
     """Return Celery's settings for a broker, with time limits, and with certificates verified."""
     address = urlsplit(url)
+    # A `solo` worker that waits for a command sends nothing, so only TCP can notice that the broker's host is gone.
+    probes = {getattr(socket, name): value for name, value in _KEEP_ALIVE.items() if hasattr(socket, name)}
     options: dict[str, object] = {"socket_timeout": TIMEOUT_S, "socket_connect_timeout": TIMEOUT_S, **redis_options}
+    options |= {"socket_keepalive": True, "socket_keepalive_options": probes}
     if is_amqp(url):
-        # A `solo` worker sends no AMQP heartbeats, so only TCP can notice that the broker's host is gone.
-        probes = {getattr(socket, name): value for name, value in _KEEP_ALIVE.items() if hasattr(socket, name)}
         # Without confirms, a publisher never learns that the broker refuses its messages.
         options = {"confirm_publish": True, "socket_settings": probes}
     # By default, Celery accepts any certificate from Redis, and one for any host from RabbitMQ.

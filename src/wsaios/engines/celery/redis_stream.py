@@ -25,8 +25,10 @@ class RedisStream:
         self._lane = lane
         self._key = f"wsaios.{lane}.reports"
         self._kept_ms = int(kept_s * 1000)
+        # A timeout is not retried, so that a silent broker is noticed before its workers seem lost.
+        retry = Retry(NoBackoff(), 1, supported_errors=(redis.ConnectionError,))
         self._client: Any = redis.Redis.from_url(
-            url, socket_timeout=TIMEOUT_S, socket_connect_timeout=TIMEOUT_S, retry=Retry(NoBackoff(), 1)
+            url, socket_timeout=TIMEOUT_S, socket_connect_timeout=TIMEOUT_S, retry=retry
         )
         self._latest_ms = 0
 
