@@ -7,8 +7,11 @@ import time
 from collections import Counter
 from functools import partial
 from multiprocessing import get_context
+from types import ModuleType
 
-from tests.simulation.run import MUST_BE_MET, TURNS, Result, attempt, missing
+from tests.simulation import run
+from tests.simulation.remote import history
+from tests.simulation.run import Result
 
 _EVERY = 100
 
@@ -18,26 +21,30 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.simulation", description=__doc__)
     parser.add_argument("--seeds", type=int, default=200, help="how many, from --seed on")
     parser.add_argument("--seed", type=int, help="the first one; alone: only this one")
-    parser.add_argument("--steps", type=int, default=TURNS, help="turns of one seed before its faults stop")
+    parser.add_argument("--steps", type=int, help="turns of one seed before its faults stop")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
+    parser.add_argument("--remote", action="store_true", help="the seeds of a remote lane, with workers and leaders")
     asked = parser.parse_args()
+    family = history if asked.remote else run
+    turns = family.TURNS if asked.steps is None else asked.steps
     alone = asked.seed is not None and "--seeds" not in sys.argv
     first = 1 if asked.seed is None else asked.seed
-    return _run(range(first, first + (1 if alone else asked.seeds)), asked.steps, asked.jobs)
+    return _run(family, range(first, first + (1 if alone else asked.seeds)), turns, asked.jobs)
 
 
-def _run(seeds: range, turns: int, jobs: int) -> int:
+def _run(family: ModuleType, seeds: range, turns: int, jobs: int) -> int:
     results: list[Result] = []
     began_s = time.monotonic()
     with get_context("spawn").Pool(min(jobs, len(seeds))) as pool:
-        for outcome in pool.imap_unordered(partial(attempt, turns), seeds, chunksize=5 if len(seeds) > 50 else 1):
+        attempt = partial(family.attempt, turns)
+        for outcome in pool.imap_unordered(attempt, seeds, chunksize=5 if len(seeds) > 50 else 1):
             if isinstance(outcome, str):
                 print(outcome)
                 return 1
             results.append(outcome)
             if len(results) % _EVERY == 0:
                 _tell(results, len(seeds), began_s)
-    return _summary(results, began_s)
+    return _summary(family, results, began_s)
 
 
 def _tell(results: list[Result], seeds: int, began_s: float) -> None:
@@ -46,7 +53,7 @@ def _tell(results: list[Result], seeds: int, began_s: float) -> None:
     print(f"{len(results)} of {seeds} seeds in {took_s:.0f} s: {tasks} tasks, 0 lost, 0 twice", flush=True)
 
 
-def _summary(results: list[Result], began_s: float) -> int:
+def _summary(family: ModuleType, results: list[Result], began_s: float) -> int:
     met: Counter[str] = Counter()
     for result in results:
         met.update(result.met)
@@ -55,11 +62,11 @@ def _summary(results: list[Result], began_s: float) -> int:
     steps, works = (sum(getattr(result, name) for result in results) for name in ("steps", "works"))
     _tell(results, len(results), began_s)
     print(f"{steps} steps, {works} works dispatched; every check held after every step")
-    lacking = missing(results) if len(results) >= _EVERY else []
+    lacking = family.missing(results) if len(results) >= _EVERY else []
     for name in lacking:
         print(f"never met: {name}")
     if not lacking and len(results) >= _EVERY:
-        print(f"all {len(MUST_BE_MET)} things that must be met were met")
+        print(f"all {len(family.MUST_BE_MET)} things that must be met were met")
     return 1 if lacking else 0
 
 
