@@ -75,6 +75,7 @@ test: test-setup ## run the tests of every subsystem, except the slow ones
 test-slow: test-setup ## run the slow tests: crash rounds, real timeouts and server outages
 	@tools/chromium.sh
 	@tools/prometheus.sh
+	@tools/iproute2.sh
 	@tools/rabbitmq.sh
 	-@$(PY) -m tests.servers.transformers_serve
 	$(PYTEST) -m slow
@@ -116,11 +117,16 @@ format: $(READY) ## apply ruff's fixes and formatting
 crash: $(READY) ## kill a scheduler ROUNDS times and look for lost or repeated work; LEDGER=sqlite or postgres
 	$(PY) -m tests.acceptance.crash --rounds $(ROUNDS) --ledger $(or $(LEDGER),sqlite)
 
-chaos: $(READY) ## inject server, network and process faults for MINUTES; LEDGER=sqlite, postgres or both
+chaos: $(READY) ## inject server, network and process faults for MINUTES, then into a cluster; LEDGER=sqlite, postgres or both
 	$(PY) -m tests.acceptance.chaos --minutes $(or $(MINUTES),10) --ledger $(or $(LEDGER),both)
+ifneq ($(LEDGER),sqlite)
+	@for program in postgres redis etcd iproute2; do tools/$$program.sh; done
+	$(PY) -m tests.acceptance.chaos.cluster
+endif
 
-simulate: $(READY) ## run SEEDS seeded histories with faults through the scheduler core
+simulate: $(READY) ## run SEEDS seeded histories with faults through the scheduler core, and a quarter as many with workers
 	$(PY) -m tests.simulation --seeds $(SEEDS)
+	$(PY) -m tests.simulation --remote --seeds $$((($(SEEDS) + 3) / 4))
 
 bench: $(READY) ## measure speed against peers and baselines, RUNS times; ONLY=headline, peers or names to select
 	$(PY) benchmarks/run.py --runs $(RUNS) $(addprefix --only ,$(ONLY))

@@ -1,0 +1,115 @@
+"""The faults. Each is a context manager whose block runs while the fault lasts, and programs restart afterwards.
+
+It yields the hosts whose calls may run again. Before that it calls `finish_half`, so that outcomes arise at the worst
+time, and waits until the cluster should be able to work.
+"""
+
+import asyncio
+import signal
+from contextlib import asynccontextmanager
+
+from tests.acceptance.chaos.cluster.hosts import SILENCE_S
+from tests.acceptance.chaos.cluster.network import ETCD, WORKERS
+
+FAULTS = {}
+
+
+def _fault(function):
+    FAULTS[function.__name__] = asynccontextmanager(function)
+
+
+async def _takeover(hosts, old):
+    async def replaced():
+        return await hosts.leader() not in (old, None)
+
+    await hosts.until("the standby to take over", replaced)
+
+
+@_fault
+async def kill_worker(hosts, load):
+    hosts.kill(WORKERS[0])
+    load.finish_half()
+    await load.moved_from(WORKERS[0])
+    yield {WORKERS[0]}
+
+
+@_fault
+async def kill_leader(hosts, load):
+    hosts.kill(leader := await hosts.leader())
+    load.finish_half()
+    await _takeover(hosts, leader)
+    yield set()
+
+
+@_fault
+async def kill_etcd_member(hosts, load):
+    # Schedulers and clients try the first member first.
+    hosts.kill(ETCD[0])
+    load.finish_half()
+    yield set()
+
+
+@_fault
+async def restart_broker_empty(hosts, load):
+    hosts.kill("redis")
+    load.finish_half()
+    await asyncio.sleep(1)
+    await hosts.start()
+    yield set()
+
+
+@_fault
+async def reboot_broker_host(hosts, load):
+    hosts.network.cut("redis")
+    load.finish_half()
+    await asyncio.sleep(1)
+    hosts.reboot("redis")
+    await hosts.start()
+    yield set()
+
+
+@_fault
+async def partition_broker(hosts, load):
+    hosts.network.cut("redis")
+    load.finish_half()
+    await asyncio.sleep(SILENCE_S + 2)
+    hosts.network.heal("redis")
+    yield set()
+
+
+@_fault
+async def partition_leader(hosts, load):
+    hosts.network.cut(leader := await hosts.leader())
+    load.finish_half()
+    await _takeover(hosts, leader)
+    yield set()
+    hosts.network.heal(leader)
+
+
+@_fault
+async def partition_worker(hosts, load):
+    hosts.network.cut(WORKERS[1])
+    load.finish_half()
+    await load.moved_from(WORKERS[1])
+    yield {WORKERS[1]}
+    hosts.network.heal(WORKERS[1])
+
+
+@_fault
+async def pause_leader(hosts, load):
+    hosts.signal(leader := await hosts.leader(), signal.SIGSTOP)
+    load.finish_half()
+    await _takeover(hosts, leader)
+    yield set()
+    hosts.signal(leader, signal.SIGCONT)
+
+
+@_fault
+async def lose_etcd_quorum(hosts, load):
+    hosts.kill(*ETCD[:2])
+    load.finish_half()
+    await load.probe()
+    # Even a change of leader must work without etcd.
+    hosts.kill(leader := await hosts.leader())
+    await _takeover(hosts, leader)
+    yield set()
