@@ -135,6 +135,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.ScanRecords: NEVER,
     requests.PutRecords: NEVER,
     requests.GetUsage: Rule(Role.VIEWER, _usage),
+    requests.ListAlerts: Rule(Role.ADMIN, only_global),
     requests.ListWorkers: Rule(Role.ADMIN, only_global),
     requests.DrainWorker: Rule(Role.ADMIN, only_global, lambda each: ("drain worker", each.worker)),
     requests.Flush: Rule(Role.VIEWER, lambda caller, request: caller.forward(request)),

@@ -35,6 +35,7 @@ from wsaios.api.requests import (
     GoalCycles,
     HistoryOf,
     LimitBy,
+    ListAlerts,
     ListBatches,
     ListGoals,
     ListPublished,
@@ -72,6 +73,7 @@ from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import DEFAULT_TENANT, Batch, BatchState
 from wsaios.kernel.views import BatchView, RowResult, RunView, Status
+from wsaios.monitor.store import list_alerts
 from wsaios.planning.calls import check_integer, check_name
 from wsaios.ports.events import Closed
 from wsaios.ports.filters import BatchFilter, TaskFilter
@@ -148,6 +150,7 @@ class Dispatcher:
             OverviewOf: lambda request: inspector.overview(
                 _filter("tenant", request.tenant), live_only=request.live_only
             ),
+            ListAlerts: lambda request: list_alerts(service.records, request.limit),
             ListWorkers: lambda _: service.workers.list(),
             DrainWorker: lambda request: service.workers.drain(request.worker),
             Flush: lambda _: service.control.flush(),

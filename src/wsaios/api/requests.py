@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final, Generic, Lite
 
 import msgspec
 
+from wsaios.kernel.alert import AlertList
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.goal import GoalVerb, GoalView
 from wsaios.kernel.limit import Limit, LimitView
@@ -445,6 +446,12 @@ class Flush(Request[None], frozen=True, tag="flush"):
     """Wait until all earlier requests are committed."""
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER
+
+
+class ListAlerts(Read[AlertList], frozen=True, tag="alerts"):
+    """List the alerts that are firing, and up to `limit` resolved ones."""
+
+    limit: int
 
 
 class ListWorkers(Request[WorkerList], frozen=True, tag="workers"):

@@ -7,6 +7,7 @@ from typing import Annotated, NoReturn
 import typer
 
 from wsaios.cli.access import audit, key
+from wsaios.cli.alert.commands import alert
 from wsaios.cli.anomalies.command import anomalies
 from wsaios.cli.batch.commands import batch
 from wsaios.cli.cluster import cluster
@@ -52,6 +53,7 @@ app.command()(work)
 app.command()(serve)
 app.add_typer(worker)
 app.add_typer(cluster)
+app.add_typer(alert)
 app.command()(emit)
 app.add_typer(limit)
 app.add_typer(model)

@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.config.access import AccessConfig, access_config
+from wsaios.config.alerts import AlertsConfig, alerts_config
 from wsaios.config.celery_apps import CeleryApp, celery_config, with_app_lanes
 from wsaios.config.cluster import ClusterConfig, cluster_config
 from wsaios.config.convert import check_table, convert, key_path
@@ -33,6 +34,7 @@ class Config(msgspec.Struct, frozen=True):
     celery: dict[str, CeleryApp] = {}
     cluster: ClusterConfig | None = None
     traces: TracesConfig = TracesConfig()
+    alerts: AlertsConfig | None = None
 
 
 def read_config(path: str | Path | None, folder: Path) -> Config:
@@ -85,5 +87,6 @@ _SECTIONS: Final[dict[str, Callable[[str, object], Any]]] = {
     "celery": celery_config,
     "cluster": cluster_config,
     "traces": traces_config,
+    "alerts": alerts_config,
 }
 """The parser of each top-level table. Each is a field of `Config`."""

@@ -52,3 +52,30 @@ class AlertList(msgspec.Struct, frozen=True):
 
     active: list[Alert] = []
     history: list[Alert] = []
+
+
+class Rollback(msgspec.Struct, frozen=True):
+    """Sends all new runs of a workflow to its `stable` version, if its route is still `route`.
+
+    With `restore`, the route is put back on recovery, unless someone has set it since.
+    """
+
+    route: dict[int, int]
+    stable: int
+    restore: bool = True
+
+
+class Degradation(msgspec.Struct, frozen=True):
+    """What degraded mode changes in the scheduler's core.
+
+    Attributes:
+        cause: Why work is held, for `why`.
+        until_us: When held work is released at the latest.
+        rollbacks: By workflow name.
+    """
+
+    cause: str
+    until_us: int
+    bulk: bool = False
+    risky: bool = False
+    rollbacks: dict[str, Rollback] = {}

@@ -12,13 +12,17 @@ class LaneSample(msgspec.Struct, frozen=True):
 
     Attributes:
         queued: The tasks that are ready and have not started.
-        latency_s: The 95th percentile of the time from being ready to starting, since the previous sample.
+        latency_s: The 95th percentile of the time from being ready to starting, since the previous sample. While
+            tasks are queued and none starts, it grows with the time.
+        urgent_queued, urgent_latency_s: The same without bulk tasks.
     """
 
     slots: int
     busy: int
     queued: int = 0
     latency_s: float = 0.0
+    urgent_queued: int = 0
+    urgent_latency_s: float = 0.0
 
     @property
     def utilization(self) -> float:

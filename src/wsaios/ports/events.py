@@ -5,6 +5,7 @@ from typing import Any, Literal
 
 import msgspec
 
+from wsaios.kernel.alert import Degradation
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.record import RecordChange
@@ -243,6 +244,13 @@ class Hold(msgspec.Struct):
     held: bool
 
 
+class Degrade(msgspec.Struct):
+    """Enter or change degraded mode, or leave it if `wanted` is None."""
+
+    token: Token
+    wanted: Degradation | None
+
+
 class RestrictToBatch(msgspec.Struct):
     """Start only the tasks of this batch; 0 removes the restriction.
 
@@ -318,6 +326,7 @@ Event = (
     | Barrier
     | WriteRecords
     | Hold
+    | Degrade
     | RestrictToBatch
     | PutTrigger
     | ActOnTrigger

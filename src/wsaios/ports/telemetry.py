@@ -42,6 +42,7 @@ class Gauges(msgspec.Struct, frozen=True):
     Attributes:
         queued: The ready tasks by lane; "" for those whose handler or lane is missing. Empty if they cannot be counted.
         workers: The workers of each remote lane.
+        desired_replicas: The number of workers that each lane which scales should have.
     """
 
     leader: bool
@@ -49,3 +50,4 @@ class Gauges(msgspec.Struct, frozen=True):
     queued: dict[str, int] = {}
     workers: dict[str, list[WorkerView]] = {}
     handlers: list[str] = []
+    desired_replicas: dict[str, int] = {}

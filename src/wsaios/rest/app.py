@@ -18,6 +18,7 @@ from wsaios.rest.gateway import Gateway
 from wsaios.rest.openai import app as openai_api
 from wsaios.rest.routes import (
     accounts,
+    alerts,
     batch_uploads,
     batches,
     control,
@@ -45,6 +46,7 @@ ROUTES: Final = (
     relations.routes,
     accounts.routes,
     workers.routes,
+    alerts.routes,
     *openai_api.ROUTES,
 )
 """The routes under /api/v1 and /v1. They are matched in this order, so the busiest come first."""

@@ -11,6 +11,7 @@ import msgspec
 
 from wsaios.api import requests
 from wsaios.api.requests import A, Request, TimedWait
+from wsaios.kernel.alert import AlertList
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.goals.cycle import Cycle
@@ -147,6 +148,10 @@ class Operations(ABC):
         return await self._send(
             requests.GetUsage(groups, name, 0 if batch is None else number_of(batch, "batch"), since)
         )
+
+    async def alerts(self, *, limit: int = 100) -> AlertList:
+        """List the alerts that are firing and up to `limit` resolved ones, with the actions taken in response."""
+        return await self._send(requests.ListAlerts(limit))
 
     async def workers(self) -> WorkerList:
         """List the workers of remote lanes. Without a running scheduler there are none."""

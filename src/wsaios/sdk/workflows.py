@@ -35,6 +35,7 @@ class StepOptions(TypedDict, total=False):
     then: Sequence[str] | None
     wait_for: Mapping[str, Any] | None
     on_failure: str | None
+    risky: bool | None
     lane: str | None
     priority: int | None
     deadline_s: float | None

@@ -44,6 +44,7 @@ class Server:
     def __init__(self, scheduler: Scheduler) -> None:
         self.scheduler = scheduler
         prepare_models(scheduler)
+        scheduler._monitor.enable_by_default()
         self._views: dict[str, tuple[HandlerSpec, HandlerView]] = {}
         catalog = Catalog(scheduler._specs.keys, self._handler_view)
         for name in scheduler._specs:

@@ -52,6 +52,7 @@ def _load(gauges: Gauges) -> Iterator[Metric]:
         for state in get_args(WorkerState):
             workers.add_metric([lane, state], sum(each.state == state for each in views))
     yield workers
+    yield _by_lane("wsaios_desired_replicas", "Workers that a lane which scales should have.", gauges.desired_replicas)
 
 
 def _slots(lanes: Mapping[str, LaneLoad]) -> Iterator[Metric]:

@@ -107,6 +107,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         "set_policy": ({"policy": "fcfs"}, {403}),
         "create_key": ({"tenant": tenant, "role": "admin"}, {403}),
         "flush": (None, {204}),
+        "list_alerts": (None, {403}),
         "list_workers": (None, {403}),
         "drain_worker": (None, {403}),
         **{

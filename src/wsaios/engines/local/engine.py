@@ -137,6 +137,12 @@ class LocalEngine:
             if whole:
                 self._tracker.flush()
 
+    def resize(self, spec: LaneSpec) -> None:
+        """Give a running process lane the slots and the maximum of workers in `spec`."""
+        lane = self._lanes.get(spec.name)
+        if isinstance(lane, ProcessLane):
+            lane.resize(spec)
+
     def capacity(self) -> Mapping[str, int]:
         """Return the number of free slots in each lane."""
         return {name: lane.free for name, lane in self._lanes.items()}

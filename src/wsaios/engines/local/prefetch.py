@@ -22,7 +22,7 @@ class PrefetchEstimator:
 
     def __init__(self, spec: LaneSpec, workers: int) -> None:
         self._lane = spec.name
-        self._workers = workers
+        self.workers = workers
         # Slots in excess of the workers already act as prefetch.
         self._spare_slots = spec.slots - workers
         self._usual_us: dict[str, float] = {}
@@ -58,7 +58,7 @@ class PrefetchEstimator:
         return reports
 
     def _update(self, name: str, usual_us: float) -> Prefetch | None:
-        rows = self._workers * min(MAX_AHEAD, int(PREFETCH_US / usual_us))
+        rows = self.workers * min(MAX_AHEAD, int(PREFETCH_US / usual_us))
         rows = max(0, rows - self._spare_slots)
         before = self._reported[name][1] if name in self._reported else 0
         self._reported[name] = (usual_us, rows)

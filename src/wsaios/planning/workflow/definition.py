@@ -66,6 +66,7 @@ class Step(_Part, CallOptions, frozen=True, gc=False, kw_only=True):
     concurrency_key: str = ""
     resources: dict[str, float] = {}
     costs: dict[str, float] = {}
+    risky: bool = False
     command: tuple[str, ...] = ()
     env: dict[str, str] = {}
     cwd: str = ""

@@ -130,6 +130,7 @@ _STEP: Final = _object(
         },
         "wait_for": {"$ref": "#/$defs/wait_for"},
         "on_failure": {"enum": ["fail", "continue"], "description": "Effect of a failure on the run (default: fail)."},
+        "risky": {"type": "boolean", "description": "Hold the step while the scheduler is in degraded mode."},
         "lane": _text("The lane that runs the step."),
         "priority": _number("integer", -(1 << 31), 1 << 31, "Higher values run first (default: the handler's)."),
         "deadline_s": _number("number", 0, _LONGEST_S, "The step's deadline, in seconds after the run starts."),

@@ -19,6 +19,7 @@ from wsaios.ports import events as ev
 from wsaios.ports.components import CoreComponents
 from wsaios.ports.engine import AttemptRef, Report, Work
 from wsaios.ports.ledger import Answer, Committed, DueAfter, ExpiringAfter, ReadyAfter, RecoveryState
+from wsaios.scheduler.core.degraded_mode import DegradedMode
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.dispatch.limits import LimitSettings
 from wsaios.scheduler.core.dispatch.reorder import Reordering
@@ -91,6 +92,7 @@ class Core:
         self._shard_cleanup = ShardCleanup(table)
         self._catalog = Catalog(table, opening.facts)
         self.runs = Runs(table, self._admission, self._control, serves=recover)
+        self.degraded_mode = DegradedMode(table, self.cycle, self.runs, self._catalog, opening.facts)
         self.changes = components.changes if components is not None else None
         launcher = Launcher(table, self._admission, self._batches, self.runs, PlanCache(table, self._catalog, rng))
         self.triggers = TriggerManager(table, launcher, self._control, components)
@@ -135,6 +137,7 @@ class Core:
             ev.Barrier: lambda event: table.reply(event.token),
             ev.WriteRecords: self._write_records,
             ev.Hold: self._hold,
+            ev.Degrade: self.degraded_mode.change,
             ev.RestrictToBatch: self._restrict_to_batch,
             ev.RequeueRunning: self._requeue_running,
             ev.PutTrigger: self.triggers.put,
@@ -246,7 +249,7 @@ class Core:
         """Return when to step again if no event arrives (µs UTC), or None to wait for an event."""
         executor = self.executor
         first = self._goal_loop.next_us() if self._goal_loop is not None else None
-        own = (self.triggers.next_us(), self.runs.next_us())
+        own = (self.triggers.next_us(), self.runs.next_us(), self.degraded_mode.until_us)
         for at_us in (executor.due.next_us(), executor.expiring.next_us(), self.cycle.next_us(), *own):
             if at_us is not None and (first is None or at_us < first):
                 first = at_us
@@ -434,6 +437,7 @@ class Core:
 
     def _timers(self) -> None:
         table, executor = self.table, self.executor
+        self.degraded_mode.expire()
         for task in executor.due.due(table.now_us, _MAX_DUE_PER_STEP):
             task.due_us = None
             if task.state == State.PENDING and task.body.dependencies_left:

@@ -217,6 +217,8 @@ def paused_or_missing(core: Core, view: TaskView, lane: str) -> tuple[str, str] 
         return "pause", f"lane {lane!r} is paused"
     if view.shard.batch and f"batch:{view.shard.batch}" in paused:
         return "pause", f"its batch {encode(view.shard.batch, 'batch')} is paused"
+    if core.cycle.bulk_held and not view.shard.grade:
+        return "pause", f"bulk tasks are {core.cycle.bulk_held}"
     return _absent(core, view.shard.handler, lane)
 
 

@@ -1,6 +1,9 @@
 """Connect a scheduler to its metrics."""
 
+from collections.abc import Callable
 from contextlib import AsyncExitStack
+
+from msgspec.structs import replace
 
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.scheduler.service.gauges import GaugeReader
@@ -12,7 +15,8 @@ from wsaios.telemetry.exposition import scheduler_text
 class Metrics:
     """Counts a scheduler's commits from now on. `ports` holds the servers that its `stop` closes."""
 
-    def __init__(self, wiring: Wiring, home: LoopBinding) -> None:
+    def __init__(self, wiring: Wiring, home: LoopBinding, desired_replicas: Callable[[], dict[str, int]]) -> None:
+        self._desired_replicas = desired_replicas
         self.home = home
         self.ports = AsyncExitStack()
         self._counts = Counts()
@@ -22,7 +26,8 @@ class Metrics:
     @on_scheduler_loop
     async def scrape(self) -> bytes:
         """Return the metrics in Prometheus's text format."""
-        return scheduler_text(await self._reader.gauges(), self._counts)
+        gauges = replace(await self._reader.gauges(), desired_replicas=self._desired_replicas())
+        return scheduler_text(gauges, self._counts)
 
     async def serve(self, host: str, port: int) -> str:
         """Serve the metrics until `ports` is closed, and return their URL."""

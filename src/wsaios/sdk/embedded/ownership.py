@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import Final, Protocol
 
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.scheduler.runtime.prune import retention_of
@@ -13,11 +13,22 @@ from wsaios.transport.connect import server_for
 _WARN_AFTER_POLLS: Final = 3
 
 
+class Duty(Protocol):
+    """Work that only the owner of the ledger does."""
+
+    def begin(self) -> None:
+        """Start it in the background."""
+
+    async def end(self) -> None:
+        """Stop it, while the ledger can still be used. It may not have begun."""
+
+
 class Ownership:
     """Starts and stops everything that runs only while this scheduler owns the ledger."""
 
     def __init__(self, url: str, wiring: Wiring, resolver: HandlerResolver, declarations: Declarations) -> None:
         self.epoch = 0
+        self.duties: list[Duty] = []
         self._url = url
         self._wiring = wiring
         self._resolver = resolver
@@ -44,6 +55,8 @@ class Ownership:
             self._declarations.end()
             await self._wiring.stop()
             raise
+        for duty in self.duties:
+            duty.begin()
 
     async def wait_stopped(self) -> BaseException:
         """Wait until the scheduler loop has stopped by itself, and return the cause."""
@@ -80,6 +93,8 @@ class Ownership:
     async def end(self) -> None:
         """Shut down and release the ledger. Safe to call twice."""
         self._declarations.end()
+        for duty in self.duties:
+            await duty.end()
         await self._wiring.stop(self._server.stop_accepting)
         await self._server.close()
         self._server = server_for(self._url, self._wiring)

@@ -77,6 +77,7 @@ from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
 from wsaios.sdk.models.cache import ANSWERS
 from wsaios.sdk.models.registry import Models, declaration
+from wsaios.sdk.monitoring.monitor import Monitor
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.triggers import Declarations, Triggers
 from wsaios.sdk.workflows import check_arguments
@@ -188,6 +189,8 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         self._resolver = HandlerResolver(recall)
         self._startup = Startup(self._wiring.lifecycle)
         self._ownership = Ownership(self.url, self._wiring, self._resolver, self._declarations)
+        self._monitor = Monitor(self._wiring, self._models, self._remote)
+        self._ownership.duties.append(self._monitor)
         self._membership: Membership | None = None
         if configured.cluster is not None and chosen.serves:
             from wsaios.cluster import membership  # noqa: PLC0415  # httpx is slow to import
@@ -508,7 +511,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
     def _enable_metrics(self) -> "Metrics":
         from wsaios.sdk.embedded import metrics  # noqa: PLC0415  # needs an extra
 
-        self._metrics = self._metrics or metrics.Metrics(self._wiring, self.home)
+        self._metrics = self._metrics or metrics.Metrics(self._wiring, self.home, self._monitor.desired_replicas)
         return self._metrics
 
     @property

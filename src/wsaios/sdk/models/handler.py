@@ -45,6 +45,7 @@ class ServedModel:
         batch_size: The default number of rows per call.
         limits: Adds the requests and tokens per minute to the handler's spec.
         cache: Answers identical requests; None if the model has no cache.
+        fallback: The model that answers in its place, while the scheduler is degraded.
     """
 
     def __init__(
@@ -61,6 +62,7 @@ class ServedModel:
         if isinstance(backend, OpenAiModel) and len(backend.endpoints) == 1:
             backend.on_allowance = self.limits.announce
         self.cache: AnswerCache | None = None
+        self.fallback: ServedModel | None = None
         self._formats = ResponseFormats()
         self._spans: ModelSpans | None = None
 
@@ -84,6 +86,8 @@ class ServedModel:
 
     async def __call__(self, rows: list[object], context: Context) -> list[Any]:
         """Return the text, the vector or the error of each row."""
+        if self.fallback is not None:
+            return await self.fallback(rows, context)
         if isinstance(self.backend, TransformersBackend) and not self.backend.found:
             try:
                 await asyncio.to_thread(self.backend.find)

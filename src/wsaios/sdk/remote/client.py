@@ -406,6 +406,7 @@ class Client(Blocking[AsyncClient]):
     tasks = blocking(AsyncClient.tasks)
     state_history = blocking(AsyncClient.state_history)
     usage = blocking(AsyncClient.usage)
+    alerts = blocking(AsyncClient.alerts)
     workers = blocking(AsyncClient.workers)
     drain_worker = blocking(AsyncClient.drain_worker)
     overview = blocking(AsyncClient.overview)

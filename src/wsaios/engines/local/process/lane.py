@@ -93,6 +93,18 @@ class ProcessLane:
         """The process ids of the current workers."""
         return [worker.body.process.pid for worker in self._workers]
 
+    def resize(self, spec: LaneSpec) -> None:
+        """Change the slots and the maximum of workers by the same number. Surplus workers stop once they are idle."""
+        self.slots = spec.slots
+        self._most = self._prefetch.workers = spec.processes.count or spec.slots
+        self._soon()
+
+    def _stop_surplus(self) -> None:
+        idle = [worker for worker in self._workers if worker.open and not worker.held]
+        for worker in idle[: len(self._workers) - self._most]:
+            worker.close()
+            self._retire(worker, self._grace_s)
+
     def begin(self, run: Execution) -> bool:
         """Queue a call. It fails immediately if there is no worker and none can be started."""
         self._occupied += 1
@@ -242,6 +254,8 @@ class ProcessLane:
     def _feed(self) -> None:
         self._feeding = False
         if not self._closed:
+            if len(self._workers) > self._most:
+                self._stop_surplus()
             self._reassign_importing()
             self._hand_out()
 
@@ -392,7 +406,7 @@ class ProcessLane:
                 self._monitor.log(reply)
         if worker.dead and worker in self._workers:
             self._retire(worker, self._grace_s if worker.retiring else _EXIT_WAIT_S)
-        elif self._queue or self._import_timer is not None:
+        elif self._queue or self._import_timer is not None or len(self._workers) > self._most:
             self._feed()
 
     def _imported(self, worker: Worker, reply: Imported) -> None:

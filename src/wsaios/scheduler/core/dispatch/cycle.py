@@ -37,6 +37,7 @@ class Cycle:
     and limits are checked before rows are chosen. `Slots.leave` releases whatever is reserved here.
 
     Attributes:
+        bulk_held: Why degraded mode holds tasks of the bulk class; empty if it does not.
         first: The quarantined task that all other tasks wait for, or 0.
         promised: By concurrency key, the attempts being preempted and the shard that gets their capacity.
         emptied: Scope keys of lanes that still hold tasks which a sweep is about to cancel.
@@ -52,11 +53,12 @@ class Cycle:
         self.promised: dict[str, tuple[list[Ref], int]] = {}
         self._units: set[tuple[str, str]] = set()
         self.held = False
+        self.bulk_held = ""
         self.emptied: frozenset[str] = frozenset()
         self.stalled: frozenset[str] = frozenset()
         self.only = 0
         self.first = 0
-        self.quarantine = Quarantine(table, self._start_alone, self._resume, self._allows)
+        self.quarantine = Quarantine(table, self._start_alone, self._resume, self.allows)
         self.breakers = Breakers(table)
         self._halted = self._waits = False
         self._inheritance = PriorityInheritance(table)
@@ -166,11 +168,12 @@ class Cycle:
 
     def _window_allowed(self, window: ShardWindow) -> bool:
         """Return whether no pause or batch restriction blocks the window's tasks."""
-        return self._allows(window.shard, window.lane)
+        return self.allows(window.shard, window.lane)
 
-    def _allows(self, shard: Shard, lane: str) -> bool:
+    def allows(self, shard: Shard, lane: str) -> bool:
+        """Return whether no pause, batch restriction or degraded mode blocks the shard's tasks."""
         paused = self._paused()
-        if self.only and shard.batch != self.only:
+        if (self.only and shard.batch != self.only) or (self.bulk_held and not shard.grade):
             return False
         return not paused or not {"all:*", f"lane:{lane}", f"batch:{shard.batch}"} & paused
 
@@ -368,13 +371,15 @@ class Cycle:
         table.move(task, State.READY, GAVE_WAY, fence=True)
         executor.offer(task, table.shards[task.shard])
 
-    def _blocked(self, window: ShardWindow) -> bool:
+    def _blocked(self, window: ShardWindow) -> bool:  # noqa: C901  # one branch per reason
         paused, shard = self._table.paused, window.shard
         self._stage_room = self._room_in_next_stage(shard) if shard.batch else MANY
         if paused and shard.batch and f"batch:{shard.batch}" in paused:
             window.parked = "pause"
         elif self.only and shard.batch != self.only:
             window.parked = "only"
+        elif self.bulk_held and not shard.grade:
+            window.parked = "degraded"
         elif not self._stage_room:
             window.parked = "queue"
         elif self.breakers.active and self._breaker_holds(shard):
@@ -420,7 +425,7 @@ class Cycle:
     def _could_start(self, window: ShardWindow, head: Task) -> bool:
         """Return whether the window's head could start if no other task were ahead of it."""
         shard, lane, executor = window.shard, window.lane, self._executor
-        if not self._allows(shard, lane) or (shard.batch and not self._room_in_next_stage(shard)):
+        if not self.allows(shard, lane) or (shard.batch and not self._room_in_next_stage(shard)):
             return False
         options = executor.options(head, shard.handler)
         if self._limiters.any and not self._arbiter.fits(shard, lane, options, self._table.now_us):

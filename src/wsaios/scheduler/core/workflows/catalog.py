@@ -38,6 +38,10 @@ class Catalog:
         found = {known.numbered(number): share for number, share in known.route.items()}
         return {each.version: share for each, share in found.items() if each is not None}
 
+    def route_of(self, name: str) -> dict[int, int]:
+        """Return the percentage of new runs by version number. Empty if the name was never published."""
+        return self._names[name].route if name in self._names else {}
+
     def publish(self, event: Publish) -> None:
         """Publish a definition and route all new runs to it. A definition published before keeps its version number."""
         table, stored = self._table, event.definition

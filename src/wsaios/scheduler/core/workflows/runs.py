@@ -31,6 +31,7 @@ from wsaios.scheduler.core.workflows.event_listener import RunEventListener
 from wsaios.scheduler.core.workflows.event_waits import EventWaits
 from wsaios.scheduler.core.workflows.live_run import CompiledWorkflow, LiveRun
 from wsaios.scheduler.core.workflows.recovery import ready_again, restore, rows_for_retry, waiting_at_once
+from wsaios.scheduler.core.workflows.risky_steps import update_risky_tasks
 from wsaios.scheduler.core.workflows.steps import FetchedResults, Steps
 
 OUTPUT_BYTES: Final = 16 << 20
@@ -143,6 +144,12 @@ class Runs:
             self._cancel(event, live_run)
         else:
             self._pause_or_resume(event, live_run)
+
+    def hold_risky(self, reason: str) -> None:
+        """Pause the waiting and future tasks of risky steps for this reason or, if it is empty, resume them."""
+        before, self._steps.risky_held = self._steps.risky_held, reason
+        for live_run in self._live_runs.values() if bool(before) != bool(reason) else ():
+            update_risky_tasks(self._steps, self._control, live_run)
 
     def signal(self, event: Signal) -> None:
         """Deliver a signal, or defer it until the runs that it may concern are loaded."""
@@ -312,6 +319,7 @@ class Runs:
             # A crash may have come between the commit of a pause or resume and the commit that applies it to the tasks.
             switch = self._pause if live_run.paused else self._resume
             self._steps.each_task(live_run.live_tasks(), partial(switch, reason=_pause_reason(live_run.run)))
+            update_risky_tasks(self._steps, self._control, live_run)
             for number, _ in waiting:
                 self._waits.check_buffer(live_run, number)
         self._steps.finish_if_done(live_run)
@@ -492,6 +500,7 @@ class Runs:
             for number in held:
                 self._steps.offer(live_run, number)
             self._steps.each_task(live_run.live_tasks(), partial(self._resume, reason=reason))
+            update_risky_tasks(self._steps, self._control, live_run)
         self._table.reply(event.token, live_run.run.state)
 
     def _pause(self, task: Task, reason: str) -> None:

@@ -70,6 +70,7 @@ class Steps:
         self._control = control
         self._finished = finished
         self.language: Expressions = NoLanguage()
+        self.risky_held = ""
         self.cache = ResultCache()
         self.traces = RunTraces(table)
         self.waits: Callable[[LiveRun, int], None]
@@ -427,6 +428,8 @@ class Steps:
             new.then = tuple(Stage(handler) for handler in step.then)
         new.path_us, new.elapsed_us = self._ahead_us(live_run, number), table.now_us - run.created_us
         task = self._admission.accept(new, live_run.plan.depth[number], (run.id, number, item))
+        if step.risky and self.risky_held:
+            self._control.pause(table.tasks[task], self.risky_held)
         live_run.open += 1
         if item == WHOLE:
             live_run.tasks[number] = task

@@ -1,0 +1,42 @@
+"""``wsaios alert``: show alerts and the actions taken in response."""
+
+from collections.abc import Iterator
+from typing import Annotated
+
+import typer
+
+from wsaios.cli.connect import open_client
+from wsaios.cli.options import JsonOption, LedgerOption
+from wsaios.cli.terminal.output import print_json, print_lines, printable, table
+from wsaios.kernel.alert import Alert
+
+alert = typer.Typer(name="alert", help="Show alerts and the actions taken in response.", no_args_is_help=True)
+
+
+@alert.command("list")
+def list_alerts(
+    *,
+    limit: Annotated[int, typer.Option("--limit", metavar="N", help="Maximum resolved alerts to show.")] = 20,
+    ledger: LedgerOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """List the alerts that are firing and the latest resolved ones, newest first. Times are UTC."""
+    with open_client(ledger, as_json=as_json) as client:
+        found = client.alerts(limit=limit)
+    alerts = [*found.active, *found.history]
+    if as_json:
+        print_json(found)
+    else:
+        print_lines(_lines(alerts) if alerts else ["no alerts"])
+
+
+def _lines(alerts: list[Alert]) -> Iterator[str]:
+    rows = [(each.state, each.name, each.fired_at, each.resolved_at or "", each.message) for each in alerts]
+    header, *lines = table(("state", "alert", "fired", "resolved", "message"), rows)
+    yield header
+    for line, each in zip(lines, alerts, strict=True):
+        yield line
+        for action in each.actions:
+            undone = "" if action.undone_at is None else f"; undone at {action.undone_at:%H:%M:%S}"
+            cause = "" if action.cause == each.message else f" ({action.cause})"
+            yield printable(f"  {action.at:%H:%M:%S} {action.kind} {action.target}: {action.detail}{cause}{undone}")

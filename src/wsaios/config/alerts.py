@@ -1,0 +1,166 @@
+"""The ``[alerts]`` table: thresholds, the webhook, scaling and degraded mode."""
+
+import re
+from typing import Annotated, Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from wsaios.config.convert import check_table, convert, key_path
+from wsaios.kernel.errors import InvalidInput
+from wsaios.planning.callbacks import address
+
+_Seconds = Annotated[float, msgspec.Meta(ge=0, le=86_400)]
+_Threshold = Annotated[float, msgspec.Meta(ge=0, le=1e15)]
+_Text = Annotated[str, msgspec.Meta(pattern=r"\A[^\x00]*\Z")]
+_VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_FUNCTION: Final = re.compile(r"[\w.]+:[\w.]+")
+RULES: Final = ("queue_length", "utilization", "latency")
+"""The names of the built-in alerts. Each is a field of `AlertsConfig`."""
+
+
+class Rule(msgspec.Struct, frozen=True):
+    """A built-in alert, which fires once a lane's value has been `above` a threshold `for_s` seconds.
+
+    Attributes:
+        degrades: Whether the scheduler enters degraded mode, where that is configured, if the alert lasts.
+        lanes: The complete rules of the lanes that differ.
+    """
+
+    above: _Threshold
+    for_s: _Seconds = 15.0
+    enabled: bool = True
+    degrades: bool = True
+    lanes: dict[str, "Rule"] = {}
+
+
+class WebhookConfig(msgspec.Struct, frozen=True):
+    """Where notifications go. `secret_env` names the environment variable with the signing secret."""
+
+    url: str
+    secret_env: str = "WSAIOS_ALERT_SECRET"  # noqa: S105  # the variable's name
+    allow_private: bool = False
+
+
+class ScaleConfig(msgspec.Struct, frozen=True):
+    """How one lane scales.
+
+    Attributes:
+        most: The maximum number of workers. A Ray lane has its own.
+        least: The minimum number of Celery workers.
+        cooldown_s: The minimum time from one change to the next scale-out.
+        scale_in_s: How long fewer workers must have been enough before some are removed.
+        command, function: The hook that sets the number of Celery workers.
+    """
+
+    most: Annotated[int, msgspec.Meta(ge=1, le=10_000)] | None = None
+    least: Annotated[int, msgspec.Meta(ge=0, le=10_000)] | None = None
+    cooldown_s: _Seconds = 30.0
+    scale_in_s: _Seconds = 300.0
+    command: Annotated[tuple[_Text, ...], msgspec.Meta(min_length=1)] | None = None
+    function: str | None = None
+
+
+class DegradeConfig(msgspec.Struct, frozen=True):
+    """What degraded mode does.
+
+    Attributes:
+        max_hold_s: Held work is released after this long, even if the scheduler has not recovered.
+        fallback_models: For a model, the one that answers in its place.
+        canary_runs, canary_error_rate: A canary is failing if it has finished at least this many runs, and more than
+            this share of its latest ones failed.
+    """
+
+    hold_bulk: bool = True
+    hold_risky: bool = True
+    max_hold_s: Annotated[float, msgspec.Meta(gt=0, le=86_400)] = 900.0
+    fallback_models: dict[str, str] = {}
+    roll_back_canaries: bool = True
+    canary_runs: Annotated[int, msgspec.Meta(ge=1, le=100)] = 5
+    canary_error_rate: Annotated[float, msgspec.Meta(ge=0, lt=1)] = 0.2
+
+
+class AlertsConfig(msgspec.Struct, frozen=True):
+    """The settings of alerts, and of the response to them.
+
+    Attributes:
+        interval_s: The time between two samples.
+        clear_s: How long a value must be back below its threshold before the alert resolves.
+        watch_s: How long an alert may last after the latest scale-out before the scheduler degrades.
+        keep_s: How long a resolved alert is listed.
+    """
+
+    enabled: bool = True
+    interval_s: Annotated[float, msgspec.Meta(ge=0.01, le=60)] = 1.0
+    clear_s: _Seconds = 30.0
+    watch_s: _Seconds = 180.0
+    keep_s: Annotated[float, msgspec.Meta(ge=1, le=1e9)] = 7 * 86_400.0
+    queue_length: Rule = Rule(5000)
+    # Busy workers harm nobody while the queue is short and the latency low.
+    utilization: Rule = Rule(0.85, degrades=False)
+    latency: Rule = Rule(1000)
+    webhook: WebhookConfig | None = None
+    scale: dict[str, ScaleConfig] = {}
+    degrade: DegradeConfig | None = None
+
+    def rule(self, name: str, lane: str) -> Rule:
+        """Return the rule of a built-in alert for a lane."""
+        rule: Rule = getattr(self, name)
+        return rule.lanes.get(lane, rule)
+
+
+def alerts_config(path: str, section: object) -> AlertsConfig:
+    """Validate the ``alerts`` section. Raises `InvalidInput` with the path of the offending key."""
+    given: dict[str, Any] = dict(check_table(path, section, AlertsConfig.__struct_fields__))
+    tables: dict[str, Any] = {
+        name: _rule(f"{path}.{name}", name, given.pop(name), getattr(AlertsConfig(), name))
+        for name in RULES
+        if name in given
+    }
+    if "webhook" in given:
+        tables["webhook"] = _webhook(f"{path}.webhook", given.pop("webhook"))
+    if "degrade" in given:
+        tables["degrade"] = _degrade(f"{path}.degrade", given.pop("degrade"))
+    lanes = check_table(f"{path}.scale", given.pop("scale", {}))
+    tables["scale"] = {lane: _scale(key_path(f"{path}.scale", lane), table) for lane, table in lanes.items()}
+    return replace(convert(path, given, AlertsConfig), **tables)
+
+
+def _rule(path: str, name: str, table: object, default: Rule) -> Rule:
+    given = dict(check_table(path, table, Rule.__struct_fields__))
+    lanes = check_table(f"{path}.lanes", given.pop("lanes", {}))
+    rule = convert(path, msgspec.structs.asdict(default) | given, Rule)
+    if name == "utilization" and rule.above >= 1:
+        raise InvalidInput(f"{path}.above", f"must be a share below 1, such as 0.85, not {rule.above:g}")
+    places = {lane: key_path(f"{path}.lanes", lane) for lane in lanes}
+    keys = [key for key in Rule.__struct_fields__ if key != "lanes"]
+    return replace(
+        rule, lanes={lane: _rule(at, name, check_table(at, lanes[lane], keys), rule) for lane, at in places.items()}
+    )
+
+
+def _webhook(path: str, table: object) -> WebhookConfig:
+    webhook = convert(path, table, WebhookConfig)
+    address(f"{path}.url", webhook.url)
+    if not _VARIABLE.fullmatch(webhook.secret_env) or webhook.secret_env.startswith("whsec_"):
+        raise InvalidInput(f"{path}.secret_env", "must be the name of an environment variable, not the secret")
+    return webhook
+
+
+def _scale(path: str, table: object) -> ScaleConfig:
+    scale = convert(path, table, ScaleConfig)
+    if scale.command is not None and scale.function is not None:
+        raise InvalidInput(path, "give either command or function")
+    if scale.function is not None and not _FUNCTION.fullmatch(scale.function):
+        raise InvalidInput(f"{path}.function", "must have the form MODULE:FUNCTION")
+    if scale.most is not None and (scale.least or 0) > scale.most:
+        raise InvalidInput(f"{path}.least", f"must not exceed most, which is {scale.most}")
+    return scale
+
+
+def _degrade(path: str, table: object) -> DegradeConfig:
+    degrade = convert(path, table, DegradeConfig)
+    for model, fallback in degrade.fallback_models.items():
+        if fallback in degrade.fallback_models:
+            raise InvalidInput(key_path(f"{path}.fallback_models", model), f"{fallback!r} has a fallback itself")
+    return degrade

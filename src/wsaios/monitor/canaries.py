@@ -1,0 +1,46 @@
+"""Find the canary versions of workflows whose runs fail."""
+
+from collections import OrderedDict, deque
+from collections.abc import Iterable
+from typing import Final
+
+from wsaios.config.alerts import DegradeConfig
+from wsaios.kernel.alert import Rollback
+from wsaios.kernel.run import Published, Run, RunState
+
+_RUNS: Final = 100
+_VERSIONS: Final = 1000
+
+
+class Canaries:
+    """Remembers how the latest runs of the most recently used workflow versions ended."""
+
+    def __init__(self) -> None:
+        self._failed: OrderedDict[str, deque[bool]] = OrderedDict()
+
+    def finished(self, runs: Iterable[Run]) -> None:
+        """Record finished runs. Cancelled ones say nothing about their version."""
+        for run in runs:
+            if run.state != RunState.CANCELLED:
+                self._failed.setdefault(run.version, deque(maxlen=_RUNS)).append(run.state == RunState.FAILED)
+                self._failed.move_to_end(run.version)
+                if len(self._failed) > _VERSIONS:
+                    self._failed.popitem(last=False)
+
+    def failing(self, workflow: Published, config: DegradeConfig) -> tuple[Rollback, str] | None:
+        """Return the rollback that a workflow needs, and its cause; None if it has no failing canary.
+
+        The stable version is the oldest one in the route. A canary that fails no more often than that is not to blame.
+        """
+        runs = {
+            each.number: self._failed.get(each.version, ())
+            for each in workflow.versions
+            if each.number in workflow.route
+        }
+        rates = {number: sum(failed) / max(1, len(failed)) for number, failed in runs.items()}
+        stable = min(runs)
+        for number, failed in runs.items():
+            if len(failed) >= config.canary_runs and rates[number] > max(config.canary_error_rate, rates[stable]):
+                cause = f"{sum(failed)} of the last {len(failed)} runs of v{number} failed"
+                return Rollback(dict(workflow.route), stable), cause
+        return None

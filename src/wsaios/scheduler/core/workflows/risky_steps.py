@@ -1,0 +1,31 @@
+"""Pause the tasks of risky workflow steps during degraded mode, and resume them afterwards."""
+
+from functools import partial
+from typing import Final
+
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Task
+from wsaios.scheduler.core.tasks.control import TaskControl
+from wsaios.scheduler.core.workflows.live_run import LiveRun
+from wsaios.scheduler.core.workflows.steps import Steps
+
+HELD: Final = "held by degraded mode"
+"""The start of a held task's reason. It is stored, and tells such a task from one paused by hand: do not reword."""
+
+
+def update_risky_tasks(steps: Steps, control: TaskControl, live_run: LiveRun) -> None:
+    """Bring the waiting tasks of a run's risky steps in line with `steps.risky_held`."""
+    tasks = live_run.live_tasks()
+    if tasks and any(step.risky for step in live_run.plan.steps):
+        steps.each_task(tasks, partial(_update, steps, control, live_run))
+
+
+def _update(steps: Steps, control: TaskControl, live_run: LiveRun, task: Task) -> None:
+    # A paused run is updated when it is resumed.
+    if live_run.paused or task.body.step is None or not live_run.plan.steps[task.body.step[1]].risky:
+        return
+    if task.state == State.PAUSED:
+        if not steps.risky_held and (task.body.reason or "").startswith(HELD):
+            control.resume(task)
+    elif steps.risky_held and task.state != State.RUNNING:
+        control.pause(task, steps.risky_held)

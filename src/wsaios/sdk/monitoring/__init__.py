@@ -1,0 +1,1 @@
+"""Connect the state machines of `wsaios.monitor` to a running scheduler."""
