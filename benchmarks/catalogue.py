@@ -52,7 +52,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += [_throughput(kind, how, loop, quick=quick) for kind in HANDLERS for loop in LOOPS for how in _HOW]
     measures.append(_throughput("coroutine", "as_completed", "uvloop", quick=quick, slots=2_048))
     measures += [_busy(loop, quick=quick) for loop in LOOPS]
-    measures.append(_metrics(quick=quick))
+    measures += [_metrics(how, quick=quick) for how in ("as_completed", "single")]
     measures += [_processes(how, loop, slots, quick=quick) for loop in LOOPS for how in _HOW for slots in (SLOTS, 0)]
     measures += [_postgres(how, quick=quick) for how in _HOW]
     measures += [_workflow(loop, 400 if quick else 10_000) for loop in LOOPS]
@@ -144,13 +144,17 @@ def _busy(loop: str, *, quick: bool) -> Measure:
     )
 
 
-def _metrics(*, quick: bool) -> Measure:
-    """Define the throughput of coroutines while metrics are recorded. The target is a ratio of at least 0.93."""
+def _metrics(how: str, *, quick: bool) -> Measure:
+    """Define the throughput of coroutines with metrics on and 1 % of traces sampled. The target is a ratio of 0.93.
+
+    A batch is one trace, whereas each single task can start its own.
+    """
+    size: dict[str, int | str] = {"handler": "coroutine", "how": how, "loop": "uvloop", "slots": 0}
     return _end_to_end(
-        "metrics.as_completed.uvloop",
-        "coroutines with metrics on",
-        Baseline("metrics off", "coroutine.as_completed.uvloop"),
-        {"handler": "coroutine", "how": "as_completed", "loop": "uvloop", "slots": 0, "n": 200_000, "metrics": 1},
+        f"metrics.{how}.uvloop",
+        "coroutines with metrics and 1 % of traces",
+        Baseline("both off", f"coroutine.{how}.uvloop"),
+        {**size, "n": 60_000 if how == "single" else 200_000, "metrics": 1, "traces_percent": 1},
         quick=quick,
     )
 

@@ -1,6 +1,6 @@
 # From the repository's root: docker build -f deploy/Dockerfile -t wsaios:0.1.0 .
 FROM python:3.11-slim AS build
-ARG EXTRAS=server,postgres,celery,fast
+ARG EXTRAS=server,postgres,celery,fast,traces
 WORKDIR /checkout
 COPY pyproject.toml README.md LICENSE constraints/versions.txt ./
 COPY src src
@@ -10,7 +10,7 @@ FROM python:3.11-slim
 RUN useradd --uid 10001 --user-group --home-dir /tmp --no-create-home wsaios
 COPY --from=build /opt/venv /opt/venv
 COPY deploy/app /app
-ENV PATH=/opt/venv/bin:$PATH PYTHONUNBUFFERED=1
+ENV PATH=/opt/venv/bin:$PATH PYTHONUNBUFFERED=1 WSAIOS_LOG_FORMAT=json
 WORKDIR /app
 # Numeric, so that Kubernetes can verify runAsNonRoot.
 USER 10001:10001

@@ -3,8 +3,10 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 from typing import Final
 
+from benchmarks.harness.collector import tracing_config
 from benchmarks.harness.figures import Values
 from benchmarks.harness.loops import run
 from benchmarks.harness.machine import own_cpu_s
@@ -37,16 +39,17 @@ def measure(job: Job) -> Values:
 
     `slots` 0 keeps the lane's default. `busy` is the number of CPU-bound Python handlers that run in threads meanwhile.
     """
-    return run(_measured(job), job.string("loop"))
+    with tracing_config(int(job.size.get("traces_percent", 0))) as config:
+        return run(_measured(job, config), job.string("loop"))
 
 
-async def _measured(job: Job) -> Values:
+async def _measured(job: Job, config: Path | None) -> Values:
     slots, handler, n = job.number("slots"), job.string("handler"), job.number("n")
     lane = LANES[handler]
     lanes: dict[str, int | LaneSpec] = {lane: slots} if slots else {}
     if slots and handler == "process":
         lanes[lane] = LaneSpec(lane, slots, "process", Processes(count=job.number("workers")))
-    async with Scheduler(job.ledger(), lanes=lanes) as scheduler:
+    async with Scheduler(job.ledger(), lanes=lanes, config=config) as scheduler:
         scheduler.add_handler("noop", HANDLERS[handler], lane=lane)
         if job.size.get("metrics"):
             await scheduler.serve_metrics(0)

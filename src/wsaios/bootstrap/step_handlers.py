@@ -13,6 +13,7 @@ from wsaios.kernel.ids import decode
 from wsaios.kernel.run import Published, Run
 from wsaios.kernel.task import COMMAND_HANDLER, WORKFLOW_HANDLER
 from wsaios.planning.workflow.plan import WorkflowPlan
+from wsaios.ports.trace_context import continued
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
 from wsaios.scheduler.service.workflows import WorkflowService
 
@@ -90,7 +91,7 @@ class StepHandlers:
             ancestor = await self._workflows.run_of_task(ancestor.id)
         if len(names) - 1 > MAX_NESTING:
             raise ChildFailed(f"child workflows are nested more than {MAX_NESTING} levels deep: {' → '.join(names)}")
-        options = {"tenant": parent.tenant, "priority": parent.priority}
+        options = continued({"tenant": parent.tenant, "priority": parent.priority})
         await self._workflows.start(await self._plan(parent, name, version), values, options, child_of=number)
 
     async def _plan(self, parent: Run, name: str, version: int | None) -> WorkflowPlan:

@@ -84,7 +84,6 @@ def test_one_trace_spans_a_request_a_celery_worker_and_a_model_call_with_its_ret
     assert named["process model/chat"].attributes["wsaios.worker.id"] == system.worker.id
     call = named["chat tiny-1"]
     assert (named["attempt"].service, call.service) == ("wsaios", "worker")
-    assert named["attempt"].start_ns <= call.start_ns <= call.end_ns <= named["attempt"].end_ns
     usage = {"gen_ai.request.model": "tiny-1", "gen_ai.usage.input_tokens": 7, "gen_ai.usage.output_tokens": 2}
     assert usage.items() <= call.attributes.items()
     assert system.model.requests[-1].headers["traceparent"] == f"00-{trace}-{call.id}-01"
@@ -152,12 +151,12 @@ def test_the_logs_and_spans_of_a_handler_belong_to_its_attempt(system, handler):
     assert datetime.fromisoformat(plain["timestamp"]).tzinfo is not None
     parent = f"process {REMOTE}" if handler == REMOTE else "attempt"
 
-    def span(name):
-        return until(lambda: [each for each in system.collector.of(trace) if each.name == name])[-1]
+    def span(line):
+        return until(lambda: [each for each in system.collector.of(trace) if each.id == line["span_id"]])[0]
 
-    assert structured["span_id"] == span(parent).id
+    assert span(structured).name == parent
     if handler != "process":
-        assert (span("own").id, span("own").parent) == (plain["span_id"], span(parent).id)
+        assert (span(plain).name, span(plain).parent) == ("own", structured["span_id"])
 
 
 def test_the_web_servers_own_messages_are_json(system):

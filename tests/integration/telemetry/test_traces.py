@@ -5,6 +5,7 @@ import json
 import os
 import subprocess
 import sys
+import threading
 
 import pytest
 
@@ -158,6 +159,9 @@ async def test_work_and_stop_do_not_wait_for_a_collector_that_hangs(traced, coll
     async with traced() as scheduler:
         view = await (await scheduler.submit_many("echo", [{}] * 50)).wait()
     assert (view.ended, collector.spans) == ({"succeeded": 50}, [])
+    (flushing,) = [thread for thread in threading.enumerate() if thread.name == "wsaios-traces"]
+    collector.answering.set()
+    await asyncio.to_thread(flushing.join)
 
 
 async def test_the_standard_variables_turn_tracing_on_and_it_is_off_without_them(collector, monkeypatch, tmp_path):
@@ -200,3 +204,12 @@ logging.debug("hidden")
     assert (rows["message"], rows["keys"]) == ("3 rows", "{(1, 2): 3}")
     assert "UserWarning: old" in warned["message"]
     assert "ZeroDivisionError" in failed["exception"]
+
+
+async def test_a_child_workflow_is_part_of_its_parents_trace(traced, collector):
+    async with traced() as scheduler:
+        await scheduler.publish({"name": "child", "steps": [{"id": "inner", "handler": "echo"}]})
+        await (await scheduler.run_workflow({"name": "top", "steps": [{"id": "call", "workflow": "child"}]})).result()
+    (child,) = collector.named("workflow child")
+    assert child.parent in [span.id for span in collector.named("attempt")]
+    assert [line for line in tree(collector.spans) if not line.startswith(" ")] == ["workflow top"]
