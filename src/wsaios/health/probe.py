@@ -36,8 +36,8 @@ async def problem_of(target: Target, config: HealthConfig) -> str:
         return f"no answer within {config.timeout_ms} ms"
     except Exception as error:  # noqa: BLE001  # a check that raised would end all later ones
         cause = getattr(error, "os_error", error)
-        known = isinstance(cause, ConnectionError) and cause.errno
-        return f"cannot connect ({os.strerror(cause.errno) if known else type(error).__name__})"
+        errno = cause.errno if isinstance(cause, ConnectionError) else None
+        return f"cannot connect ({os.strerror(errno) if errno else type(error).__name__})"
     return ""
 
 
