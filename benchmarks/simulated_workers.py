@@ -14,7 +14,7 @@ import redis.asyncio
 
 from benchmarks.remote_handlers import wait
 from wsaios.config.lanes import RemoteLane
-from wsaios.engines.celery.transport import queue_of
+from wsaios.engines.celery.broker import queue_of
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.remote.messages import Load, Offer, Registration

@@ -44,8 +44,8 @@ async def _lead(job: Job) -> Values:
         rows = [{"i": i, "seconds": durations.uniform(0.5, 1.5)} for i in range(n)]
         begun_s, cpu_s = time.perf_counter(), time.process_time()
         batch = await scheduler.submit_many(HANDLER, rows)
-        results = [await task.result() async for task in scheduler.as_completed(batch)]
+        await batch.wait()
         wall_s, cpu_s = time.perf_counter() - begun_s, time.process_time() - cpu_s
-        assert sorted(results) == list(range(n))
+        assert await asyncio.gather(*(task.result() for task in batch)) == list(range(n))
         assert len((await scheduler.workers()).items) == job.number("workers"), "a worker was lost"
     return {"per_s": [n / wall_s], "cpu_us": [cpu_s / n * _US], "idle_percent": [100 * idle]}

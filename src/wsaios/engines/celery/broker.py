@@ -1,16 +1,20 @@
 """What the Celery transport needs from Redis or RabbitMQ, and Celery's settings for each."""
 
+import secrets
 import socket
 import ssl
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 from urllib.parse import urlsplit
+
+import msgspec
 
 from wsaios.config.brokers import AMQP
 from wsaios.engines.remote.transport import Deliver
 
 TASK: Final = "wsaios.command"
+CONTENT_TYPE: Final = "application/x-msgpack"
 TIMEOUT_S: Final = 5.0
 State = Callable[[Exception | None], None]
 """Takes the error whenever a use of the broker has failed, and None whenever one has succeeded."""
@@ -23,8 +27,8 @@ class Broker(Protocol):
     def queue(self, worker: str) -> Any:
         """Return the definition of a worker's queue, without any I/O."""
 
-    def command(self, app: Any, worker: str, message: bytes) -> None:
-        """Publish a Celery task with this message to a worker's queue."""
+    def command(self, messages: Sequence[tuple[str, bytes]]) -> None:
+        """Publish a Celery task for each pair of a worker and a message, to that worker's queue."""
 
     def forget(self, worker: str) -> None:
         """Release the queue of a worker that seems gone. If it is alive, later commands must still reach it."""
@@ -42,6 +46,14 @@ class Broker(Protocol):
 def queue_of(lane: str, worker: str) -> str:
     """Return the name of a worker's queue."""
     return f"wsaios.{lane}.{worker}"
+
+
+def task_of(message: bytes) -> tuple[bytes, dict[str, str]]:
+    """Return the body and headers of the task that carries a message, in version 2 of Celery's message protocol.
+
+    `send_task` makes the same task, but takes several times as much CPU as scheduling it does.
+    """
+    return msgspec.msgpack.encode(((message,), {}, {})), {"task": TASK, "id": secrets.token_hex(16)}
 
 
 def is_amqp(url: str) -> bool:

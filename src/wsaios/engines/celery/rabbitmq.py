@@ -3,19 +3,18 @@
 import secrets
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 from kombu import Exchange, Queue
 
-from wsaios.engines.celery.broker import TASK, TIMEOUT_S, State, queue_of
+from wsaios.engines.celery.broker import CONTENT_TYPE, TIMEOUT_S, State, queue_of, task_of
 from wsaios.engines.remote.transport import Deliver
 
 QUEUE_EXPIRES_S: Final = 60.0
 """RabbitMQ deletes a worker's queue once it has had no consumer for this long."""
 _CLASSIC: Final = {"x-queue-type": "classic"}
-_TRANSIENT: Final = 1
 _LONGEST_KEPT_MS: Final = 2**32 - 1
 _PROBE_S: Final = 1.0
 _RETRY_S: Final = 0.5
@@ -78,11 +77,14 @@ class RabbitMq:
         name = queue_of(self._lane, worker)
         return Queue(name, routing_key=name, expires=QUEUE_EXPIRES_S, queue_arguments=_CLASSIC)
 
-    def command(self, app: Any, worker: str, message: bytes) -> None:
-        """Publish a task to a worker's queue. It is dropped if the queue has expired."""
+    def command(self, messages: Sequence[tuple[str, bytes]]) -> None:
+        """Publish tasks to workers' queues. A task is dropped if its queue has expired."""
         with self._line.use() as connection:
-            options = {"queue": self.queue(worker), "declare": [], "delivery_mode": _TRANSIENT, "retry": False}
-            app.send_task(TASK, (message,), connection=connection, argsrepr="", ignore_result=True, **options)
+            channel = connection.default_channel
+            for worker, message in messages:
+                body, headers = task_of(message)
+                task = channel.prepare_message(body, None, CONTENT_TYPE, "binary", headers, {})
+                channel.basic_publish(task, routing_key=queue_of(self._lane, worker))
 
     def forget(self, worker: str) -> None:
         """Leave the queue to expire."""

@@ -1,15 +1,17 @@
 """A lane on Redis. Reports go through a stream, which keeps only the latest few heartbeat intervals."""
 
 import threading
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final
 
+import msgspec
 import redis
 from kombu import Exchange, Queue
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from wsaios.engines.celery.broker import TASK, TIMEOUT_S, State, queue_of
+from wsaios.engines.celery.broker import CONTENT_TYPE, TIMEOUT_S, State, queue_of, task_of
 from wsaios.engines.remote.transport import Deliver
 
 _BLOCK_MS: Final = 1000
@@ -37,9 +39,13 @@ class RedisStream:
         name = queue_of(self._lane, worker)
         return Queue(name, Exchange(name), name)
 
-    def command(self, app: Any, worker: str, message: bytes) -> None:
-        """Publish a task to a worker's queue."""
-        app.send_task(TASK, (message,), queue=queue_of(self._lane, worker), argsrepr="", ignore_result=True)
+    def command(self, messages: Sequence[tuple[str, bytes]]) -> None:
+        """Publish tasks to workers' queues, in one round trip."""
+        pipeline = self._client.pipeline(transaction=False)
+        for worker, message in messages:
+            queue = queue_of(self._lane, worker)
+            pipeline.lpush(queue, _entry(queue, message))
+        pipeline.execute()
 
     def forget(self, worker: str) -> None:
         """Delete a worker's queue. Redis creates it again for the next message."""
@@ -77,3 +83,12 @@ class RedisStream:
         """Close the connections."""
         with suppress(redis.RedisError, OSError):
             self._client.close()
+
+
+def _entry(queue: str, message: bytes) -> bytes:
+    """Wrap a task as Celery's Redis transport stores it. msgspec writes the body in base64."""
+    body, headers = task_of(message)
+    delivery = {"exchange": "", "routing_key": queue}
+    properties = {"body_encoding": "base64", "delivery_tag": headers["id"], "delivery_info": delivery}
+    content = {"content-type": CONTENT_TYPE, "content-encoding": "binary"}
+    return msgspec.json.encode({"body": body, **content, "headers": headers, "properties": properties})

@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -33,7 +34,6 @@ def _app(url: str) -> Any:
         task_serializer="msgpack",
         accept_content=["msgpack"],
         task_ignore_result=True,
-        task_publish_retry_policy={"max_retries": 1, "interval_start": 0},
         worker_enable_remote_control=False,
         worker_prefetch_multiplier=0,
         broker_connection_retry_on_startup=True,
@@ -76,6 +76,7 @@ class CelerySchedulerTransport(_End):
         """Start to follow the reports, and wait until the recent ones are delivered or the broker has failed."""
         self._app = _app(self._url)
         self._broker = self._connect(self._app)
+        self._commands: deque[tuple[str, bytes]] = deque()
         self._sender, self._closed = Sender(self._state), threading.Event()
         closed, caught_up = self._closed, threading.Event()
 
@@ -94,8 +95,8 @@ class CelerySchedulerTransport(_End):
 
     def send(self, worker: str, message: bytes) -> None:
         """Publish a task to the worker's queue."""
-        for piece in split(message):
-            self._sender.put(partial(self._broker.command, self._app, worker, piece))
+        self._commands.extend((worker, piece) for piece in split(message))
+        self._sender.put(partial(_publish, self._broker, self._commands))
 
     def forget(self, worker: str) -> None:
         """Release the worker's queue."""
@@ -166,6 +167,12 @@ class CeleryWorkerTransport(_End):
             # Celery stops when an entry of its queue is not a message at all.
             if not self._closed.wait(_RETRY_S):
                 deliver(b"")
+
+
+def _publish(broker: Broker, commands: deque[tuple[str, bytes]]) -> None:
+    """Publish together all commands that have been queued so far."""
+    if commands:
+        broker.command([commands.popleft() for _ in range(len(commands))])
 
 
 def _consumer(malformed: Callable[[], None], closed: threading.Event) -> type:
