@@ -1,0 +1,165 @@
+"""``wsaios config``: check and apply a configuration, and list, compare and restore its versions."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from wsaios.cli.connect import open_client
+from wsaios.cli.errors import reporting_errors
+from wsaios.cli.options import JsonOption, LedgerOption, LimitOption
+from wsaios.cli.terminal.output import plain, print_json, print_lines, printable, table
+from wsaios.kernel.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from wsaios.kernel.config_version import ConfigVersion
+    from wsaios.sdk.remote.client import Client
+
+config = typer.Typer(name="config", help="Change the configuration of a running scheduler.", no_args_is_help=True)
+FileArgument = Annotated[str, typer.Argument(metavar="FILE", help="A configuration file.")]
+NoteOption = Annotated[str, typer.Option("--note", help="Why the change is made.")]
+_SHOWN_KEYS = 3
+
+
+@config.command()
+def check(file: FileArgument = "wsaios.toml", *, as_json: JsonOption = False) -> None:
+    """Validate a file, without importing the modules that it names or contacting anything."""
+    with reporting_errors(as_json=as_json):
+        tables = list(_checked(file))
+    if as_json:
+        print_json({"file": file, "tables": tables})
+    else:
+        print_lines([f"{file} is valid"])
+
+
+@config.command()
+def apply(
+    file: FileArgument = "wsaios.toml",
+    note: NoteOption = "",
+    ledger: LedgerOption = None,
+    *,
+    as_json: JsonOption = False,
+) -> None:
+    """Put a file's configuration into force on the running scheduler, and with etcd on every node.
+
+    It needs the ledger itself, not a service. Secrets are not sent: each node takes them from its own file.
+    """
+    with open_client(ledger, as_json=as_json) as client:
+        _apply(client, _checked(file), note, as_json=as_json)
+
+
+@config.command()
+def versions(limit: LimitOption = 20, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """List who changed the configuration, what, and when. The first row is in force."""
+    with open_client(ledger, as_json=as_json) as client:
+        found = _versions(client, 0, limit)
+        if as_json:
+            print_json([plain(each) for each in found])
+            return
+        header = ("version", "applied (UTC)", "by", "source", "changed", "note")
+        rows = [(f"v{each.number}", each.at, each.who, each.source, _keys(each.changed), each.note) for each in found]
+        print_lines([*table(header, rows), *_restart_lines(found[0])] if found else ["no versions"])
+
+
+@config.command()
+def diff(
+    one: Annotated[str, typer.Argument(metavar="A", help="A version, such as v3, or a file.")] = "wsaios.toml",
+    other: Annotated[str | None, typer.Argument(metavar="B", help="Another. If omitted: see above.")] = None,
+    ledger: LedgerOption = None,
+    *,
+    as_json: JsonOption = False,
+) -> None:
+    """Show the changes from A to B or, without B, from the version in force to A. Secrets are never shown."""
+    from wsaios.config.changes import diff_lines
+
+    with open_client(ledger, as_json=as_json) as client:
+        if other is None:
+            before = next((each.document for each in _versions(client, 0, 1)), {})
+        else:
+            before = _document(client, one)
+        lines = diff_lines(before, _document(client, other or one))
+        if as_json:
+            print_json({"same": not lines, "diff": lines})
+        else:
+            print_lines(map(printable, lines or ["they are the same"]))
+
+
+@config.command()
+def rollback(
+    version: Annotated[
+        str | None, typer.Argument(metavar="VERSION", help="Such as 3 or v3. If omitted: the one before the newest.")
+    ] = None,
+    note: NoteOption = "",
+    ledger: LedgerOption = None,
+    *,
+    as_json: JsonOption = False,
+) -> None:
+    """Apply an earlier version again, as a new version. No file is changed."""
+    with open_client(ledger, as_json=as_json) as client:
+        found = _versions(client, 0, 2)[1:] if version is None else [_numbered(client, version)]
+        if not found:
+            raise InvalidInput("version", "there is no earlier version")
+        text = f"rollback to v{found[0].number}"
+        _apply(client, found[0].document, f"{text}: {note}" if note else text, as_json=as_json)
+
+
+def _checked(file: str) -> dict[str, Any]:
+    from wsaios.sdk.reload.check import check_file
+
+    return check_file(file, Path.cwd())
+
+
+def _apply(client: "Client", document: dict[str, Any], note: str, *, as_json: bool) -> None:
+    import socket
+
+    import msgspec
+
+    from wsaios.api.requests import ApplyConfig
+    from wsaios.config.changes import diff_lines
+    from wsaios.config.redaction import redacted
+    from wsaios.kernel.codec.text import storable
+    from wsaios.sdk.identifiers import user
+
+    before = next(iter(_versions(client, 0, 1)), None)
+    content = msgspec.json.encode(redacted(document))
+    now = client.asked(ApplyConfig(content, storable(f"{user()}@{socket.gethostname()}"), storable(note)))
+    if as_json:
+        print_json(plain(now))
+        return
+    same = before is not None and before.number == now.number
+    lines = diff_lines({} if before is None else before.document, now.document)
+    print_lines(map(printable, [*lines, f"v{now.number} is {'still ' * same}in force", *_restart_lines(now)]))
+
+
+def _restart_lines(version: "ConfigVersion") -> list[str]:
+    if not version.needs_restart:
+        return []
+    return [printable(f"not in force until a restart with them in the file: {', '.join(version.needs_restart)}")]
+
+
+def _keys(paths: list[str]) -> str:
+    more = len(paths) - _SHOWN_KEYS
+    return ", ".join(paths[:_SHOWN_KEYS]) + (f" and {more} more" if more > 0 else "")
+
+
+def _versions(client: "Client", before: int, limit: int) -> "list[ConfigVersion]":
+    from wsaios.api.requests import ListConfigVersions
+
+    return client.asked(ListConfigVersions(before, limit))
+
+
+def _number(text: str) -> int | None:
+    digits = text.removeprefix("v")
+    return int(digits) if digits.isascii() and digits.isdecimal() and len(digits) < 10 else None  # noqa: PLR2004
+
+
+def _numbered(client: "Client", text: str) -> "ConfigVersion":
+    number = _number(text)
+    found = [] if number is None else _versions(client, number + 1, 1)
+    if not found or found[0].number != number:
+        raise InvalidInput("version", f"there is no version {text!r:.80}; see `wsaios config versions`")
+    return found[0]
+
+
+def _document(client: "Client", what: str) -> dict[str, Any]:
+    return _checked(what) if _number(what) is None else _numbered(client, what).document

@@ -1,0 +1,106 @@
+"""``wsaios workflow rollout``: try a new version on a share of the runs, then promote it or roll it back."""
+
+import time
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from wsaios.cli.connect import open_client
+from wsaios.cli.exit_codes import SOME_FAILED
+from wsaios.cli.options import JsonOption, LedgerOption
+from wsaios.cli.terminal.output import plain, print_json, print_lines, printable
+from wsaios.cli.terminal.streams import print_stderr
+from wsaios.cli.workflow.runs import parse_input
+from wsaios.cli.workflow.versions import NameArgument
+from wsaios.kernel.errors import UnknownWorkflow
+
+if TYPE_CHECKING:
+    from wsaios.kernel.rollout import Rollout
+
+rollouts = typer.Typer()
+"""Commands that `wsaios.cli.root` adds to the ``workflow`` group."""
+_POLL_S = 0.5
+
+
+@rollouts.command()
+def rollout(
+    file: Annotated[str, typer.Argument(metavar="FILE", help="The new definition of a published workflow.")],
+    *,
+    given: Annotated[
+        list[str] | None,
+        typer.Option("--input", metavar="NAME=VALUE", help="An input value of the test run. Repeatable."),
+    ] = None,
+    test: Annotated[bool, typer.Option("--test/--no-test", help="Start with one test run, which is a real run.")] = True,
+    share: Annotated[int, typer.Option("--share", min=1, max=99, help="Percentage of new runs in the canary.")] = 10,
+    min_runs: Annotated[int, typer.Option("--min-runs", min=1, help="Runs by which the canary is judged.")] = 20,
+    max_error_rate: Annotated[
+        float, typer.Option("--max-error-rate", min=0, max=1, help="Fraction of those runs that may fail.")
+    ] = 0.05,
+    timeout: Annotated[float, typer.Option("--timeout", help="Roll back if undecided after these seconds.")] = 3600.0,
+    note: Annotated[str, typer.Option("--note", help="A description of this version.")] = "",
+    detach: Annotated[bool, typer.Option("--detach", help="Start the rollout and exit.")] = False,
+    ledger: LedgerOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Check a new version, run it once, give it a share of the runs, then promote it or roll it back.
+
+    The scheduler drives the rollout, so it continues if this command is interrupted or the scheduler restarts.
+
+    Exit status: 0 (promoted, or started with --detach), 1 (not promoted), 2 (bad usage or input).
+    """
+    with open_client(ledger, as_json=as_json) as client:
+        from wsaios.sdk.identifiers import user
+        from wsaios.sdk.remote.owner_lookup import live_owner
+        from wsaios.sdk.workflows import read_plan
+
+        plan = read_plan(file)
+        now = client.rollout(
+            plan,
+            input=dict(parse_input(plan, each) for each in given or ()),
+            test=test,
+            share=share,
+            min_runs=min_runs,
+            max_error_rate=max_error_rate,
+            timeout_s=timeout,
+            note=note,
+            who=user(),
+        )
+        if live_owner(ledger) is None:
+            print_stderr("no scheduler is running on this ledger; the rollout continues when one starts")
+        shown = ""
+        while not (detach or now.ended):
+            if _line(now) != shown:
+                print_stderr(shown := _line(now))
+            time.sleep(_POLL_S)
+            now = client.rollout_status(now.name) or now
+        _show(now, as_json=as_json)
+    if now.ended and now.state != "promoted":
+        raise typer.Exit(SOME_FAILED)
+
+
+@rollouts.command("rollout-status")
+def rollout_status(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Show the latest rollout of a workflow."""
+    with open_client(ledger, as_json=as_json) as client:
+        found = client.rollout_status(name)
+        if found is None:
+            raise UnknownWorkflow(name, "it has had no rollout")
+        _show(found, as_json=as_json)
+
+
+def _show(found: "Rollout", *, as_json: bool) -> None:
+    if as_json:
+        print_json(plain(found))
+    else:
+        print_lines([_line(found)])
+
+
+def _line(found: "Rollout") -> str:
+    options = found.options
+    if found.ended:
+        detail = found.reason
+    elif found.state == "canary":
+        detail = f"{options.share}% of new runs; {found.succeeded} succeeded and {found.failed} failed of {options.min_runs}"
+    else:
+        detail = found.test_run or "no run has started yet"
+    return printable(f"{found.name} v{found.stable} -> v{found.candidate}: {found.state.replace('_', ' ')}; {detail}")

@@ -1,0 +1,1 @@
+"""Changing the configuration of a scheduler or worker while it runs."""

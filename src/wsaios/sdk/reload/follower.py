@@ -1,0 +1,201 @@
+"""Decide which configuration a node should have, and put it into force whole or not at all."""
+
+import asyncio
+import signal
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from typing import Final
+
+from wsaios.config.changes import Document, changed_keys, digest, joined, split
+from wsaios.config.file import Config, parse_config
+from wsaios.config.redaction import redacted, restored
+from wsaios.kernel.config_version import ConfigVersion
+from wsaios.kernel.errors import InputError, InvalidInput, WsaiosError
+from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
+from wsaios.scheduler.runtime.log import Log
+from wsaios.sdk.reload.sources import Change, ConfigFile, ConfigKey
+
+POLL_S: Final = 0.5
+Part = Callable[[Config, Config], AbstractContextManager[None]]
+"""Takes the old and the new configuration. Entering may reject it; a block that raises leaves the old one in force."""
+
+
+class _OnlyCheckingError(Exception):
+    """Makes all parts keep the old configuration."""
+
+
+def setting(put: Callable[[Config], None], value: Callable[[Config], object]) -> Part:
+    """Return the part for a function that changes nothing if it raises. It is called if `value` has changed."""
+
+    @contextmanager
+    def part(old: Config, new: Config) -> Iterator[None]:
+        with ExitStack() as undo:
+            if value(old) != value(new):
+                put(new)
+                undo.callback(put, old)
+            yield
+            undo.pop_all()
+
+    return part
+
+
+class Follower:
+    """The configuration of one scheduler or worker.
+
+    Attributes:
+        config: What is in force.
+        change: Where that came from.
+        stored: The ledger's newest version, if this node knows it.
+        parts: What a new configuration is given to.
+    """
+
+    def __init__(self, config: Config, log: Log) -> None:
+        self.config = config
+        self.file = ConfigFile(config.file, config.document)
+        self.key = None if config.cluster is None else ConfigKey(config.cluster, config.folder)
+        self.change = Change(config.document, source="file")
+        self.stored: ConfigVersion | None = None
+        self.parts: list[Part] = []
+        self._fixed = split(config.document)[1]
+        self._log = log
+        self._tried: tuple[list[Change], Document] | None = None
+        self._logged: dict[str, str] = {}
+        self._task: asyncio.Task[None] | None = None
+        self._handles_signal = False
+
+    def watch(self, step: Callable[[], Awaitable[None]]) -> None:
+        """Read the sources and call `step`, twice a second and at SIGHUP, until `close`."""
+        if self._task is not None:
+            return
+        loop, hangup = asyncio.get_running_loop(), asyncio.Event()
+        before = signal.getsignal(signal.SIGHUP)
+        # Only the main thread can handle signals, and a program's own handler stays.
+        with suppress(RuntimeError, ValueError):
+            if before in (signal.SIG_DFL, signal.SIG_IGN):
+                loop.add_signal_handler(signal.SIGHUP, hangup.set)
+                keep(signal.SIGHUP, before)
+                self._handles_signal = True
+        self._task = loop.create_task(self._follow(step, hangup), name="wsaios-config")
+
+    async def close(self) -> None:
+        """Stop watching."""
+        task, self._task = self._task, None
+        if task is not None:
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
+        if self._handles_signal:
+            self._handles_signal = False
+            asyncio.get_running_loop().remove_signal_handler(signal.SIGHUP)
+            forget_handler(signal.SIGHUP)
+        if self.key is not None:
+            await self.key.close()
+
+    async def read(self, *, at_once: bool = False) -> None:
+        """Read the file and the key. What cannot be used is logged."""
+        with self.logging("the configuration file was not loaded; the earlier configuration stays in force"):
+            await self.file.read(at_once=at_once)
+        if self.key is not None:
+            with self.logging("the configuration in etcd was not loaded; the earlier configuration stays in force"):
+                await self.key.read()
+
+    def choose(self) -> None:
+        """Put the configuration that wins into force. Only the first call falls back to others if it is rejected."""
+        changes, tried = self._ranked(), self._tried
+        if (changes[:1], self.file.document) == tried:
+            return
+        self._tried = changes[:1], self.file.document
+        if tried is not None and tried[1] != self.file.document and changes[0].source == "etcd":
+            hint = "the key in etcd wins over the file; use `wsaios config apply`"
+            self._log.warning("the configuration file changed, but only its secrets are used", reason=hint)
+        for change in changes if tried is None else changes[:1]:
+            with self.logging("a configuration was rejected; the earlier one stays in force"):
+                self.use(change)
+                return
+
+    def check(self, change: Change) -> None:
+        """Raise what `use` would raise, and change nothing."""
+        with suppress(_OnlyCheckingError), self._entering(change):
+            raise _OnlyCheckingError
+
+    def use(self, change: Change) -> None:
+        """Put a configuration into force, apart from the tables that need a restart.
+
+        Raises:
+            InputError: it gives the path of the offending key; nothing has changed.
+        """
+        with self._entering(change) as config:
+            changed = changed_keys(split(self.config.document)[0], split(config.document)[0])
+        before, self.config, self.change = self.needs_restart(), config, change
+        if changed:
+            self._log.warning("the configuration changed", source=change.source, keys=_listed(changed))
+        if (waiting := self.needs_restart()) and waiting != before:
+            hint = "they take effect when this process is restarted with them in its file"
+            self._log.warning("some changes need a restart", keys=_listed(waiting), reason=hint)
+
+    def needs_restart(self) -> list[str]:
+        """Return the paths of the keys that were asked for but cannot change while the node runs."""
+        running, wanted = self._fixed, split(self.change.document)[1]
+        if self.change.source == "file":
+            return changed_keys(running, wanted)
+        # Each node takes these tables from its own file, so other sources may leave them out.
+        return changed_keys(redacted({name: running.get(name, {}) for name in wanted}), redacted(wanted))
+
+    @contextmanager
+    def logging(self, message: str) -> Iterator[None]:
+        """Log an error of the block instead of raising it, unless it is the same as last time."""
+        try:
+            yield
+        except Exception as error:  # noqa: BLE001  # no configuration may stop a running node
+            reason = str(error) if isinstance(error, WsaiosError) else f"{type(error).__name__}: {error}"
+            if self._logged.get(message) != reason:
+                self._log.error(message, reason=reason)  # noqa: TRY400  # no traceback
+            self._logged[message] = reason
+        else:
+            self._logged.pop(message, None)
+
+    def _ranked(self) -> list[Change]:
+        key, stored, own = self.key, self.stored, self.file.change()
+        changes = [own]
+        if stored is not None:
+            if stored.source == "etcd":
+                wins = key is not None and not (key.known and key.change is None)
+            else:
+                wins = stored.source == "command" and stored.file_digest == digest(own.document)
+            changes.insert(0 if wins else 1, Change(stored.document, stored.who, stored.note, stored.source))
+        return changes if key is None or key.change is None else [key.change, *changes]
+
+    @contextmanager
+    def _entering(self, change: Change) -> Iterator[Config]:
+        names = {"file": self.file.path.name, "etcd": self.key.name if self.key else "etcd"}
+        source = names.get(change.source, "the configuration")
+        with ExitStack() as stack:
+            try:
+                wanted = restored(split(change.document)[0], self.file.document)
+                config = parse_config(joined(wanted, self._fixed), source, self.config.folder)
+                for part in self.parts:
+                    stack.enter_context(part(self.config, config))
+            except InputError:
+                raise
+            except InvalidInput as error:
+                raise InputError(source, error.field, error.reason) from None
+            yield config
+
+    async def _follow(self, step: Callable[[], Awaitable[None]], hangup: asyncio.Event) -> None:
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(POLL_S):
+                    await hangup.wait()
+            at_once = hangup.is_set()
+            hangup.clear()
+            if at_once:
+                self._logged.clear()
+            await self.read(at_once=at_once)
+            if at_once and self._tried is not None:
+                # Files that the configuration names, such as schemas, may have changed.
+                self._tried = [], self._tried[1]
+            with self.logging("the configuration could not be updated"):
+                await step()
+
+
+def _listed(paths: list[str], most: int = 20) -> str:
+    return ", ".join(paths[:most]) + (f" and {len(paths) - most} more" if len(paths) > most else "")

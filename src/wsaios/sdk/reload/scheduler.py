@@ -1,0 +1,192 @@
+"""A scheduler's part in a change of the configuration: limits, policy, rules, and the stored versions."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from wsaios.api.requests import ListConfigVersions
+from wsaios.bootstrap.settings import Settings
+from wsaios.bootstrap.wiring import Wiring
+from wsaios.components.rules import RuleEngine
+from wsaios.config.changes import Document, changed_keys, digest, split
+from wsaios.config.convert import key_path
+from wsaios.config.file import FILE_NAME, Config, parse_config
+from wsaios.config.redaction import redacted
+from wsaios.kernel.config_version import ConfigVersion
+from wsaios.kernel.errors import InputError, InvalidInput, WsaiosError
+from wsaios.kernel.limit import EACH, Limit
+from wsaios.kernel.policy import Ordering
+from wsaios.kernel.views import moment
+from wsaios.planning.limits import limits_of
+from wsaios.sdk.reload.follower import Follower, setting
+from wsaios.sdk.reload.sources import Change
+from wsaios.sdk.remote.client import AsyncClient
+
+_READ_TIMEOUT_S: Final = 5.0
+_NEWEST: Final = ListConfigVersions(0, 1)
+Ask = Callable[[ListConfigVersions], Awaitable[list[ConfigVersion]]]
+
+
+def configured(given: Settings, config: Config) -> Settings:
+    """Return the settings `given` in code with the limits and policy of `config`. Those in code win."""
+    bounds = {limit.on: limit for limit in config.access.limits()}
+    bounds |= {on: limit.over(bounds.get(on)) for on, limit in config.limits.items()}
+    return msgspec.structs.replace(
+        given,
+        bounds=tuple({limit.on: limit for limit in (*bounds.values(), *limits_of(given.bounds))}.values()),
+        policy=config.policy.policy if given.policy is None else given.policy,
+        fair_share=config.policy.fair_share if given.fair_share is None else given.fair_share,
+    )
+
+
+def load_rules(engine: RuleEngine, config: Config) -> None:
+    """Replace the engine's rules from the configuration. Raises `InvalidInput` and changes nothing if one is bad."""
+    try:
+        engine.replace(FILE_NAME, config.rules)
+    except InvalidInput as error:
+        raise InvalidInput("rules", str(error)) from None
+
+
+class SchedulerConfig:
+    """Follows the configuration for one scheduler. Only the leader stores limits, the policy and versions."""
+
+    def __init__(self, wiring: Wiring, given: Settings, config: Config) -> None:
+        """Load the rules. `given` are the settings from code alone."""
+        self.follower = Follower(config, wiring.log)
+        self._wiring = wiring
+        self._given = given
+        self._sent: Settings | None = None
+        """The limits and policy that the ledger has from the configuration; None unless this scheduler leads."""
+        self._lock = asyncio.Lock()
+        self._watches = False
+        rules = wiring.components.rules
+        if config.rules:
+            try:
+                load_rules(rules, config)
+            except InvalidInput as error:
+                raise InputError(config.file.name, error.field, error.reason) from None
+        self.follower.parts += [self._scheduling, setting(lambda new: load_rules(rules, new), lambda each: each.rules)]
+        wiring.service.configs.apply = self._apply
+
+    async def watch(self, url: str, ask: Ask, *, started: bool) -> None:
+        """Follow changes until `close`. `ask` reaches the leader, once the scheduler has started."""
+        self._watches = True
+        await self.follower.read(at_once=not started and self.follower.file.path.exists())
+        if not started:
+            # Otherwise the first tasks would run with a file that a stored version has replaced.
+            with suppress(WsaiosError):
+                async with AsyncClient(url) as client:
+                    await self._read_stored(client.asked)
+        await self._update()
+
+        async def step() -> None:
+            if self._sent is None:
+                await self._read_stored(ask)
+            await self._update()
+
+        self.follower.watch(step)
+
+    async def begin(self) -> None:
+        """Take over as the leader. A scheduler without a file leaves the stored configuration alone."""
+        self._lock, built = asyncio.Lock(), self._wiring.core_settings
+        async with self._lock:
+            self.follower.stored = stored = next(iter(await self._wiring.service.configs.versions(limit=1)), None)
+            self._sent = built if stored is None else _with_earlier(built, stored.document)
+        if self._watches or self.follower.file.path.exists():
+            with self.follower.logging("the configuration could not be updated"):
+                await self._update()
+
+    async def end(self) -> None:
+        """Stop leading."""
+        self._sent = None
+
+    async def close(self) -> None:
+        """Stop following."""
+        self._watches = False
+        await self.follower.close()
+
+    async def _read_stored(self, ask: Ask) -> None:
+        # The leader may be changing, or the ledger may not exist yet.
+        with suppress(WsaiosError, TimeoutError):
+            async with asyncio.timeout(_READ_TIMEOUT_S):
+                found = await ask(_NEWEST)
+            if found and self._sent is None:
+                self.follower.stored = found[0]
+
+    async def _update(self) -> None:
+        async with self._lock:
+            self.follower.choose()
+            if self._sent is not None and (self.follower.stored or self.follower.change.document):
+                await self._store()
+
+    async def _apply(self, document: Document, who: str, note: str) -> ConfigVersion:
+        follower = self.follower
+        async with self._lock:
+            change = Change(redacted(document), who, note, "command" if follower.key is None else "etcd")
+            if follower.key is not None:
+                follower.check(change)
+                await follower.key.write(change)
+            follower.use(change)
+            return await self._store()
+
+    async def _store(self) -> ConfigVersion:
+        """Bring the ledger up to date with what is in force. If this fails, it can be repeated."""
+        follower, service = self.follower, self._wiring.service
+        await self._send(self._wiring.settings)
+        stored, change, file_digest = follower.stored, follower.change, digest(follower.file.document)
+        document = msgspec.json.decode(msgspec.json.encode(redacted(change.document)))
+        if stored is not None and stored.document == document and "etcd" not in {stored.source} ^ {change.source}:
+            version = msgspec.structs.replace(stored, file_digest=file_digest, needs_restart=follower.needs_restart())
+        else:
+            number, before = (1, {}) if stored is None else (stored.number + 1, stored.document)
+            version = ConfigVersion(
+                number,
+                moment(self._wiring.clock.now_us()),
+                change.who,
+                change.source,
+                change.note,
+                document,
+                changed_keys(before, document),
+                follower.needs_restart(),
+                file_digest,
+            )
+        if version != stored:
+            await service.configs.store(version)
+            follower.stored = version
+        return version
+
+    async def _send(self, wanted: Settings) -> None:
+        """Send only what differs, so that values set by command stay until the configuration changes them."""
+        sent, service = self._sent, self._wiring.service.settings
+        if sent is None:
+            raise self._wiring.loop.not_running()
+        old, new = ({limit.on: limit for limit in each.bounds} for each in (sent, wanted))
+        if limits := [new.get(on, Limit(on)) for on in old | new if old.get(on) != new.get(on)]:
+            await service.limit(limits)
+        policy = None if wanted.policy == sent.policy else wanted.policy or Ordering().policy
+        fair_share = None if wanted.fair_share == sent.fair_share else wanted.fair_share or False
+        if (policy, fair_share) != (None, None):
+            await service.order_by(policy, fair_share=fair_share)
+        if self._sent is not None:
+            self._sent = wanted
+
+    @contextmanager
+    def _scheduling(self, old: Config, new: Config) -> Iterator[None]:
+        lanes = sorted({*self._wiring.lanes, *new.lanes})
+        for on, limit in new.limits.items():
+            kind, _, name = on.partition(":")
+            if kind == "lane" and name not in (*lanes, EACH) and limit != old.limits.get(on):
+                raise InvalidInput(key_path("limits", on), f"there is no lane {name!r}; known lanes: {', '.join(lanes)}")
+        yield
+        # A core that is built later, at a takeover or after an outage, starts from these.
+        self._wiring.settings = configured(self._given, new)
+
+
+def _with_earlier(settings: Settings, document: Document) -> Settings:
+    """Add what an earlier configuration put into the ledger, so that it is removed if it is no longer wanted."""
+    tables = {name: table for name, table in split(document)[0].items() if name in {"limits", "policy", "access"}}
+    return configured(settings, parse_config(tables, "the stored configuration", Path()))

@@ -1,0 +1,136 @@
+"""Where a new configuration comes from: the node's own file, and the cluster's key in etcd."""
+
+import asyncio
+import socket
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from wsaios.config.changes import Document, flattened, split
+from wsaios.config.cluster import ClusterConfig
+from wsaios.config.documents import read_document
+from wsaios.config.file import parse_config, parse_toml
+from wsaios.kernel.config_version import Source
+from wsaios.kernel.errors import InputError
+
+if TYPE_CHECKING:
+    from wsaios.cluster.etcd import Etcd
+
+SETTLE_S: Final = 1.0
+"""How long the file must stay the same before it is used."""
+SETTLE_REMOVAL_S: Final = 5.0
+"""The same if keys are missing from it, as they are from a file that is still being written."""
+
+
+class Change(msgspec.Struct, frozen=True):
+    """A configuration that someone asks for."""
+
+    document: Document
+    who: str = ""
+    note: str = ""
+    source: Source = "etcd"
+
+
+class ConfigFile:
+    """A node's file. Reading it whole each time also notices a replaced link, as in a Kubernetes ConfigMap.
+
+    Attributes:
+        document: Its last valid content.
+    """
+
+    def __init__(self, path: Path, document: Document) -> None:
+        self.path = path
+        self.document = document
+        self._text: str | None = None
+        self._since_s = 0.0
+        self._settled = False
+
+    def change(self) -> Change:
+        """Return its last valid content, with its owner as the author."""
+        try:
+            owner = self.path.owner()
+        except (KeyError, OSError):
+            owner = "unknown"
+        return Change(self.document, f"{owner}@{socket.gethostname()}", source="file")
+
+    async def read(self, *, at_once: bool) -> None:
+        """Update `document` if the file has settled, or `at_once`.
+
+        Raises:
+            InputError: the file is invalid, unreadable or, unless `at_once`, empty.
+        """
+        name = self.path.name
+        try:
+            text = await asyncio.to_thread(read_document, self.path, name)
+        except OSError as error:
+            if isinstance(error, FileNotFoundError) and not self.document:
+                return
+            raise InputError(name, "", f"cannot be read: {error.strerror or error}") from None
+        if text != self._text:
+            self._text, self._since_s, self._settled = text, time.monotonic(), False
+        same_s = time.monotonic() - self._since_s
+        if not at_once and (self._settled or same_s < SETTLE_S):
+            return
+        document = parse_toml(text, name)
+        parse_config(document, name, self.path.parent)
+        if not at_once and self.document and not document:
+            raise InputError(name, "", "it is empty; to use it all the same, send SIGHUP")
+        if at_once or same_s >= SETTLE_REMOVAL_S or flattened(self.document).keys() <= flattened(document).keys():
+            self.document, self._settled = document, True
+
+
+class ConfigKey:
+    """The key in etcd. It holds TOML, or a `Change` as JSON.
+
+    Attributes:
+        change: Its last valid value, or None if it does not exist.
+        known: Whether `change` has been read yet.
+    """
+
+    def __init__(self, cluster: ClusterConfig, folder: Path) -> None:
+        self.name = f"/wsaios/{cluster.name}/config"
+        self.change: Change | None = None
+        self.known = False
+        self._urls = cluster.etcd
+        self._folder = folder
+        self._writes = 0
+        self._etcd: Etcd | None = None
+
+    async def read(self) -> None:
+        """Update `change`. Raises `ClusterUnavailable`, or `InputError` if the value is invalid."""
+        writes = self._writes
+        values, _ = await self._client().values(self.name)
+        # A value that was read before this node's own write would undo it.
+        if writes == self._writes:
+            self.change, self.known = self._decoded(values[0]) if values else None, True
+
+    async def write(self, change: Change) -> None:
+        """Replace the value. Raises `ClusterUnavailable`."""
+        await self._client().put(self.name, msgspec.json.encode(change), 0)
+        self.change, self.known, self._writes = change, True, self._writes + 1
+
+    async def close(self) -> None:
+        """Close the connections."""
+        etcd, self._etcd = self._etcd, None
+        if etcd is not None:
+            await etcd.close()
+
+    def _decoded(self, value: bytes) -> Change:
+        try:
+            if value.startswith(b"{"):
+                change = msgspec.json.decode(value, type=Change)
+                split(change.document)
+                return msgspec.structs.replace(change, source="etcd")
+            document = parse_toml(value.decode(), self.name)
+        except (msgspec.DecodeError, UnicodeError, AttributeError, RecursionError):
+            raise InputError(self.name, "", "is not TOML in UTF-8") from None
+        parse_config(document, self.name, self._folder)
+        return Change(document, "unknown")
+
+    def _client(self) -> "Etcd":
+        from wsaios.cluster import etcd  # noqa: PLC0415  # httpx is slow to import
+
+        self._etcd = self._etcd or etcd.Etcd(self._urls)
+        return self._etcd
