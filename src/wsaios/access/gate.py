@@ -51,7 +51,6 @@ class Access:
         self.keys = Keys(responder)
         self._responder = responder
         self._specs = specs
-        self._config = config
         self._quotas = Quotas(responder, config.quotas)
         self._log = AuditLog(responder)
         self._owners: Owners = {}
@@ -62,11 +61,17 @@ class Access:
             from wsaios.access import jwt_verifier  # noqa: PLC0415  # PyJWT is optional
 
             self._jwt = jwt_verifier.JwtVerifier(config.jwt)
-        limits = [config.request_limit, *(quota.request_limit for quota in config.quotas.values())]
-        self._rates = {text: request_rate("request_limit", text) for text in limits if text}
+        self.set_quotas(config)
         self._local = LocalWindows()
         variable = config.redis_url_env
         self._redis = None if variable is None else RedisWindows(variable, os.environ.get(variable, ""))
+
+    def set_quotas(self, config: AccessConfig) -> None:
+        """Apply the quotas and the request limit of `config` from now on."""
+        limits = [config.request_limit, *(quota.request_limit for quota in config.quotas.values())]
+        self._rates = {text: request_rate("request_limit", text) for text in limits if text}
+        self._config = config
+        self._quotas.replace(config.quotas)
 
     async def authenticate(self, credential: str | None) -> Identity:
         """Return the identity of a bearer credential: an API key or a JWT.

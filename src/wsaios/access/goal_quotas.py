@@ -14,10 +14,7 @@ _INTERVAL_S: Final = 1.0
 
 @asynccontextmanager
 async def enforcing(responder: requests.Responder, quotas: Quotas) -> AsyncIterator[None]:
-    """Check the tenants of the active goals every second during the block, if any has a quota on usage."""
-    if not quotas.bounds_usage:
-        yield
-        return
+    """Check the tenants of the active goals every second during the block, while any has a quota on usage."""
     task = asyncio.ensure_future(_enforce(responder, quotas))
     try:
         yield
@@ -30,7 +27,8 @@ async def _enforce(responder: requests.Responder, quotas: Quotas) -> None:
     while True:
         # The owner may be changing, or a goal may have just finished. The next round tries again.
         with suppress(WsaiosError):
-            for goal in await responder.ask(requests.ListGoals()):
+            goals = await responder.ask(requests.ListGoals()) if quotas.bounds_usage else []
+            for goal in goals:
                 if goal["state"] != "active":
                     continue
                 try:

@@ -73,9 +73,14 @@ class Quotas:
 
     def __init__(self, responder: Responder, quotas: Mapping[str, Quota]) -> None:
         self._ask = responder.ask
+        self._meters: dict[str, list[Meter]] = {}
+        self.replace(quotas)
+
+    def replace(self, quotas: Mapping[str, Quota]) -> None:
+        """Apply other quotas from now on. The use of each is measured again."""
         self._quotas = quotas
         self._default = quotas.get(EACH, _NONE)
-        self._meters: dict[str, list[Meter]] = {}
+        self._meters.clear()
 
     def of(self, tenant: str) -> Quota:
         """Return a tenant's quota."""

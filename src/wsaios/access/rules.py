@@ -114,6 +114,11 @@ RULES: Final[dict[type, Rule]] = {
     requests.SignalOn: Rule(Role.SUBMITTER, workflows.signal),
     requests.PublishOn: Rule(Role.OPERATOR, workflows.publish, lambda each: ("publish", workflows.name_in(each))),
     requests.RouteOn: Rule(Role.OPERATOR, workflows.route, lambda each: ("route", f"{each.name} {each.shares}")),
+    requests.StartRollout: Rule(Role.ADMIN, workflows.roll_out, lambda each: ("roll out", workflows.name_in(each))),
+    requests.RolloutOf: Rule(Role.ADMIN, only_global),
+    # A configuration names classes and environment variables, so applying one runs code and reads secrets.
+    requests.ApplyConfig: NEVER,
+    requests.ListConfigVersions: Rule(Role.ADMIN, only_global),
     requests.PublishedOf: Rule(Role.VIEWER, workflows.published),
     requests.ListPublished: Rule(Role.VIEWER, workflows.all_published),
     requests.DeclareTrigger: Rule(Role.OPERATOR, triggers.declare, lambda each: ("declare trigger", each.spec.name)),

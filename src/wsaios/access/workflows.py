@@ -14,6 +14,7 @@ from wsaios.access.caller import Caller
 from wsaios.access.options import check_call, run_options
 from wsaios.api import requests
 from wsaios.kernel.errors import Forbidden, InvalidInput, UnknownWorkflow
+from wsaios.kernel.rollout import Rollout
 from wsaios.kernel.run import Published
 from wsaios.kernel.task import MODEL
 from wsaios.kernel.views import RunView
@@ -40,7 +41,14 @@ async def publish(caller: Caller, request: requests.PublishOn) -> int:
     return await caller.forward(replace(request, definition=definition, who=caller.identity.subject))
 
 
-def name_in(request: requests.PublishOn) -> str:
+async def roll_out(caller: Caller, request: requests.StartRollout) -> Rollout:
+    """Start a rollout as a global admin, with the credential as its author."""
+    caller.require_global()
+    definition = _restricted(caller, request.definition)
+    return await caller.forward(replace(request, definition=definition, who=caller.identity.subject))
+
+
+def name_in(request: requests.PublishOn | requests.StartRollout) -> str:
     """Return the name in a definition that has been accepted."""
     return str(msgspec.json.decode(request.definition)["name"])
 

@@ -12,6 +12,7 @@ from wsaios.api.requests import (
     A,
     ActOn,
     AddGoal,
+    ApplyConfig,
     BatchAbort,
     BatchEnd,
     BatchFind,
@@ -37,6 +38,7 @@ from wsaios.api.requests import (
     LimitBy,
     ListAlerts,
     ListBatches,
+    ListConfigVersions,
     ListGoals,
     ListPublished,
     ListRuns,
@@ -52,6 +54,7 @@ from wsaios.api.requests import (
     Ranges,
     Request,
     ResultOf,
+    RolloutOf,
     RouteOn,
     RunDefinition,
     RunEnd,
@@ -61,6 +64,7 @@ from wsaios.api.requests import (
     RunSteps,
     ScanRecords,
     SignalOn,
+    StartRollout,
     StateHistory,
     StatusOf,
     SubmitOne,
@@ -71,6 +75,7 @@ from wsaios.api.requests import (
 from wsaios.api.streams import BatchFeed, CompletionStream, arguments_of
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.rollout import Rollout
 from wsaios.kernel.task import DEFAULT_TENANT, Batch, BatchState
 from wsaios.kernel.views import BatchView, RowResult, RunView, Status
 from wsaios.monitor.store import list_alerts
@@ -120,6 +125,10 @@ class Dispatcher:
             RouteOn: lambda request: service.workflows.versions.route(request.name, request.shares),
             ListPublished: lambda _: service.workflows.versions.all_published(),
             PublishedOf: lambda request: service.workflows.versions.published(request.name),
+            StartRollout: self._rollout,
+            RolloutOf: lambda request: service.rollouts.status(request.name),
+            ApplyConfig: lambda each: service.configs.apply(msgspec.json.decode(each.document), each.who, each.note),
+            ListConfigVersions: lambda request: service.configs.versions(request.before, request.limit),
             RunEnd: self.wait,
             RunResult: self.wait,
             RunStatus: lambda request: service.workflows.view(request.run),
@@ -278,6 +287,10 @@ class Dispatcher:
     async def _publish(self, request: PublishOn) -> int:
         plan = await asyncio.to_thread(self._service.workflows.check, request.definition)
         return await self._service.workflows.versions.publish(plan, request.note, request.who)
+
+    async def _rollout(self, request: StartRollout) -> Rollout:
+        plan = await asyncio.to_thread(self._service.workflows.check, request.definition)
+        return await self._service.rollouts.start(plan, request.options, request.note, request.who)
 
     async def _state_history(self, request: StateHistory) -> bytes:
         return msgspec.json.encode(await self._service.component_calls.history(request.key))

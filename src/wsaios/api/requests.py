@@ -9,11 +9,13 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final, Generic, Lite
 import msgspec
 
 from wsaios.kernel.alert import AlertList
+from wsaios.kernel.config_version import ConfigVersion
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.goal import GoalVerb, GoalView
 from wsaios.kernel.limit import Limit, LimitView
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.record import Record, RecordChange
+from wsaios.kernel.rollout import Rollout, RolloutOptions
 from wsaios.kernel.run import Published
 from wsaios.kernel.task import Batch
 from wsaios.kernel.trigger import TriggerSpec, TriggerVerb, TriggerView
@@ -280,6 +282,21 @@ class ListPublished(Read[list[Published]], frozen=True, tag="all_published"):
     """Return every published workflow, ordered by name."""
 
 
+class StartRollout(Write[Rollout], frozen=True, tag="rollout"):
+    """Start the staged rollout of a definition, which is canonical JSON."""
+
+    definition: bytes
+    options: RolloutOptions
+    note: str
+    who: str
+
+
+class RolloutOf(Read[Rollout | None], frozen=True, tag="rollout_of"):
+    """Return the latest rollout of a workflow."""
+
+    name: str
+
+
 class RunEnd(Wait[RunView], frozen=True, tag="run_end"):
     """Wait for a run to finish and return its status."""
 
@@ -358,6 +375,21 @@ class LimitBy(Write[list[LimitView]], frozen=True, tag="limit"):
     def may_create_ledger(self) -> bool:
         """Return whether there is a limit to store."""
         return any(limit.bounds for limit in self.limits)
+
+
+class ApplyConfig(Write[ConfigVersion], frozen=True, tag="config_apply"):
+    """Put a configuration into force. `document` has its tables as JSON, without secrets."""
+
+    document: bytes
+    who: str
+    note: str
+
+
+class ListConfigVersions(Read[list[ConfigVersion]], frozen=True, tag="config_versions"):
+    """List the versions of the configuration with a number below `before` (0: any), newest first."""
+
+    before: Number
+    limit: int
 
 
 class BatchStatusOf(Read[BatchView], frozen=True, tag="batch_status"):

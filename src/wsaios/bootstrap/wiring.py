@@ -82,7 +82,8 @@ class Wiring:
     ) -> None:
         """Build the parts without starting them. `specs` may grow until `start`; after that, use `register_handler`."""
         check_settings(settings)
-        self.settings = settings
+        self.settings = self.core_settings = settings
+        """`settings` change with the configuration; `core_settings` are those that the core started with."""
         self.clock = SystemClock()
         self.log: Log = StderrLog()
         self._specs = specs
@@ -129,6 +130,7 @@ class Wiring:
         self.engine.call_state = lambda call: call.answer(self.components)
         if self.remote is not None:
             self.remote.loop, self.service.workers.source = self.loop, self.remote
+        self.service.rollouts.log = self.log
         self.service.goals.queue = self.components.goals
         self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log)
         self.lifecycle = Lifecycle(self.loop, engine, reader, self.pruning, settings.grace_s)
@@ -191,7 +193,7 @@ class Wiring:
             self.changes.again()
             # Triggers may have started runs in a commit that seemed to fail, and those runs were never announced.
             self.loop.waiters.begun([run.version for run in opening.runs])
-        stored = _ordering_of(opening)
+        stored, self.core_settings = _ordering_of(opening), self.settings
         pursues_goals = self.settings.serves and not self.settings.only_client
         core = assemble(
             opening,

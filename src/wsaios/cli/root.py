@@ -11,6 +11,7 @@ from wsaios.cli.alert.commands import alert
 from wsaios.cli.anomalies.command import anomalies
 from wsaios.cli.batch.commands import batch
 from wsaios.cli.cluster import cluster
+from wsaios.cli.config.commands import config
 from wsaios.cli.doctor import doctor
 from wsaios.cli.exit_codes import UNEXPECTED
 from wsaios.cli.goal.commands import goal
@@ -30,6 +31,7 @@ from wsaios.cli.usage import usage
 from wsaios.cli.work import work
 from wsaios.cli.worker import worker
 from wsaios.cli.workflow.definitions import workflow
+from wsaios.cli.workflow.rollout import rollouts
 from wsaios.cli.workflow.runs import runs
 from wsaios.cli.workflow.versions import published
 
@@ -44,6 +46,7 @@ app.add_typer(batch)
 app.add_typer(task)
 workflow.add_typer(runs)
 workflow.add_typer(published)
+workflow.add_typer(rollouts)
 app.add_typer(workflow)
 app.add_typer(trigger)
 app.add_typer(goal)
@@ -55,6 +58,7 @@ app.add_typer(worker)
 app.add_typer(cluster)
 app.add_typer(alert)
 app.command()(emit)
+app.add_typer(config)
 app.add_typer(limit)
 app.add_typer(model)
 app.command()(usage)

@@ -74,7 +74,8 @@ def serve(  # noqa: C901  # one argument for each option
     """Run a scheduler and serve its REST API, until SIGINT or SIGTERM.
 
     Every request needs a key: set WSAIOS_API_KEY, or use `wsaios key create`. If there is none, a new admin key is
-    printed. Only registered handlers, models and published workflows can be named.
+    printed. Only registered handlers, models and published workflows can be named. Changes of the configuration file
+    apply while it runs, and at once on SIGHUP.
     """
     with reporting_errors():
         from wsaios.cli.workflow.follow import run_loop
@@ -102,6 +103,7 @@ def serve(  # noqa: C901  # one argument for each option
             if rules is not None:
                 await scheduler.watch_rules(origin / rules)
             server = Server(scheduler)
+            await scheduler.watch_config()
             listeners: list[run.Listener] = [HttpListener(server, host, port, tls)]
             _advertise(scheduler, advertise, listeners[0].address)
             if grpc_port is not None:

@@ -91,6 +91,7 @@ async def _work(
         await scheduler.watch_rules(origin / rules)
     if (traces := scheduler._traces) is not None:  # noqa: SLF001  # not part of the public API
         traces.share()
+    await scheduler.watch_config()
     await scheduler.start()
     try:
         if folder is not None:

@@ -15,15 +15,22 @@ from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.documents import read_document
 from wsaios.config.lanes import LaneConfig, lanes_config, with_file
 from wsaios.config.models import ModelConfig, PoolConfig, Price, model_config
+from wsaios.config.scheduling import PolicyConfig, limits_config, policy_config, rules_config
 from wsaios.config.traces import TracesConfig, traces_config
 from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.limit import Limit
 from wsaios.planning.calls import check_name
 
 FILE_NAME: Final = "wsaios.toml"
 
 
 class Config(msgspec.Struct, frozen=True):
-    """The validated file. `folder` contains it, and is searched first for the modules that it names."""
+    """The validated file.
+
+    Attributes:
+        folder: Contains the file, and is searched first for the modules that it names.
+        document: Its tables as they were written.
+    """
 
     folder: Path
     models: dict[str, ModelConfig] = {}
@@ -35,6 +42,16 @@ class Config(msgspec.Struct, frozen=True):
     cluster: ClusterConfig | None = None
     traces: TracesConfig = TracesConfig()
     alerts: AlertsConfig | None = None
+    limits: dict[str, Limit] = {}
+    policy: PolicyConfig = PolicyConfig()
+    rules: tuple[object, ...] = ()
+    file_name: str = FILE_NAME
+    document: dict[str, Any] = {}
+
+    @property
+    def file(self) -> Path:
+        """The file, which may not exist."""
+        return self.folder / self.file_name
 
 
 def read_config(path: str | Path | None, folder: Path) -> Config:
@@ -46,19 +63,33 @@ def read_config(path: str | Path | None, folder: Path) -> Config:
     source = FILE_NAME if path is None else str(path)
     file = folder / source
     try:
-        document = tomllib.loads(read_document(file, source))
+        text = read_document(file, source)
     except OSError as error:
         if path is None and isinstance(error, FileNotFoundError):
             return Config(folder)
         raise InputError(source, "", f"cannot be read: {error.strerror or error}") from None
+    return parse_config(parse_toml(text, source), source, file.parent, file.name)
+
+
+def parse_toml(text: str, source: str) -> dict[str, Any]:
+    """Parse TOML, or raise an `InputError` that names `source` and the line."""
+    try:
+        return tomllib.loads(text)
     except RecursionError:
         raise InputError(source, "", "is nested too deeply") from None
     except tomllib.TOMLDecodeError as error:
         raise InputError(source, "", f"is not valid TOML: {error}") from None
+
+
+def parse_config(document: dict[str, Any], source: str, folder: Path, file_name: str = FILE_NAME) -> Config:
+    """Validate the tables of a file in `folder`, or raise an `InputError` that names `source` and the key's path."""
     try:
         check_table("", document, _SECTIONS)
-        config = Config(file.parent, **{name: _SECTIONS[name](name, table) for name, table in document.items()})
-        return msgspec.structs.replace(config, lanes=with_app_lanes(with_file(config.lanes, file), config.celery))
+        tables = {name: _SECTIONS[name](name, table) for name, table in document.items()}
+        config = Config(folder, file_name=file_name, document=document, **tables)
+        return msgspec.structs.replace(
+            config, lanes=with_app_lanes(with_file(config.lanes, config.file), config.celery)
+        )
     except InvalidInput as error:
         raise InputError(source, error.field, error.reason) from None
 
@@ -79,6 +110,9 @@ def _prices(path: str, section: object) -> dict[str, Price]:
 
 
 _SECTIONS: Final[dict[str, Callable[[str, object], Any]]] = {
+    "limits": limits_config,
+    "policy": policy_config,
+    "rules": rules_config,
     "models": _models,
     "access": access_config,
     "model_pool": _model_pool,

@@ -73,7 +73,9 @@ def _limit(path: str, on: str, given: object) -> Limit:
         rates = {REQUESTS: rate_of(f"{path}.rate", table.rate)}
     else:
         rates = {unit: rate_of(key_path(f"{path}.rate", unit), text) for unit, text in table.rate.items()}
-    learn = None if table.learn is False else convert(f"{path}.learn", {} if table.learn is True else table.learn, Learn)
+    learn = (
+        None if table.learn is False else convert(f"{path}.learn", {} if table.learn is True else table.learn, Learn)
+    )
     with _located(path):
         limit = limit_of("limit", Limit(on, running, rates, learn))
     if not limit.bounds:

@@ -120,12 +120,13 @@ class StartRun(msgspec.Struct):
 
 
 class Publish(msgspec.Struct):
-    """Make a workflow definition the current one for its name. The reply is its version number."""
+    """Add a version of a workflow and, if `routed`, make it the current one. The reply is its number."""
 
     token: Token
     definition: StoredDefinition
     note: str = ""
     who: str = ""
+    routed: bool = True
 
 
 class Route(msgspec.Struct):

@@ -18,6 +18,7 @@ from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import Limit, LimitView
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
+from wsaios.kernel.rollout import Rollout, RolloutOptions
 from wsaios.kernel.run import Published
 from wsaios.kernel.state_value import StateChange, parts_of
 from wsaios.kernel.states import state_by_name
@@ -26,6 +27,7 @@ from wsaios.kernel.views import BatchView, Overview, RunView, Status, StepView, 
 from wsaios.planning.calls import check_name
 from wsaios.ports.events import Scope
 from wsaios.ports.workers import WorkerList, WorkerView
+from wsaios.sdk.definitions import Definition, plan_from
 from wsaios.sdk.identifiers import Handle, number_of, scope_of
 from wsaios.sdk.locks import LEASE_S, HeldLock, LockHolder
 
@@ -267,6 +269,39 @@ class Operations(ABC):
             InvalidInput: the shares do not add up to 100.
         """
         return await self._send(requests.RouteOn(name, dict(shares or {})))
+
+    async def rollout(
+        self,
+        definition: Definition,
+        /,
+        *,
+        input: Mapping[str, object] | None = None,  # noqa: A002  # the key in definition files
+        test: bool = True,
+        share: int = 10,
+        min_runs: int = 20,
+        max_error_rate: float = 0.05,
+        timeout_s: float = 3600.0,
+        note: str = "",
+        who: str = "",
+    ) -> Rollout:
+        """Start the staged rollout of a new version of a published workflow; `rollout_status` shows its progress.
+
+        With `test`, the version first runs once with `input`. It then gets `share` percent of the new runs. It is
+        promoted if at most `max_error_rate` of the first `min_runs` fail. Otherwise, or if that is still open after
+        `timeout_s`, all runs return to the earlier version. The scheduler does this, also after a restart.
+
+        Raises:
+            InvalidDefinition, InvalidInput, UnknownHandler: nothing changed.
+            UnknownWorkflow: no earlier version is published.
+            NotPossible: another rollout is in progress, the route is split, or this version is already in use.
+        """
+        values: Any = checked(input or {}, "input") if test else None
+        options = RolloutOptions(share, min_runs, max_error_rate, timeout_s, values)
+        return await self._send(requests.StartRollout((await plan_from(definition)).content, options, note, who))
+
+    async def rollout_status(self, name: str) -> Rollout | None:
+        """Return the latest rollout of a workflow, or None if it never had one."""
+        return await self._send(requests.RolloutOf(check_name("name", name)))
 
     async def run_result(self, run_id: str | Handle, *, timeout_s: float | None = None) -> Any:
         """Wait for a run and return its output; `timeout_s` works as in `result`.

@@ -32,6 +32,7 @@ from wsaios.sdk.definitions import register_handlers
 from wsaios.sdk.embedded.scheduler import Scheduler
 from wsaios.sdk.handler_import import import_function
 from wsaios.sdk.observed_engine import ObservedEngine
+from wsaios.sdk.reload.follower import Follower
 
 _MAX_GPUS: Final = 1024
 
@@ -86,6 +87,9 @@ class WorkerProgram:
         self.names = sorted(self._handlers)
         if not self.names:
             raise InvalidInput("--handler", f"give at least one, or list the handlers in [lanes.{self.lane}]")
+        self._follower = Follower(config, StderrLog())
+        self._follower.parts.append(host._config.models.part)
+        host._config.models.wanted = {name for name in config.models if MODEL + name in self._handlers}.__contains__
         self._schemas = {name: host._schemas.get(name) or arguments_schema(it) for name, it in self._handlers.items()}
         kinds = {
             name: host._specs[name].kind or ("async" if handler.coroutine else "thread")
@@ -122,16 +126,26 @@ class WorkerProgram:
         models.served = {name: model for name, model in models.served.items() if f"{MODEL}{name}" in self._handlers}
         # The cache of answers is in the ledger, which a worker cannot reach.
         models.answers = None
-        models.preload()
         if (traces := self._host._traces) is not None:
             traces.start()
             traces.share()
         try:
+            await self._follower.read()
+            self._follower.choose()
+            self._follower.watch(self._follow)
+            models.preload()
             await self.worker.run()
         finally:
+            await self._follower.close()
             await models.unload()
             if traces is not None:
                 await traces.stop()
+
+    async def _follow(self) -> None:
+        before = self._follower.config
+        self._follower.choose()
+        if self._follower.config is not before:
+            self._host._models.preload()
 
     def serving_metrics(self, host: str, port: int) -> AbstractAsyncContextManager[str]:
         """Serve Prometheus metrics during the block, and yield their URL."""
@@ -162,7 +176,7 @@ class WorkerProgram:
 
     def _registration(self) -> Registration:
         options, specs = self._options, self._host._specs
-        offers = {name: Offer(specs[name], schema) for name, schema in self._schemas.items()}
+        offers = {name: Offer(specs[name], schema) for name, schema in self._schemas.items() if name in specs}
         return Registration(self.slots, offers, options.weight, options.labels, options.resources)
 
     async def _measure(self) -> Load:

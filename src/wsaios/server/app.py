@@ -16,6 +16,7 @@ from wsaios.kernel.task import HandlerSpec
 from wsaios.scheduler.runtime.change_feed import ChangeFeed
 from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
 from wsaios.sdk.embedded.scheduler import Scheduler
+from wsaios.sdk.reload.follower import checked_setting
 from wsaios.server.models import online_wait_s, prepare_models
 from wsaios.server.responder import GatewayResponder
 from wsaios.server.tables import UploadedRows, write_table
@@ -51,6 +52,7 @@ class Server:
             catalog.schema(name)
         responder, wiring = GatewayResponder(scheduler), scheduler._wiring
         access = Access(responder, scheduler._specs, config=scheduler._models.config.access)
+        scheduler._config.follower.parts.append(checked_setting(lambda _: None, access.set_quotas, "access"))
         self.gateway = Gateway(
             access=access,
             catalog=catalog,

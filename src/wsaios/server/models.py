@@ -11,6 +11,7 @@ from wsaios.inference.weights import MINILM
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import MODEL
 from wsaios.sdk.embedded.scheduler import Scheduler
+from wsaios.sdk.models.handler import ServedModel
 from wsaios.sdk.models.registry import BATCH_SIZE
 
 _CALLS_PER_RESERVED: Final = 8
@@ -27,12 +28,17 @@ def prepare_models(scheduler: Scheduler) -> None:
     if MODEL + MINILM not in scheduler._specs and MINILM in downloaded():
         scheduler.add_model(MINILM, MiniLmModel, batch_size=BATCH_SIZE)
     for name, model in scheduler._models.served.items():
-        reserved = model.config.online_reserved
-        if reserved is None:
-            reserved = model.running // _CALLS_PER_RESERVED if model.config.backend == OPENAI else 0
-        if reserved >= model.running:
-            raise InvalidInput(f"models.{name}.online_reserved", f"must be less than running, which is {model.running}")
-        model.limits.reserve(reserved / model.running)
+        model.limits.reserve(_reserved_share(name, model))
+    scheduler._config.models.reserved_share = _reserved_share
+
+
+def _reserved_share(name: str, model: ServedModel) -> float:
+    reserved = model.config.online_reserved
+    if reserved is None:
+        reserved = model.running // _CALLS_PER_RESERVED if model.config.backend == OPENAI else 0
+    if reserved >= model.running:
+        raise InvalidInput(f"models.{name}.online_reserved", f"must be less than running, which is {model.running}")
+    return reserved / model.running
 
 
 def online_wait_s(scheduler: Scheduler, handler: str) -> float:

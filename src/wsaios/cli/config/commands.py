@@ -1,5 +1,7 @@
 """``wsaios config``: check and apply a configuration, and list, compare and restore its versions."""
 
+# ruff: noqa: SLF001  # these requests are not part of the public API
+
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -122,7 +124,7 @@ def _apply(client: "Client", document: dict[str, Any], note: str, *, as_json: bo
 
     before = next(iter(_versions(client, 0, 1)), None)
     content = msgspec.json.encode(redacted(document))
-    now = client.asked(ApplyConfig(content, storable(f"{user()}@{socket.gethostname()}"), storable(note)))
+    now = client._send(ApplyConfig(content, storable(f"{user()}@{socket.gethostname()}"), storable(note)))
     if as_json:
         print_json(plain(now))
         return
@@ -145,7 +147,7 @@ def _keys(paths: list[str]) -> str:
 def _versions(client: "Client", before: int, limit: int) -> "list[ConfigVersion]":
     from wsaios.api.requests import ListConfigVersions
 
-    return client.asked(ListConfigVersions(before, limit))
+    return client._send(ListConfigVersions(before, limit))
 
 
 def _number(text: str) -> int | None:

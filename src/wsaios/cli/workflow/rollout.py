@@ -30,7 +30,9 @@ def rollout(
         list[str] | None,
         typer.Option("--input", metavar="NAME=VALUE", help="An input value of the test run. Repeatable."),
     ] = None,
-    test: Annotated[bool, typer.Option("--test/--no-test", help="Start with one test run, which is a real run.")] = True,
+    test: Annotated[
+        bool, typer.Option("--test/--no-test", help="Start with one test run, which is a real run.")
+    ] = True,
     share: Annotated[int, typer.Option("--share", min=1, max=99, help="Percentage of new runs in the canary.")] = 10,
     min_runs: Annotated[int, typer.Option("--min-runs", min=1, help="Runs by which the canary is judged.")] = 20,
     max_error_rate: Annotated[
@@ -100,7 +102,9 @@ def _line(found: "Rollout") -> str:
     if found.ended:
         detail = found.reason
     elif found.state == "canary":
-        detail = f"{options.share}% of new runs; {found.succeeded} succeeded and {found.failed} failed of {options.min_runs}"
+        detail = (
+            f"{options.share}% of new runs; {found.succeeded} succeeded and {found.failed} failed of {options.min_runs}"
+        )
     else:
         detail = found.test_run or "no run has started yet"
     return printable(f"{found.name} v{found.stable} -> v{found.candidate}: {found.state.replace('_', ' ')}; {detail}")

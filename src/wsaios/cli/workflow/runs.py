@@ -244,7 +244,7 @@ def _starter(request: RunOptions, origin: Path, models: list[str]) -> Any:
     find = partial(look_up, models=models) if here else None
     plan = None if name_in(request.file) else read_plan(request.file, find=find)
     declared = plan or (_published(request) if request.given else None)
-    values = dict(_input(declared, each) for each in request.given or ())
+    values = dict(parse_input(declared, each) for each in request.given or ())
     options = {"priority": request.priority, "tenant": request.tenant, "callback": request.callback}
     ledger = ledger_from(origin, request.ledger)
     if here and not request.fresh and (left := unfinished_run(ledger, plan or request.file, values, request.tenant)):
@@ -269,7 +269,7 @@ def _published(request: RunOptions) -> "WorkflowPlan":
         return plan_of(client.run_definition(usual.version))
 
 
-def _input(plan: "WorkflowPlan | None", text: str) -> tuple[str, Any]:
+def parse_input(plan: "WorkflowPlan | None", text: str) -> tuple[str, Any]:
     """Parse one --input: as a string if the workflow declares it as one, otherwise as JSON if possible."""
     from wsaios.kernel.errors import InvalidInput
 

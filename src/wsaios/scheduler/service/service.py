@@ -22,6 +22,8 @@ from wsaios.scheduler.service.inspect import Inspector, Read
 from wsaios.scheduler.service.locks import LockService
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.records import RecordService
+from wsaios.scheduler.service.releases.configs import ConfigService
+from wsaios.scheduler.service.releases.rollouts import RolloutService
 from wsaios.scheduler.service.settings import SettingsService
 from wsaios.scheduler.service.submit import Limits, SubmitService
 from wsaios.scheduler.service.triggers import TriggerService
@@ -72,6 +74,8 @@ class Service:
         self.component_calls = ComponentCallService(loop, reads, read)
         self.workers = WorkerService()
         self.records = RecordService(loop, reads, read, clock)
+        self.configs = ConfigService(self.records)
+        self.rollouts = RolloutService(self.workflows, self.records, clock)
         self.goals = GoalService(loop, self.records)
         self.locks = LockService(loop, self.records, clock)
         check = self.workflows.versions.check_start

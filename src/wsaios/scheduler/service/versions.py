@@ -50,11 +50,11 @@ class VersionService:
         self._clock = clock
         self._plan = plan
 
-    async def publish(self, plan: WorkflowPlan, note: str, who: str) -> int:
-        """Publish a plan as the version for all new runs of its name, and return its version number."""
+    async def publish(self, plan: WorkflowPlan, note: str, who: str, *, routed: bool = True) -> int:
+        """Publish a plan, if `routed` as the version for all new runs of its name, and return its version number."""
         self._ready(plan)
         stored = StoredDefinition(plan.version, plan.name, 0, plan.content)
-        return int(await self._post(lambda token: Publish(token, stored, note, who), 1, len(plan.content)))
+        return int(await self._post(lambda token: Publish(token, stored, note, who, routed), 1, len(plan.content)))
 
     async def route(self, workflow_name: str, shares: Mapping[int, int]) -> Published:
         """Split the new runs of a workflow between versions. `shares` maps version numbers to percentages.

@@ -23,12 +23,23 @@ class Duty(Protocol):
         """Stop it, while the ledger can still be used. It may not have begun."""
 
 
+class Prerequisite(Protocol):
+    """State that the owner loads from the ledger before it answers other processes."""
+
+    async def begin(self) -> None:
+        """Load it; the core is running."""
+
+    async def end(self) -> None:
+        """Give it up. It may not have begun."""
+
+
 class Ownership:
     """Starts and stops everything that runs only while this scheduler owns the ledger."""
 
     def __init__(self, url: str, wiring: Wiring, resolver: HandlerResolver, declarations: Declarations) -> None:
         self.epoch = 0
         self.duties: list[Duty] = []
+        self.prerequisites: list[Prerequisite] = []
         self._url = url
         self._wiring = wiring
         self._resolver = resolver
@@ -47,12 +58,16 @@ class Ownership:
         opening = await self._wiring.start(self._wiring.settings.who, self._declarations.specs())
         self.epoch = opening.epoch
         try:
+            for each in self.prerequisites:
+                await each.begin()
             await self._resolver.resolve({run.version for run in opening.runs})
             await self._declarations.begin()
             await restore_trigger_handlers(self._wiring.service.triggers, self._wiring.log)
             await self._server.open()
         except BaseException:
             self._declarations.end()
+            for each in self.prerequisites:
+                await each.end()
             await self._wiring.stop()
             raise
         for duty in self.duties:
@@ -95,6 +110,8 @@ class Ownership:
         self._declarations.end()
         for duty in self.duties:
             await duty.end()
+        for each in self.prerequisites:
+            await each.end()
         await self._wiring.stop(self._server.stop_accepting)
         await self._server.close()
         self._server = server_for(self._url, self._wiring)

@@ -76,9 +76,13 @@ from wsaios.sdk.embedded.triggers import TriggerDeclarations
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
 from wsaios.sdk.models.cache import ANSWERS
+from wsaios.sdk.models.handler import ServedModel
 from wsaios.sdk.models.registry import Models, declaration
 from wsaios.sdk.monitoring.monitor import Monitor
 from wsaios.sdk.operations import Operations
+from wsaios.sdk.reload.follower import checked_setting
+from wsaios.sdk.reload.models import ModelChanges
+from wsaios.sdk.reload.scheduler import SchedulerConfig, configured_settings
 from wsaios.sdk.triggers import Declarations, Triggers
 from wsaios.sdk.workflows import check_arguments
 
@@ -109,7 +113,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         policy: the scheduling policy, such as ``"deadline"``; None keeps the stored one.
         fair_share: fair share between tenants; None keeps the stored setting.
         settings: all settings in one value; it excludes every argument but `ledger`, `config` and `standby`.
-        config: a file that declares models and lanes. Defaults to ``wsaios.toml`` in the working directory, if any.
+        config: the configuration file. Defaults to ``wsaios.toml`` in the working directory, if any.
         standby: what `start` does if another scheduler owns the ledger: True goes on standby, and False raises
             `LedgerOwned`. Defaults to True on PostgreSQL and False on SQLite.
 
@@ -145,15 +149,14 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         )
         check_settings(chosen)
         configured = read_config(config, Path.cwd())
-        bounds = {limit.on: limit for limit in (*configured.access.limits(), *limits_of(chosen.bounds))}
-        chosen = msgspec.structs.replace(
-            chosen, bounds=tuple(bounds.values()), lanes=local_lanes(configured.lanes, chosen.lanes)
-        )
+        chosen = msgspec.structs.replace(chosen, lanes=local_lanes(configured.lanes, chosen.lanes))
         self._remote, self._routes = remote_lanes(configured.lanes), routes_of(configured.lanes)
         self._handlers = Handlers()
         self._specs: dict[str, HandlerSpec] = {}
         self._schemas: dict[str, dict[str, Any] | None] = {}
-        self._wiring = Wiring(self.url, chosen, self._handlers, self._specs, self._remote)
+        self._wiring = Wiring(
+            self.url, configured_settings(chosen, configured), self._handlers, self._specs, self._remote
+        )
         self._traces = trace_exporter(configured.traces, self._wiring.log)
         if self._traces is not None:
             trace_loop(self._wiring.loop, self._traces)
@@ -177,8 +180,11 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             self.add_handler(CALLBACK_HANDLER, self._callback, lane=CALLBACK_LANE, **CALLBACK_OPTIONS)
         self._models = Models(configured, self._wiring.log)
         self._models.answers = Records(self._dispatcher.ask, ANSWERS)
+        changes = ModelChanges(self._models, self._handlers, self._specs, self._install_model, self._register)
+        changes.wanted = lambda name: self._routes.get(f"{MODEL}{name}") not in self._remote
+        self._config = SchedulerConfig(self._wiring, chosen, configured, changes)
         for name, model in configured.models.items():
-            if self._routes.get(f"{MODEL}{name}") not in self._remote:
+            if changes.wanted(name):
                 self._add_model(name, model)
         existing = celery_handlers(configured.celery, self._wiring.log.warning, self._wiring.lifecycle.leaving)
         for name, function, options in existing:
@@ -191,6 +197,9 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         self._ownership = Ownership(self.url, self._wiring, self._resolver, self._declarations)
         self._monitor = Monitor(self._wiring, self._models, self._remote)
         self._ownership.duties.append(self._monitor)
+        self._config.follower.parts.append(checked_setting(self._monitor.check, self._monitor.configure, "alerts"))
+        if chosen.serves and not chosen.only_client:
+            self._ownership.prerequisites += [self._config, self._service.rollouts]
         self._membership: Membership | None = None
         if configured.cluster is not None and chosen.serves:
             from wsaios.cluster import membership  # noqa: PLC0415  # httpx is slow to import
@@ -327,7 +336,10 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         handler = check_name("name", f"{MODEL}{name}")
         if handler in self._handlers:
             raise InvalidInput("name", f"the model {name!r} is already declared, in code or in the configuration file")
-        model = self._models.add(name, config, source)
+        self._install_model(self._models.add(name, config, source))
+
+    def _install_model(self, model: ServedModel) -> None:
+        handler = f"{MODEL}{model.name}"
         self.add_handler(handler, model, batch_size=model.batch_size, running=model.running)
         if self._traces is not None:
             model.trace(self._traces.emit)
@@ -473,6 +485,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
     async def _stop(self) -> None:
         # A takeover in progress will complete, and must not start any work.
         self._wiring.lifecycle.drained = True
+        await self._config.close()
         if self.standby is not None:
             await self.standby.close()
         await self._folders.close()
@@ -659,6 +672,15 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             MissingExtra: the `workflows` extra, which watches folders, is not installed.
         """
         return await self._folders.watch(folder)
+
+    @on_scheduler_loop
+    async def watch_config(self) -> None:
+        """Apply changes of the configuration file, or of the cluster's key in etcd, until `stop`; also at SIGHUP.
+
+        Call it before `start`, so that no task runs with a configuration that has been replaced. An invalid change is
+        logged, and the earlier configuration stays in force.
+        """
+        await self._config.watch(self.url, self._send, started=self._started)
 
     @on_scheduler_loop
     async def watch_rules(self, folder: str | Path) -> dict[str, str]:

@@ -42,6 +42,7 @@ class ServedModel:
     Attributes:
         backend: Describes the model. Calls go to `pool`, which loads and unloads its instances.
         running: The default limit on concurrent calls.
+        calls: The calls in progress.
         batch_size: The default number of rows per call.
         limits: Adds the requests and tokens per minute to the handler's spec.
         cache: Answers identical requests; None if the model has no cache.
@@ -57,6 +58,7 @@ class ServedModel:
         self.running = running
         self.batch_size = batch_size
         self.pool = pool
+        self.calls = 0
         self.limits = RateLimits(config, remote=isinstance(backend, OpenAiModel))
         # What one of several endpoints announces does not hold for the model as a whole.
         if isinstance(backend, OpenAiModel) and len(backend.endpoints) == 1:
@@ -86,6 +88,13 @@ class ServedModel:
 
     async def __call__(self, rows: list[object], context: Context) -> list[Any]:
         """Return the text, the vector or the error of each row."""
+        self.calls += 1
+        try:
+            return await self._results(rows, context)
+        finally:
+            self.calls -= 1
+
+    async def _results(self, rows: list[object], context: Context) -> list[Any]:
         if self.fallback is not None:
             return await self.fallback(rows, context)
         if isinstance(self.backend, TransformersBackend) and not self.backend.found:

@@ -38,6 +38,7 @@ BATCH_SIZE: Final = 32
 """The default number of rows per call of a transformers model or an embeddings API."""
 RUNNING: Final = 32
 """The default number of concurrent requests to a server. A local instance gets one call at a time."""
+_IDLE_POLL_S: Final = 0.2
 
 
 def is_short_form(name: str) -> bool:
@@ -80,6 +81,14 @@ def declaration(name: str, backend: object, options: Mapping[str, Any]) -> tuple
     return model_config("", {"backend": f"{kind.__module__}:{kind.__name__}", **options}), backend
 
 
+def completed(name: str, model: ModelConfig, config: Config) -> ModelConfig:
+    """Return a model's settings with the schema from its file, and the price from ``[prices]`` if it has none."""
+    if isinstance(model.schema, str):
+        model = msgspec.structs.replace(model, schema=read_schema(model.schema, config.folder))
+    prices, known_as = config.prices, model.model or name.removeprefix(SHORT_FORM)
+    return msgspec.structs.replace(model, price=model.price or prices.get(name) or prices.get(known_as))
+
+
 def _local_name(name: str) -> str:
     """Return the model in ``hf:NAME_OR_FOLDER``. A folder is relative to the working directory."""
     model = name.removeprefix(LOCAL_FORM)
@@ -101,6 +110,7 @@ class Models:
         self._log = log
         self._budget = MemoryBudget(config.model_pool.memory_mib)
         self._preloading: dict[str, asyncio.Task[None]] = {}
+        self._retired: dict[ServedModel, asyncio.Task[None]] = {}
 
     @property
     def cache_hits(self) -> int | None:
@@ -115,11 +125,11 @@ class Models:
 
     def add(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
         """Add a model, without importing or loading anything. `source` replaces the class that `config` names."""
-        if isinstance(config.schema, str):
-            config = msgspec.structs.replace(config, schema=read_schema(config.schema, self.config.folder))
-        if config.price is None:
-            prices, known_as = self.config.prices, config.model or name.removeprefix(SHORT_FORM)
-            config = msgspec.structs.replace(config, price=prices.get(name) or prices.get(known_as))
+        self.served[name] = model = self.build(name, completed(name, config, self.config), source)
+        return model
+
+    def build(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
+        """Create a model from `completed` settings, without adding it."""
         running, rows = config.running or config.pool_size, 1
         backend: Backend
         if config.backend == OPENAI:
@@ -134,8 +144,14 @@ class Models:
         model = ServedModel(name, config, backend, pool, running, config.batch_size or rows)
         if config.cache:
             model.cache = AnswerCache(lambda: self.answers, partial(cache_scope, model), config.cache_ttl_s)
-        self.served[name] = model
         return model
+
+    def retire(self, name: str) -> None:
+        """Remove a model if it exists, and unload it when its calls have finished."""
+        model = self.served.pop(name, None)
+        if model is not None:
+            model.limits.publish = lambda _: None
+            self._retired[model] = asyncio.create_task(self._unload_when_idle(model, self._preloading.pop(name, None)))
 
     def find(self, name: str, base_url: str | None, running: int | None = None, **settings: Any) -> ServedModel | None:
         """Add and return the model that a command names; None if it is built in. The keywords override its settings.
@@ -174,9 +190,22 @@ class Models:
         """Unload all models. A failure is logged, so that the others are still unloaded."""
         while self._preloading:
             self._preloading.popitem()[1].cancel()
-        for model in self.served.values():
+        retired, self._retired = self._retired, {}
+        for task in retired.values():
+            task.cancel()
+        for model in (*retired, *self.served.values()):
             await model.pool.unload()
         self._budget.reset()
+
+    async def _unload_when_idle(self, model: ServedModel, preloading: "asyncio.Task[None] | None") -> None:
+        if preloading is not None:
+            preloading.cancel()
+        # The first pause lets calls begin that the engine has already accepted.
+        await asyncio.sleep(_IDLE_POLL_S)
+        while model.calls:  # noqa: ASYNC110  # not worth an event for each call
+            await asyncio.sleep(_IDLE_POLL_S)
+        await model.pool.unload()
+        self._retired.pop(model, None)
 
     async def _preload(self, model: ServedModel) -> None:
         try:

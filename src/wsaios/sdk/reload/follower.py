@@ -4,7 +4,7 @@ import asyncio
 import signal
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
-from typing import Final
+from typing import Final, TypeVar
 
 from wsaios.config.changes import Document, changed_keys, digest, joined, split
 from wsaios.config.file import Config, parse_config
@@ -15,6 +15,7 @@ from wsaios.scheduler.runtime.fork_signals import forget_handler, keep
 from wsaios.scheduler.runtime.log import Log
 from wsaios.sdk.reload.sources import Change, ConfigFile, ConfigKey
 
+T = TypeVar("T")
 POLL_S: Final = 0.5
 Part = Callable[[Config, Config], AbstractContextManager[None]]
 """Takes the old and the new configuration. Entering may reject it; a block that raises leaves the old one in force."""
@@ -24,17 +25,18 @@ class _OnlyCheckingError(Exception):
     """Makes all parts keep the old configuration."""
 
 
-def setting(put: Callable[[Config], None], value: Callable[[Config], object]) -> Part:
-    """Return the part for a function that changes nothing if it raises. It is called if `value` has changed."""
+def checked_setting(check: Callable[[T], object], put: Callable[[T], object], table: str) -> Part:
+    """Return the part that gives a field of `Config` to `check` and, after the block, to `put`, if it has changed."""
 
     @contextmanager
     def part(old: Config, new: Config) -> Iterator[None]:
-        with ExitStack() as undo:
-            if value(old) != value(new):
-                put(new)
-                undo.callback(put, old)
-            yield
-            undo.pop_all()
+        value = getattr(new, table)
+        changed = value != getattr(old, table)
+        if changed:
+            check(value)
+        yield
+        if changed:
+            put(value)
 
     return part
 
@@ -148,7 +150,7 @@ class Follower:
         except Exception as error:  # noqa: BLE001  # no configuration may stop a running node
             reason = str(error) if isinstance(error, WsaiosError) else f"{type(error).__name__}: {error}"
             if self._logged.get(message) != reason:
-                self._log.error(message, reason=reason)  # noqa: TRY400  # no traceback
+                self._log.error(message, reason=reason)  # no traceback
             self._logged[message] = reason
         else:
             self._logged.pop(message, None)

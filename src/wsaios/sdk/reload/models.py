@@ -26,6 +26,7 @@ class ModelChanges:
 
     Attributes:
         wanted: Returns whether the model with this name runs on this node.
+        reserved_share: Returns the share of a model's calls to keep free for online calls, or rejects the model.
     """
 
     def __init__(
@@ -38,6 +39,7 @@ class ModelChanges:
     ) -> None:
         """Use `install` to make a model a handler, and `register` to tell the scheduler of a handler's new spec."""
         self.wanted: Callable[[str], bool] = lambda _: True
+        self.reserved_share: Callable[[str, ServedModel], float] = lambda *_: 0.0
         self._models = models
         self._handlers = handlers
         self._specs = specs
@@ -54,16 +56,18 @@ class ModelChanges:
             for name, config in settings.items()
             if name not in models.served or replace(models.served[name].config, price=config.price) != config
         ]
+        shares = [self.reserved_share(model.name, model) for model in built]
         yield
         models.config = new
         for name in old.models.keys() - new.models.keys():
             if self.wanted(name):
                 self._remove(name)
-        for model in built:
+        for model, share in zip(built, shares, strict=True):
             models.retire(model.name)
             models.served[model.name] = model
             self._handlers.put_back(MODEL + model.name, None)
             self._install(model)
+            model.limits.reserve(share)
         for name, config in settings.items():
             # A new price alone is no reason to load a model again.
             models.served[name].config = config

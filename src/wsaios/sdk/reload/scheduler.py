@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -22,7 +22,8 @@ from wsaios.kernel.limit import EACH, Limit
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.views import moment
 from wsaios.planning.limits import limits_of
-from wsaios.sdk.reload.follower import Follower, setting
+from wsaios.sdk.reload.follower import Follower
+from wsaios.sdk.reload.models import ModelChanges
 from wsaios.sdk.reload.sources import Change
 from wsaios.sdk.remote.client import AsyncClient
 
@@ -31,7 +32,7 @@ _NEWEST: Final = ListConfigVersions(0, 1)
 Ask = Callable[[ListConfigVersions], Awaitable[list[ConfigVersion]]]
 
 
-def configured(given: Settings, config: Config) -> Settings:
+def configured_settings(given: Settings, config: Config) -> Settings:
     """Return the settings `given` in code with the limits and policy of `config`. Those in code win."""
     bounds = {limit.on: limit for limit in config.access.limits()}
     bounds |= {on: limit.over(bounds.get(on)) for on, limit in config.limits.items()}
@@ -54,9 +55,10 @@ def load_rules(engine: RuleEngine, config: Config) -> None:
 class SchedulerConfig:
     """Follows the configuration for one scheduler. Only the leader stores limits, the policy and versions."""
 
-    def __init__(self, wiring: Wiring, given: Settings, config: Config) -> None:
+    def __init__(self, wiring: Wiring, given: Settings, config: Config, models: ModelChanges) -> None:
         """Load the rules. `given` are the settings from code alone."""
         self.follower = Follower(config, wiring.log)
+        self.models = models
         self._wiring = wiring
         self._given = given
         self._sent: Settings | None = None
@@ -69,7 +71,7 @@ class SchedulerConfig:
                 load_rules(rules, config)
             except InvalidInput as error:
                 raise InputError(config.file.name, error.field, error.reason) from None
-        self.follower.parts += [self._scheduling, setting(lambda new: load_rules(rules, new), lambda each: each.rules)]
+        self.follower.parts += [self._scheduling, self._rules, models.part]
         wiring.service.configs.apply = self._apply
 
     async def watch(self, url: str, ask: Ask, *, started: bool) -> None:
@@ -92,10 +94,11 @@ class SchedulerConfig:
 
     async def begin(self) -> None:
         """Take over as the leader. A scheduler without a file leaves the stored configuration alone."""
-        self._lock, built = asyncio.Lock(), self._wiring.core_settings
         async with self._lock:
             self.follower.stored = stored = next(iter(await self._wiring.service.configs.versions(limit=1)), None)
-            self._sent = built if stored is None else _with_earlier(built, stored.document)
+            self._sent = self._wiring.core_settings
+            with self.follower.logging("the stored configuration cannot be read"):
+                self._sent = _with_earlier(self._sent, {} if stored is None else stored.document)
         if self._watches or self.follower.file.path.exists():
             with self.follower.logging("the configuration could not be updated"):
                 await self._update()
@@ -108,6 +111,8 @@ class SchedulerConfig:
         """Stop following."""
         self._watches = False
         await self.follower.close()
+        # The next start may be on another event loop.
+        self._lock = asyncio.Lock()
 
     async def _read_stored(self, ask: Ask) -> None:
         # The leader may be changing, or the ledger may not exist yet.
@@ -175,18 +180,30 @@ class SchedulerConfig:
             self._sent = wanted
 
     @contextmanager
+    def _rules(self, old: Config, new: Config) -> Iterator[None]:
+        # Only the engine knows which names other sources have taken.
+        with ExitStack() as undo:
+            if new.rules != old.rules:
+                load_rules(self._wiring.components.rules, new)
+                undo.callback(load_rules, self._wiring.components.rules, old)
+            yield
+            undo.pop_all()
+
+    @contextmanager
     def _scheduling(self, old: Config, new: Config) -> Iterator[None]:
         lanes = sorted({*self._wiring.lanes, *new.lanes})
         for on, limit in new.limits.items():
             kind, _, name = on.partition(":")
             if kind == "lane" and name not in (*lanes, EACH) and limit != old.limits.get(on):
-                raise InvalidInput(key_path("limits", on), f"there is no lane {name!r}; known lanes: {', '.join(lanes)}")
+                raise InvalidInput(
+                    key_path("limits", on), f"there is no lane {name!r}; known lanes: {', '.join(lanes)}"
+                )
         yield
         # A core that is built later, at a takeover or after an outage, starts from these.
-        self._wiring.settings = configured(self._given, new)
+        self._wiring.settings = configured_settings(self._given, new)
 
 
 def _with_earlier(settings: Settings, document: Document) -> Settings:
     """Add what an earlier configuration put into the ledger, so that it is removed if it is no longer wanted."""
     tables = {name: table for name, table in split(document)[0].items() if name in {"limits", "policy", "access"}}
-    return configured(settings, parse_config(tables, "the stored configuration", Path()))
+    return configured_settings(settings, parse_config(tables, "the stored configuration", Path()))

@@ -387,6 +387,9 @@ class Client(Blocking[AsyncClient]):
     publish = blocking(AsyncClient.publish)
     published = blocking(AsyncClient.published)
     route = blocking(AsyncClient.route)
+    rollout = blocking(AsyncClient.rollout)
+    rollout_status = blocking(AsyncClient.rollout_status)
+    _send = blocking(AsyncClient._send)  # noqa: SLF001  # for commands that have no public method
     run_result = blocking(AsyncClient.run_result)
     run_end = blocking(AsyncClient.run_end)
     run_status = blocking(AsyncClient.run_status)

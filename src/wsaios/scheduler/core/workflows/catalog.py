@@ -43,7 +43,7 @@ class Catalog:
         return self._names[name].route if name in self._names else {}
 
     def publish(self, event: Publish) -> None:
-        """Publish a definition and route all new runs to it. A definition published before keeps its version number."""
+        """Publish a definition, by default for all new runs. One that was published before keeps its number."""
         table, stored = self._table, event.definition
         stored.created_us = table.now_us
         known = self._names.setdefault(stored.name, Published(stored.name))
@@ -52,7 +52,8 @@ class Catalog:
         if found is None:
             made = PublishedVersion(number, stored.version, event.note, event.who, table.now_us)
             known.versions = [*known.versions, made]
-        known.route = {number: ALL}
+        if event.routed or not known.route:
+            known.route = {number: ALL}
         table.commit.definitions.append(stored)
         self._store(known)
         table.reply(event.token, number)

@@ -34,20 +34,25 @@ class RolloutService:
     """Starts rollouts and, between `begin` and `end`, advances them.
 
     Each step changes the route first and the record second, so a new leader can tell from the route what was done.
+
+    Attributes:
+        log: Set it before `begin`.
     """
+
+    log: Log
 
     def __init__(self, workflows: WorkflowService, records: RecordService, clock: Clock) -> None:
         self._workflows = workflows
         self._versions = workflows.versions
         self._records = records
         self._clock = clock
-        self._log: Log | None = None
+        self._leads = False
         self._starting: set[str] = set()
         self._tasks: set[asyncio.Task[None]] = set()
 
-    async def begin(self, log: Log) -> None:
+    async def begin(self) -> None:
         """Continue the stored rollouts, and advance new ones from now on."""
-        self._log, after = log, ""
+        self._leads, after = True, ""
         while page := await self._records.scan(_COLLECTION, "", after, _PAGE, descending=False):
             for record in page:
                 self._follow(msgspec.json.decode(record.value, type=Rollout))
@@ -55,7 +60,7 @@ class RolloutService:
 
     async def end(self) -> None:
         """Leave the rollouts to the next leader."""
-        self._log = None
+        self._leads = False
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -106,12 +111,12 @@ class RolloutService:
         return rollout
 
     def _follow(self, rollout: Rollout) -> None:
-        if self._log is not None and not rollout.ended:
-            task = asyncio.create_task(self._drive(rollout, self._log), name="wsaios-rollout")
+        if self._leads and not rollout.ended:
+            task = asyncio.create_task(self._drive(rollout), name="wsaios-rollout")
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
-    async def _drive(self, rollout: Rollout, log: Log) -> None:
+    async def _drive(self, rollout: Rollout) -> None:
         while not rollout.ended:
             began_s = time.monotonic()
             try:
@@ -120,11 +125,11 @@ class RolloutService:
                     await self._store(after)
                 rollout = after
             except Exception as error:  # noqa: BLE001  # a canary must not be left without its judge
-                log.warning("a rollout could not advance", workflow=rollout.name, reason=str(error))
+                self.log.warning("a rollout could not advance", workflow=rollout.name, reason=str(error))
                 await asyncio.sleep(_RETRY_S)
             else:
                 if rollout.ended and rollout.state != "promoted":
-                    log.warning("a new version was not promoted", workflow=rollout.name, reason=rollout.reason)
+                    self.log.warning("a new version was not promoted", workflow=rollout.name, reason=rollout.reason)
                 await asyncio.sleep(min(_RETRY_S, max(POLL_S, (time.monotonic() - began_s) / _MAX_BUSY_SHARE)))
 
     async def _advance(self, rollout: Rollout) -> Rollout:
@@ -160,7 +165,9 @@ class RolloutService:
             if not run.ended:
                 return rollout
         canary_at = moment(self._clock.now_us())
-        await self._versions.route(rollout.name, {rollout.stable: ALL - options.share, rollout.candidate: options.share})
+        await self._versions.route(
+            rollout.name, {rollout.stable: ALL - options.share, rollout.candidate: options.share}
+        )
         return replace(rollout, state="canary", canary_at=canary_at)
 
     async def _judge(self, rollout: Rollout, version: str) -> Rollout:
@@ -170,7 +177,9 @@ class RolloutService:
         succeeded, failed = states.count(RunState.SUCCEEDED.word), states.count(RunState.FAILED.word)
         state: RolloutState = "rolled_back"
         if failed / options.min_runs > options.max_error_rate:
-            reason = f"{failed} of its first {options.min_runs} runs failed, more than {options.max_error_rate * 100:g} %"
+            reason = (
+                f"{failed} of its first {options.min_runs} runs failed, more than {options.max_error_rate * 100:g} %"
+            )
         elif succeeded + failed == options.min_runs:
             state, reason = "promoted", f"{succeeded} of its first {options.min_runs} runs succeeded"
         elif self._overdue(rollout):

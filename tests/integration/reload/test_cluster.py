@@ -1,0 +1,54 @@
+"""One key in etcd configures every scheduler and worker."""
+
+# ruff: noqa: SLF001  # no public call shows which settings a node has
+
+import json
+from functools import partial
+
+import pytest
+
+import wsaios
+from tests.integration.cluster.helpers import until
+from tests.integration.reload.helpers import LEDGER, answer, becomes, command, limit, limits, model, write
+from tests.servers.etcd import served_etcd
+from tests.servers.redis import served_redis
+from tests.servers.wsaios_worker import WorkerProcess
+from wsaios.cluster.etcd import Etcd, _base64
+
+KEY = "/wsaios/default/config"
+
+
+@pytest.mark.slow
+async def test_every_node_follows_the_key_and_keeps_its_configuration_if_the_key_is_invalid(tmp_path):
+    with served_etcd(tmp_path, 1) as cluster, served_redis(tmp_path) as redis:
+        fixed = (
+            f'[cluster]\netcd = {json.dumps(cluster.urls)}\n[lanes.far]\nengine = "celery"\nbroker = "{redis.url}"\n'
+        )
+        fixed += 'handlers = ["model/chat"]\nheartbeat_s = 0.2\nmissed_heartbeats = 1000\nadopt_s = 0.1\n'
+        write(fixed + limit(1) + model("a") + 'options.token = "hunter2"\n')
+        write(limit(2) + model("b") + 'options.token = "hunter2"\n', "next.toml")
+        leader, standby = (wsaios.Scheduler(LEDGER, grace_s=0, standby=True) for _ in range(2))
+        await leader.watch_config()
+        await standby.watch_config()
+        etcd = Etcd(cluster.urls, 30)
+        with WorkerProcess(tmp_path) as worker:
+            async with leader, standby:
+                assert await answer(leader) == "a"
+                assert (await command("config", "apply", "next.toml")).stdout.endswith("v2 is in force\n")
+                await becomes(partial(answer, leader), "b")
+                assert b"hunter2" not in (await etcd.values(KEY))[0][0]
+
+                await etcd.put(KEY, (limit(3) + model("c")).encode(), 0)
+                await becomes(partial(answer, leader), "c")
+                await etcd.put(KEY, (limit(-1) + model("d")).encode(), 0)
+                await until(lambda: f'{KEY}, limits."key:db".running' in worker.output.replace("\\", ""))
+                await leader.stop()
+                await until(lambda: not standby.on_standby)
+                assert (await limits(standby), await answer(standby)) == ({"key:db": 3}, "c")
+
+                await etcd._call("kv/deleterange", {"key": _base64(KEY.encode())}, object)
+                await becomes(partial(answer, standby), "a")
+                await becomes(partial(limits, standby), {"key:db": 1})
+        await etcd.close()
+    versions = json.loads((await command("config", "versions", "--json")).stdout)
+    assert [each["source"] for each in versions] == ["file", "etcd", "etcd", "file"]
