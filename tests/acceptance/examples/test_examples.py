@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.servers.redis import served_redis
+
 pytestmark = pytest.mark.slow
 
 EXAMPLES = Path(__file__).resolve().parents[3] / "examples"
@@ -76,3 +78,11 @@ def test_an_unknown_model_is_named(tmp_path):
     error = run(tmp_path, "choose_prompt.py", "--model", "missing", status=1)
     assert "missing" in error
     assert "Traceback" not in error
+
+
+def test_each_site_trains_on_its_own_data_and_the_average_finds_the_line(tmp_path):
+    with served_redis(tmp_path) as redis:
+        output = run(tmp_path, "edge_and_cloud.py", redis.url)
+    assert output.count("from [200, 50, 100] rows") == 10
+    slope, intercept = re.search(r"round 10: y = (\S+)x \+ (\S+),", output).groups()
+    assert (float(slope), float(intercept)) == pytest.approx((3, 1), abs=0.1)
