@@ -6,14 +6,17 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial
 from typing import Any, Final
 
 import msgspec
+from aiohttp import ClientSession
 
 from benchmarks.harness.figures import MS, percentile
 from benchmarks.harness.loops import run
 from benchmarks.harness.processes import exit_with_parent
 from benchmarks.soak_handlers import LANES, register
+from benchmarks.soak_service import SERVICE_KINDS, serving
 from wsaios import AsyncClient, Scheduler, Settings, Task, errors
 
 TIMEOUT_S: Final = 120.0
@@ -45,8 +48,9 @@ class Load:
     This keeps the load constant and the backlog bounded, however slow the machine is.
     """
 
-    def __init__(self, scheduler: Scheduler, config: LoadConfig) -> None:
+    def __init__(self, scheduler: Scheduler, http: ClientSession, config: LoadConfig) -> None:
         self.scheduler = scheduler
+        self.http = http
         self.config = config
         self.begun_s = time.monotonic()
         self.ended: Counter[str] = Counter()
@@ -190,6 +194,10 @@ async def _states(load: Load, number: int) -> int:
     return 0
 
 
+async def _over_http(act: Callable[[ClientSession, int], Awaitable[int]], load: Load, number: int) -> int:
+    return await act(load.http, number)
+
+
 KINDS: Final[dict[str, tuple[float, Callable[[Load, int], Awaitable[int]]]]] = {
     "round trips": (0.02, _trip),
     "singles": (0.5, _singles),
@@ -205,6 +213,7 @@ KINDS: Final[dict[str, tuple[float, Callable[[Load, int], Awaitable[int]]]]] = {
     "paused": (1.0, _paused),
     "clients": (0.5, _clients),
     "states": (0.2, _states),
+    **{kind: (period_s, partial(_over_http, act)) for kind, (period_s, act) in SERVICE_KINDS.items()},
 }
 
 
@@ -241,8 +250,8 @@ async def _run_load(config: LoadConfig) -> None:
     settings = Settings(lanes=LANES, grace_s=GRACE_S, retention_s=config.retention_s)
     scheduler = Scheduler(config.url, settings=settings)
     register(scheduler)
-    async with scheduler:
-        load = Load(scheduler, config)
+    async with serving(scheduler) as http:
+        load = Load(scheduler, http, config)
         coroutines: list[Coroutine[Any, Any, None]] = [load.report_progress(), load.prune()]
         coroutines += [load.repeat(kind, period_s, act) for kind, (period_s, act) in KINDS.items()]
         async with asyncio.TaskGroup() as group:

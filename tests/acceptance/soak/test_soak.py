@@ -25,7 +25,7 @@ def test_every_kind_of_work_ends_and_the_report_says_what_was_seen(
     report = msgspec.json.decode((tmp_path / "soak-sqlite.json").read_bytes(), type=soak.Report)
     assert {each.key for each in report.trends} == EVERYWHERE | ON_SQLITE
     assert code == int(any(each.verdict == "grows" for each in report.trends))
-    assert all(report.ended[kind] for kind in KINDS if kind != "states")
+    assert all(report.ended[kind] for kind in KINDS if kind not in {"states", "monitoring"})
     assert len(report.samples) >= 2
     assert all(sample.values["rss_mib"] > 5 and sample.values["wal_mib"] > 0 for sample in report.samples)
     said = capsys.readouterr()
