@@ -1,0 +1,1 @@
+"""The ``wsaios plugin`` commands."""

@@ -1,0 +1,70 @@
+"""``wsaios plugin``: list and check plugins."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from wsaios.cli.errors import reporting_errors
+from wsaios.cli.options import ConfigOption, JsonOption
+from wsaios.cli.terminal.output import print_json, print_lines, table
+
+if TYPE_CHECKING:
+    from wsaios.plugins.manifest import Plugin
+
+plugin = typer.Typer(name="plugin", help="List and check plugins.", no_args_is_help=True)
+
+
+@plugin.command("list")
+def list_plugins(config: ConfigOption = None, *, as_json: JsonOption = False) -> None:
+    """List the enabled plugins, and the installed ones that are not enabled."""
+    with reporting_errors(as_json=as_json):
+        from wsaios.plugins.discovery import installed, version_of
+
+        rows = [_row(each) for each in _enabled(config)]
+        names = {row["name"] for row in rows}
+        rows += [
+            {"name": name, "version": version_of(entry), "enabled": False, "hooks": [], "description": ""}
+            for name, entry in sorted(installed().items())
+            if name not in names
+        ]
+        if as_json:
+            print_json(rows)
+        else:
+            cells = [list((row | {"hooks": ", ".join(row["hooks"])}).values()) for row in rows]
+            print_lines(table(list(rows[0]), cells) if rows else ["no plugins"])
+
+
+@plugin.command()
+def check(
+    manifest: Annotated[str | None, typer.Argument(metavar="FILE", help="Default: all enabled plugins.")] = None,
+    config: ConfigOption = None,
+    *,
+    as_json: JsonOption = False,
+) -> None:
+    """Check manifests, their scripts and their dependencies, and import entry points. No hook runs."""
+    with reporting_errors(as_json=as_json):
+        from wsaios.plugins.manifest import read_manifest
+        from wsaios.sdk.handler_import import import_function
+
+        plugins = _enabled(config) if manifest is None else [read_manifest(Path(manifest), manifest)]
+        for each in plugins:
+            if each.register:
+                import_function(each.register, Path.cwd(), f"plugin {each.name!r}")
+        if as_json:
+            print_json([{"name": each.name, "version": each.version} for each in plugins])
+        else:
+            print_lines([f"{each.name} {each.version}: ok" for each in plugins] or ["no plugins are enabled"])
+
+
+def _enabled(config: str | None) -> "list[Plugin]":
+    from wsaios.config.file import read_config
+    from wsaios.plugins.discovery import enabled_plugins
+
+    configured = read_config(config, Path.cwd())
+    return [] if configured.plugins is None else enabled_plugins(configured.plugins, configured.folder)
+
+
+def _row(found: "Plugin") -> dict[str, Any]:
+    hooks = [hook.event for hook in found.hooks]
+    return {"name": found.name, "version": found.version, "enabled": True, "hooks": hooks, "description": found.description}
