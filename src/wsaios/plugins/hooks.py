@@ -18,13 +18,12 @@ from wsaios.kernel.views import moment
 from wsaios.planning.callbacks import ended_message
 from wsaios.plugins.manifest import Hook, Plugin
 from wsaios.ports.events import Closed, Effects
+from wsaios.ports.telemetry import HookCounts
 from wsaios.scheduler.runtime.log import Log
 
 MAX_OUTPUT_BYTES: Final = 1 << 20
 OUTCOMES: Final = ("succeeded", "failed", "timed_out", "dropped")
 _LOG_INTERVAL_S: Final = 10.0
-HookCounts = dict[tuple[str, str, str], int]
-"""The number of events by plugin, event and outcome."""
 
 
 class _Runner:

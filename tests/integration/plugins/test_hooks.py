@@ -65,7 +65,7 @@ async def test_a_bad_hook_is_logged_and_counted_and_harms_nothing(enable, capsys
     async with scheduler_in(folder) as scheduler, httpx.AsyncClient(trust_env=False) as http:
         url = await scheduler.serve_metrics(0)
         assert [await (await scheduler.submit("invert", {"n": n})).result(60) for n in (1, 2, 4)] == [1, 0.5, 0.25]
-        await until(lambda: sum(scheduler._hooks.counts.values()) == 6)
+        await until(lambda: sum(scheduler._plugins.counts.values()) == 6)
         metrics = (await http.get(url)).text
     for each in (outcome, "succeeded"):
         assert f'wsaios_plugin_events_total{{event="task.ended",outcome="{each}",plugin="mine"}} 3.0' in metrics
@@ -80,7 +80,7 @@ async def test_a_hanging_hook_drops_its_own_events_and_is_killed_at_the_stop(ena
         await scheduler.submit("invert", {"n": 1})
         pids = await pids_in(folder)
         await (await scheduler.submit_many("invert", [{"n": 1}] * 200)).wait(60)
-        counts = scheduler._hooks.counts
+        counts = scheduler._plugins.counts
         await until(lambda: counts["mine", "batch.ended", "succeeded"])
         assert counts["mine", "task.ended", "dropped"] == 195
     await gone(pids)

@@ -1,37 +1,64 @@
 """Connect a scheduler to the plugins that its configuration enables."""
 
-from pathlib import Path
+import os
+from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from wsaios.bootstrap.wiring import Wiring
-from wsaios.config.plugins import PluginsConfig
+from wsaios.config.file import Config
+from wsaios.kernel.alert import Alert
 from wsaios.kernel.errors import InvalidInput
-from wsaios.plugins.discovery import enabled_plugins
-from wsaios.plugins.hooks import Hooks
+from wsaios.ports.telemetry import HookCounts
 from wsaios.sdk.handler_import import import_function
 
+if TYPE_CHECKING:
+    from wsaios.plugins.hooks import Hooks
 
-def load_plugins(scheduler: object, wiring: Wiring, config: PluginsConfig, folder: Path) -> Hooks:
-    """Check the plugins, let them register their handlers, and subscribe their hooks to the scheduler's commits.
 
-    Raises:
-        InvalidInput, UnknownHandler: a plugin cannot be loaded.
-    """
-    plugins = enabled_plugins(config, folder)
-    for plugin in plugins:
-        if plugin.register:
-            register = import_function(plugin.register, folder, f"plugin {plugin.name!r}")
+class Plugins:
+    """The plugins of one scheduler. Without any, nothing is imported and nothing observes its commits."""
+
+    def __init__(
+        self, scheduler: object, wiring: Wiring, config: Config, alert_listeners: list[Callable[[str, Alert], None]]
+    ) -> None:
+        """Check the plugins, let them register their handlers, and subscribe their hooks.
+
+        Raises:
+            InvalidInput, UnknownHandler: a plugin cannot be loaded.
+        """
+        self.counts: HookCounts = {}
+        self._wiring = wiring
+        self._hooks: Hooks | None = None
+        if config.plugins is None:
+            return
+        from wsaios.plugins import discovery, hooks  # noqa: PLC0415  # needs an extra
+
+        plugins = discovery.enabled_plugins(config.plugins, config.folder)
+        for plugin in filter(lambda each: each.register, plugins):
+            name = f"plugin {plugin.name!r}"
+            register = import_function(plugin.register, config.folder, name)
             try:
                 register(scheduler)
             except Exception as error:
-                reason = f"{plugin.register} raised {type(error).__name__}: {error}"
-                raise InvalidInput(f"plugin {plugin.name!r}", reason) from error
+                raise InvalidInput(name, f"{plugin.register} raised {type(error).__name__}: {error}") from error
+        if any(plugin.hooks for plugin in plugins) and not wiring.settings.only_client:
+            self._hooks = hooks.Hooks(plugins, config.plugins, wiring.clock, wiring.log, self._tenant_of)
+            self.counts = self._hooks.counts
+            wiring.loop.recorders.add(self._hooks)
+            alert_listeners.append(self._hooks.emit)
 
-    def tenant_of(number: int) -> str:
-        core = wiring.loop.core
+    def start(self) -> None:
+        """Announce that the scheduler has started."""
+        if self._hooks is not None:
+            self._hooks.emit("scheduler.started", {"pid": os.getpid()})
+
+    async def stop(self) -> None:
+        """Announce that the scheduler has stopped, and wait briefly for the hooks."""
+        if self._hooks is not None:
+            self._hooks.emit("scheduler.stopped", {"pid": os.getpid()})
+            await self._hooks.close()
+
+    def _tenant_of(self, number: int) -> str:
+        core = self._wiring.loop.core
         shard = None if core is None else core.table.shards.get(number)
         return "" if shard is None else shard.tenant
-
-    hooks = Hooks(() if wiring.settings.only_client else plugins, config, wiring.clock, wiring.log, tenant_of)
-    if hooks.counts:
-        wiring.loop.recorders.add(hooks)
-    return hooks
