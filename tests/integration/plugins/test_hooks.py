@@ -96,3 +96,14 @@ async def test_a_python_script_runs_with_the_schedulers_interpreter(enable):
         await scheduler.start()
         await scheduler.stop()
     assert (folder / "prefix").read_text().splitlines() == [sys.prefix] * 2
+
+
+async def test_a_script_hears_of_alerts(enable):
+    settings = "[alerts]\ninterval_s = 0.1\n[alerts.queue_length]\nabove = 1\nfor_s = 0\n"
+    folder = enable(recording("alert.firing"), settings=settings)
+    async with scheduler_in(folder) as scheduler:
+        await scheduler.drain()
+        await scheduler.submit_many("invert", [{"n": 1}] * 5)
+        await until(lambda: any(scheduler._plugins.counts.values()))
+    (alert,) = recorded(folder / "alert.firing")
+    assert (alert["data"]["name"], alert["data"]["value"]) == ("queue_length", 5)
