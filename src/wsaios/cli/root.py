@@ -19,6 +19,7 @@ from wsaios.cli.ledger import ledger_app
 from wsaios.cli.limit import limit
 from wsaios.cli.loadtest.command import loadtest
 from wsaios.cli.model import model
+from wsaios.cli.plugin.commands import plugin
 from wsaios.cli.policy import policy
 from wsaios.cli.serve import serve
 from wsaios.cli.simulate.command import simulate
@@ -61,6 +62,7 @@ app.command()(emit)
 app.add_typer(config)
 app.add_typer(limit)
 app.add_typer(model)
+app.add_typer(plugin)
 app.command()(usage)
 app.command()(policy)
 app.add_typer(key)

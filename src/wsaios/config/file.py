@@ -15,6 +15,7 @@ from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.documents import read_document
 from wsaios.config.lanes import LaneConfig, lanes_config, with_file
 from wsaios.config.models import ModelConfig, PoolConfig, Price, model_config
+from wsaios.config.plugins import PluginsConfig, plugins_config
 from wsaios.config.scheduling import PolicyConfig, limits_config, policy_config, rules_config
 from wsaios.config.traces import TracesConfig, traces_config
 from wsaios.kernel.errors import InputError, InvalidInput
@@ -40,6 +41,7 @@ class Config(msgspec.Struct, frozen=True):
     lanes: dict[str, LaneConfig] = {}
     celery: dict[str, CeleryApp] = {}
     cluster: ClusterConfig | None = None
+    plugins: PluginsConfig | None = None
     traces: TracesConfig = TracesConfig()
     alerts: AlertsConfig | None = None
     limits: dict[str, Limit] = {}
@@ -120,6 +122,7 @@ _SECTIONS: Final[dict[str, Callable[[str, object], Any]]] = {
     "lanes": lanes_config,
     "celery": celery_config,
     "cluster": cluster_config,
+    "plugins": plugins_config,
     "traces": traces_config,
     "alerts": alerts_config,
 }

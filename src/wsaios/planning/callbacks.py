@@ -54,16 +54,25 @@ def move_callback_to_batch(template: NewTask, meta: dict[str, Any]) -> dict[str,
     return {**kept, "callback": url} if url else kept
 
 
+def ended_message(ended: Ended, tenant: str, now_us: int) -> dict[str, Any]:
+    """Describe a finished task, batch or run, for a callback or a plugin's hook."""
+    if isinstance(ended, Closed):
+        kind, about = "task", _task(ended)
+    elif isinstance(ended, Run):
+        kind, about = "run", _run(ended)
+    else:
+        kind, about = "batch", _batch(ended)
+    at = moment(now_us).isoformat()
+    return {"type": f"{kind}.ended", "timestamp": at, "data": {**about, "tenant": tenant, "ended_at": at}}
+
+
 def call_back(ended: Ended, tenant: str, now_us: int) -> NewTask:
     """Return the task that posts the outcome of a finished task, batch or run to its callback URL."""
     if isinstance(ended, Closed):
-        url, kind, about = ended.outcome.body.callback, "task", _task(ended)
-    elif isinstance(ended, Run):
-        url, kind, about = ended.callback, "run", _run(ended)
+        url = ended.outcome.body.callback
     else:
-        url, kind, about = str(ended.meta["callback"]), "batch", _batch(ended)
-    at = moment(now_us).isoformat()
-    message = {"type": f"{kind}.ended", "timestamp": at, "data": {**about, "tenant": tenant, "ended_at": at}}
+        url = ended.callback if isinstance(ended, Run) else str(ended.meta["callback"])
+    message = ended_message(ended, tenant, now_us)
     # The body is stored as a string so that every attempt signs the same bytes.
     arguments = {"url": url, "body": _encode(message).decode(), "ended_s": now_us / 1e6}
     new = NewTask(CALLBACK_HANDLER, _encode(arguments), tenant=tenant)

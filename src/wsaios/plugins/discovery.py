@@ -56,4 +56,6 @@ def _from_entry_point(entry: metadata.EntryPoint) -> Plugin:
         reason = f"the plugin {entry.name!r} has no {package}/{MANIFEST}, and its entry point names no function"
         raise InvalidInput("plugins.installed", reason)
     plugin = Plugin(entry.name, version_of(entry), Path()) if file is None else read_manifest(file, str(file))
-    return msgspec.structs.replace(plugin, name=entry.name, register=f"{entry.module}:{entry.attr}" if entry.attr else "")
+    return msgspec.structs.replace(
+        plugin, name=entry.name, register=f"{entry.module}:{entry.attr}" if entry.attr else ""
+    )

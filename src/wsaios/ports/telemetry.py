@@ -9,6 +9,9 @@ from wsaios.ports.engine import Work
 from wsaios.ports.events import Effects
 from wsaios.ports.workers import WorkerView
 
+HookCounts = dict[tuple[str, str, str], int]
+"""The number of events for the hooks of plugins, by plugin, event and outcome."""
+
 
 class Recorder(Protocol):
     """Observes the commits of one scheduler. It outlives the core, which is rebuilt after a failure."""

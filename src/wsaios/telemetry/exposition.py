@@ -7,7 +7,7 @@ from typing import Final, get_args
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.states import ENDED
 from wsaios.kernel.usage import BILLION
-from wsaios.ports.telemetry import Gauges, LaneLoad
+from wsaios.ports.telemetry import Gauges, HookCounts, LaneLoad
 from wsaios.ports.workers import WorkerState
 from wsaios.telemetry.counts import BOUNDS_S, Counts, Histogram
 
@@ -23,14 +23,14 @@ NO_LANE: Final = "(none)"
 _BOUNDS: Final = (*(str(float(bound)) for bound in BOUNDS_S), "+Inf")
 
 
-def scheduler_text(gauges: Gauges, counts: Counts) -> bytes:
+def scheduler_text(gauges: Gauges, counts: Counts, hooks: HookCounts | None = None) -> bytes:
     """Return the metrics of a scheduler."""
     # `rate` misses the first increase of a series that does not start at 0.
     for handler in gauges.handlers:
         counts.label(handler)
     for lane in gauges.lanes:
         counts.waits.setdefault(lane, Histogram())
-    return _text([*_load(gauges), *_totals(counts)])
+    return _text([*_load(gauges), *_totals(counts), *_hooks(hooks or {})])
 
 
 def worker_text(lane: str, load: LaneLoad, attempts: Mapping[str, int], *, connected: bool) -> bytes:
@@ -88,6 +88,14 @@ def _totals(counts: Counts) -> Iterator[Metric]:
     commits = HistogramMetricFamily("wsaios_commit_duration_seconds", "Time that the ledger took for a commit.")
     _add(commits, [], counts.commits)
     yield from (outcomes, tokens, cost, waits, commits)
+
+
+def _hooks(counts: HookCounts) -> Iterator[Metric]:
+    events = CounterMetricFamily("wsaios_plugin_events", "Events for hooks.", labels=["plugin", "event", "outcome"])
+    for labels, count in counts.items():
+        events.add_metric(labels, count)
+    if counts:
+        yield events
 
 
 def _add(family: HistogramMetricFamily, labels: list[str], histogram: Histogram) -> None:

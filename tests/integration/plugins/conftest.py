@@ -35,6 +35,8 @@ def package(tmp_path, monkeypatch):
     folder.mkdir()
     (info / "METADATA").write_text("Metadata-Version: 2.1\nName: acme-plugin\nVersion: 2.5\n")
     (info / "entry_points.txt").write_text("[wsaios.plugins]\nacme = acme_plugin:register\n")
-    (folder / "__init__.py").write_text("def register(scheduler):\n    scheduler.add_handler('shout', lambda text: text.upper())\n")
+    (folder / "__init__.py").write_text(
+        "def register(scheduler):\n    scheduler.add_handler('shout', lambda text: text.upper())\n"
+    )
     monkeypatch.syspath_prepend(site)
     return folder

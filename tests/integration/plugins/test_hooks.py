@@ -19,6 +19,10 @@ def recorded(file):
     return [json.loads(line) for line in file.read_text().splitlines()]
 
 
+def counts_of(scheduler):
+    return scheduler._plugins.counts  # noqa: SLF001
+
+
 async def invert(n):
     return 1 / n
 
@@ -53,19 +57,19 @@ async def test_a_script_gets_each_event_as_json(enable):
 
 
 @pytest.mark.parametrize(
-    "script, timeout, outcome, reason",
+    "script, limit_s, outcome, reason",
     [
         (["sh", "-c", "echo no token >&2; exit 4"], 60, "failed", "it exited with code 4: no token"),
         (["yes"], 60, "failed", "at most 1 MiB"),
         (["sleep", "600"], 0.05, "timed_out", "killed after 0.05 s"),
     ],
 )
-async def test_a_bad_hook_is_logged_and_counted_and_harms_nothing(enable, capsys, script, timeout, outcome, reason):
-    folder = enable({"event": "task.ended", "script": script, "timeout": timeout}, recording("task.ended"))
+async def test_a_bad_hook_is_logged_and_counted_and_harms_nothing(enable, capsys, script, limit_s, outcome, reason):
+    folder = enable({"event": "task.ended", "script": script, "timeout": limit_s}, recording("task.ended"))
     async with scheduler_in(folder) as scheduler, httpx.AsyncClient(trust_env=False) as http:
         url = await scheduler.serve_metrics(0)
         assert [await (await scheduler.submit("invert", {"n": n})).result(60) for n in (1, 2, 4)] == [1, 0.5, 0.25]
-        await until(lambda: sum(scheduler._plugins.counts.values()) == 6)
+        await until(lambda: sum(counts_of(scheduler).values()) == 6)
         metrics = (await http.get(url)).text
     for each in (outcome, "succeeded"):
         assert f'wsaios_plugin_events_total{{event="task.ended",outcome="{each}",plugin="mine"}} 3.0' in metrics
@@ -80,7 +84,7 @@ async def test_a_hanging_hook_drops_its_own_events_and_is_killed_at_the_stop(ena
         await scheduler.submit("invert", {"n": 1})
         pids = await pids_in(folder)
         await (await scheduler.submit_many("invert", [{"n": 1}] * 200)).wait(60)
-        counts = scheduler._plugins.counts
+        counts = counts_of(scheduler)
         await until(lambda: counts["mine", "batch.ended", "succeeded"])
         assert counts["mine", "task.ended", "dropped"] == 195
     await gone(pids)
@@ -104,6 +108,6 @@ async def test_a_script_hears_of_alerts(enable):
     async with scheduler_in(folder) as scheduler:
         await scheduler.drain()
         await scheduler.submit_many("invert", [{"n": 1}] * 5)
-        await until(lambda: any(scheduler._plugins.counts.values()))
+        await until(lambda: any(counts_of(scheduler).values()))
     (alert,) = recorded(folder / "alert.firing")
     assert (alert["data"]["name"], alert["data"]["value"]) == ("queue_length", 5)

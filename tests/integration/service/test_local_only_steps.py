@@ -87,7 +87,11 @@ def test_the_handler_cannot_be_named_over_rest(served, key):
         ("POST", "/tasks", {"handler": "echo", "then": [HANDLER]}),
         ("POST", "/batches", {"handler": HANDLER, "rows": [ARGUMENTS]}),
         ("PUT", "/triggers/t", {"when": when, "start": {"start": "task", "handler": HANDLER}}),
-        ("PUT", "/triggers/t", {"when": when, "start": {"start": "task", "handler": "echo", "options": {"then": [HANDLER]}}}),
+        (
+            "PUT",
+            "/triggers/t",
+            {"when": when, "start": {"start": "task", "handler": "echo", "options": {"then": [HANDLER]}}},
+        ),
         ("POST", "/goals", {"desc": "g", "strategies": [{"actions": [HANDLER]}]}),
     ]:
         response = http.request(method, path, json=body)

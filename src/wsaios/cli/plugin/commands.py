@@ -67,4 +67,10 @@ def _enabled(config: str | None) -> "list[Plugin]":
 
 def _row(found: "Plugin") -> dict[str, Any]:
     hooks = [hook.event for hook in found.hooks]
-    return {"name": found.name, "version": found.version, "enabled": True, "hooks": hooks, "description": found.description}
+    return {
+        "name": found.name,
+        "version": found.version,
+        "enabled": True,
+        "hooks": hooks,
+        "description": found.description,
+    }

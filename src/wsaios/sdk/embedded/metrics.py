@@ -6,6 +6,7 @@ from contextlib import AsyncExitStack
 from msgspec.structs import replace
 
 from wsaios.bootstrap.wiring import Wiring
+from wsaios.ports.telemetry import HookCounts
 from wsaios.scheduler.service.gauges import GaugeReader
 from wsaios.sdk.embedded.loop_binding import LoopBinding, on_scheduler_loop
 from wsaios.telemetry.counts import Counts
@@ -15,7 +16,10 @@ from wsaios.telemetry.exposition import scheduler_text
 class Metrics:
     """Counts a scheduler's commits from now on. `ports` holds the servers that its `stop` closes."""
 
-    def __init__(self, wiring: Wiring, home: LoopBinding, desired_replicas: Callable[[], dict[str, int]]) -> None:
+    def __init__(
+        self, wiring: Wiring, home: LoopBinding, desired_replicas: Callable[[], dict[str, int]], hooks: HookCounts
+    ) -> None:
+        self._hooks = hooks
         self._desired_replicas = desired_replicas
         self.home = home
         self.ports = AsyncExitStack()
@@ -27,7 +31,7 @@ class Metrics:
     async def scrape(self) -> bytes:
         """Return the metrics in Prometheus's text format."""
         gauges = replace(await self._reader.gauges(), desired_replicas=self._desired_replicas())
-        return scheduler_text(gauges, self._counts)
+        return scheduler_text(gauges, self._counts, self._hooks)
 
     async def serve(self, host: str, port: int) -> str:
         """Serve the metrics until `ports` is closed, and return their URL."""

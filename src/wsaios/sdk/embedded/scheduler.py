@@ -69,6 +69,7 @@ from wsaios.sdk.embedded.lanes import lanes_of
 from wsaios.sdk.embedded.lifecycle import STARTED, LifecycleMixin
 from wsaios.sdk.embedded.loop_binding import LoopBinding, LoopBoundProxy, iterate_on_loop, on_scheduler_loop
 from wsaios.sdk.embedded.ownership import Ownership
+from wsaios.sdk.embedded.plugins import Plugins
 from wsaios.sdk.embedded.rule_folder import RuleFolder
 from wsaios.sdk.embedded.standby import Standby, follow_on_standby, forward_on_standby, may_stand_by
 from wsaios.sdk.embedded.startup import Startup, restart_error
@@ -216,6 +217,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         self.rules: RuleEngine = cast("Any", LoopBoundProxy(self.home, components.rules))
         self.optimizer: ParamOptimizer = cast("Any", LoopBoundProxy(self.home, components.optimizer))
         self.executor = Actions(self)
+        self._plugins = Plugins(self, self._wiring, configured, self._monitor.listeners)
 
     def handler(
         self,
@@ -463,6 +465,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         self.standby, self._started = standby, True
         if self._membership is not None:
             self._membership.join()
+        self._plugins.start()
         self._models.preload()
 
     def _describe(self) -> "tuple[Role, Health, int]":
@@ -499,6 +502,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
             await self._rule_folders.pop().close()
         if self._metrics is not None:
             await self._metrics.ports.aclose()
+        await self._plugins.stop()
         await self._api.close()
         await self._callback.close()
         await self._models.unload()
@@ -524,7 +528,9 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
     def _enable_metrics(self) -> "Metrics":
         from wsaios.sdk.embedded import metrics  # noqa: PLC0415  # needs an extra
 
-        self._metrics = self._metrics or metrics.Metrics(self._wiring, self.home, self._monitor.desired_replicas)
+        self._metrics = self._metrics or metrics.Metrics(
+            self._wiring, self.home, self._monitor.desired_replicas, self._plugins.counts
+        )
         return self._metrics
 
     @property
