@@ -76,6 +76,7 @@ class Gateway:
     Attributes:
         role: Returns ``"owner"`` or ``"standby"``, or None while the scheduler does not accept work.
         online_wait_s: Returns how long an online call of a model's handler may wait to start.
+        endpoint_health: Returns the state of each endpoint of a model, by the model's name.
         openai: The files and batches of the OpenAI API. Routes must pass it the caller's tenant.
     """
 
@@ -89,4 +90,5 @@ class Gateway:
     online: OnlineCalls
     online_wait_s: Callable[[str], float]
     openai: BatchRunner
+    endpoint_health: Callable[[str], list[str]]
     waits: Waits = field(default_factory=Waits)

@@ -61,6 +61,7 @@ class Server:
             read_table=partial(UploadedRows, scheduler._handlers, models=scheduler._models.served),
             write_table=write_table,
             log=wiring.log,
+            endpoint_health=scheduler._models.endpoint_health,
             online=OnlineCalls(self._chunk_queues, responder),
             online_wait_s=partial(online_wait_s, scheduler),
             openai=BatchRunner(responder, access, wiring.log, wiring.settings.limits.payload_bytes),

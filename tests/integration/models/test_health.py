@@ -4,10 +4,13 @@ import asyncio
 import socket
 from contextlib import asynccontextmanager
 
+import httpx
 import pytest
 
 from tests.acceptance.model_service import KEY, error
 from tests.integration.models.backend import loaded, question, refusing_url
+from tests.servers.wsaios_serve import ADMIN_KEY
+from wsaios import Scheduler
 from wsaios.config.cluster import cluster_config
 from wsaios.config.health import HealthConfig
 from wsaios.config.models import model_config
@@ -57,6 +60,26 @@ async def test_an_account_error_stays_temporary_while_another_endpoint_is_unheal
         (failure,) = await model.generate([question()])
     assert ("fails its health checks" in str(failure), service.requests) == (True, [])
     assert cause_of(failure) != Cause.ACCOUNT
+
+
+@pytest.mark.slow
+async def test_the_list_of_models_shows_each_endpoints_state(service, spare, monkeypatch):
+    from wsaios.server.app import Server  # noqa: PLC0415  # slow to import
+
+    async def states():
+        models = (await http.get("http://x/api/v1/models")).json()["items"]
+        return next(each["endpoints"] for each in models if each["name"] == "chat")
+
+    monkeypatch.setenv("WSAIOS_API_KEY", ADMIN_KEY)
+    scheduler, service.status = Scheduler("sqlite:///:memory:"), 503
+    scheduler.add_model("chat", endpoints=[{"base_url": service.url}, {"base_url": spare.url}], health=QUICK)
+    server, headers = Server(scheduler), {"Authorization": f"Bearer {ADMIN_KEY}"}
+    async with server.lifespan(), httpx.AsyncClient(transport=httpx.ASGITransport(server.app), headers=headers) as http:
+        assert await states() == ["unchecked", "unchecked"]
+        await (await scheduler.submit("model/chat", {"prompt": "tea"})).result()
+        async with asyncio.timeout(60):
+            while await states() != ["unhealthy", "healthy"]:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
 
 
 @pytest.mark.parametrize("count, checked", [(1, False), (2, True)])

@@ -19,12 +19,16 @@ routes: Final = Routes("scheduler")
 
 
 class Model(msgspec.Struct):
-    """A model, and the handler that tasks name to call it."""
+    """A model, and the handler that tasks name to call it.
+
+    `endpoints` has "healthy", "unhealthy" or "unchecked" for each of its servers, as this scheduler finds them.
+    """
 
     name: str
     handler: str
     batch_size: int
     schema: dict[str, Any]
+    endpoints: list[str]
 
 
 class NewLimits(Body):
@@ -56,7 +60,8 @@ async def list_handlers(call: Call) -> Page[HandlerView]:
 async def list_models(call: Call) -> Page[Model]:
     """List the models."""
     handlers = [each for each in (await list_handlers(call)).items if each.name.startswith(MODEL)]
-    return Page([Model(each.name.removeprefix(MODEL), each.name, each.batch_size, each.schema) for each in handlers])
+    named, health = {each.name.removeprefix(MODEL): each for each in handlers}, call.gateway.endpoint_health
+    return Page([Model(name, each.name, each.batch_size, each.schema, health(name)) for name, each in named.items()])
 
 
 @routes.add("GET", "/limits", Role.VIEWER)

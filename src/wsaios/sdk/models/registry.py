@@ -123,6 +123,11 @@ class Models:
         """The most calls that the models make to servers at a time."""
         return sum(model.running for model in self.served.values() if isinstance(model.backend, OpenAiModel))
 
+    def endpoint_health(self, name: str) -> list[str]:
+        """Return the state of each endpoint of a model; nothing for a model that is not on a server."""
+        model = self.served.get(name)
+        return model.backend.health() if model is not None and isinstance(model.backend, OpenAiModel) else []
+
     def add(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
         """Add a model, without importing or loading anything. `source` replaces the class that `config` names."""
         self.served[name] = model = self.build(name, completed(name, config, self.config), source)
