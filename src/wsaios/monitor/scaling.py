@@ -19,11 +19,15 @@ _SMOOTHED: Final = 0.1
 
 
 class PoolSize(NamedTuple):
-    """The workers that a lane has, and the numbers between which it may scale."""
+    """The workers that a lane has, and the numbers between which it may scale.
+
+    With `shared`, others start workers too, so the lane never scales below the size that it had before.
+    """
 
     size: int
     least: int
     most: int
+    shared: bool = False
 
 
 class Scaled(msgspec.Struct):
@@ -77,7 +81,9 @@ class Scaling:
             self._scale_in(lane, 0, "scaling is no longer configured", sample.now_s)
         for lane, pool in pools.items():
             load, options = sample.lanes.get(lane, LaneSample(0, 0)), config.scale.get(lane, ScaleConfig())
-            if lane in self.scaled and self.scaled[lane].size > pool.most:
+            if (scaled := self.scaled.get(lane)) is not None:
+                # The settings may have changed, or the previous leader had others.
+                scaled.least = max(scaled.least, pool.least) if pool.shared else pool.least
                 self._scale_in(lane, pool.most, "the maximum was lowered", sample.now_s)
             target = max(0.01, config.rule("utilization", lane).above * _HEADROOM)
             causes = [key for key, each in conditions.items() if each.name in RULES and each.subject == f"lane:{lane}"]
@@ -102,7 +108,8 @@ class Scaling:
         size = pool.size if before is None else before.size
         wanted = min(pool.most, max(1, 2 * size))
         if wanted > size:
-            self.scaled[lane] = Scaled(wanted, pool.least if before is None else before.least, alert, now_s, now_s)
+            least = before.least if before else size if pool.shared else pool.least
+            self.scaled[lane] = Scaled(wanted, least, alert, now_s, now_s)
             self._log.record(alert, "scale_out", f"lane:{lane}", _change(size, wanted), cause, now_s)
 
     def _when_calm(self, lane: str, needed: float, options: ScaleConfig, now_s: float) -> None:

@@ -23,6 +23,13 @@ utilization.enabled = false
 latency.enabled = false
 """
 DEGRADE = f"{QUICK}[alerts.degrade]\n"
+RISKY = {
+    "name": "release",
+    "steps": [
+        {"id": "build", "handler": "echo"},
+        {"id": "deploy", "handler": "echo", "depends_on": ["build"], "risky": True},
+    ],
+}
 
 
 def wait_for_file(folder):

@@ -4,18 +4,11 @@
 
 import pytest
 
-from tests.integration.alerts.site import DEGRADE, QUICK, alerts_when, state_becomes, until
+from tests.integration.alerts.site import DEGRADE, QUICK, RISKY, alerts_when, state_becomes, until
 from wsaios.kernel.errors import RunFailed
 
 BULK = -50
 NO_ALERTS = "[lanes.narrow]\nslots = 1"
-RISKY = {
-    "name": "release",
-    "steps": [
-        {"id": "build", "handler": "echo"},
-        {"id": "deploy", "handler": "echo", "depends_on": ["build"], "risky": True},
-    ],
-}
 
 
 async def held_step(scheduler, run_id):

@@ -12,7 +12,7 @@ from wsaios.kernel.errors import NotRunning
 from wsaios.monitor import store
 from wsaios.monitor.alerts import AlertLog
 from wsaios.monitor.degrading import Degrading
-from wsaios.monitor.scaling import Scaling
+from wsaios.monitor.scaling import PoolSize, Scaling
 from wsaios.monitor.source import Condition, Sample, Source
 from wsaios.monitor.thresholds import Thresholds
 from wsaios.ports.events import Degrade
@@ -123,17 +123,19 @@ class Monitor:
         """Return the number of workers that each lane which scales should have; nothing unless this is the leader."""
         if self._term is None:
             return {}
-        scaled = self._term.scaling.scaled
-        return {lane: scaled[lane].size if lane in scaled else self._pools[lane].least for lane in self._scaling()}
+        # The workers of a shared pool follow this number, so it must not follow them.
+        own = {lane: pool.least if pool.shared else pool.size for lane, pool in self._sizes().items()}
+        return own | {lane: scaled.size for lane, scaled in self._term.scaling.scaled.items()}
 
     @property
     def _runs_alerts(self) -> bool:
         return self._wiring.settings.serves and not self._wiring.settings.only_client
 
-    def _scaling(self) -> dict[str, ScaleConfig]:
-        """Return the options of the lanes that scale."""
+    def _sizes(self) -> dict[str, PoolSize]:
+        """Return the sizes of the lanes that scale."""
         own = {lane: ScaleConfig() for lane, pool in self._pools.items() if not pool.needs_table}
-        return own | self.config.scale if self.config.enabled else {}
+        tables = own | self.config.scale if self.config.enabled else {}
+        return {lane: self._pools[lane].size(options) for lane, options in tables.items()}
 
     async def _run(self) -> None:
         while True:
@@ -160,8 +162,7 @@ class Monitor:
         conditions = term.log.update(self._conditions(term, sample) if config.enabled else (), now_s)
         # A scheduler that is draining starts nothing, and more workers or a hold would not change that.
         if not core.cycle.held:
-            pools = {lane: self._pools[lane].size(options) for lane, options in self._scaling().items()}
-            term.scaling.step(config, sample, pools, conditions)
+            term.scaling.step(config, sample, self._sizes(), conditions)
             term.degrading.step(config, now_s, conditions, term.scaling.scaled)
             await self._check_canaries(term, config, now_s)
         await self._save(term, config, now_s)

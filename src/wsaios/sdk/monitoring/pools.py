@@ -29,12 +29,10 @@ class Pool:
     """The workers of one lane.
 
     Attributes:
-        least: The number of workers that it has unless it is scaled out.
         failure: Why the latest change failed; empty if it did not.
         needs_table: Whether it scales only if it has a table in ``[alerts.scale]``.
     """
 
-    least: int
     failure = ""
     needs_table = True
 
@@ -62,21 +60,23 @@ class ProcessPool(Pool):
     def __init__(self, wiring: Wiring, spec: LaneSpec) -> None:
         self._wiring = wiring
         self._spec = spec
-        self.least = self._workers = spec.processes.count or spec.slots
+        self._least = self._workers = spec.processes.count or spec.slots
 
     def size(self, options: ScaleConfig) -> PoolSize:
         """Return its size and its bounds."""
-        return PoolSize(self._workers, self.least, options.most or self.least)
+        return PoolSize(self._workers, self._least, options.most or self._least)
 
     def resize(self, workers: int, options: ScaleConfig) -> bool:
         """Change its slots and its maximum of processes. Surplus processes finish their calls."""
         del options
-        workers, spec, wiring = max(workers, self.least), self._spec, self._wiring
+        workers, spec, wiring = max(workers, self._least), self._spec, self._wiring
         if workers != self._workers:
             self._workers = workers
             processes = replace(spec.processes, count=spec.processes.count and workers)
             # A core that is rebuilt after a failure reads `lanes`.
-            wiring.lanes[spec.name] = spec = replace(spec, slots=spec.slots + workers - self.least, processes=processes)
+            wiring.lanes[spec.name] = spec = replace(
+                spec, slots=spec.slots + workers - self._least, processes=processes
+            )
             wiring.engine.resize(spec)
             if wiring.loop.running():
                 wiring.loop.post(LaneRegistered(spec))
@@ -85,12 +85,12 @@ class ProcessPool(Pool):
     def check(self, path: str, options: ScaleConfig) -> None:
         """Require a maximum above the lane's own size."""
         super().check(path, options)
-        if (options.most or 0) < self.least:
-            raise InvalidInput(f"{path}.most", f"must be at least {self.least}, the lane's number of workers")
+        if (options.most or 0) < self._least:
+            raise InvalidInput(f"{path}.most", f"must be at least {self._least}, the lane's number of workers")
 
     async def close(self) -> None:
         """Return to the lane's own size."""
-        self.resize(self.least, ScaleConfig())
+        self.resize(self._least, ScaleConfig())
 
 
 class ActorPool(Pool):
@@ -98,7 +98,7 @@ class ActorPool(Pool):
 
     def __init__(self, actors: WorkerPool) -> None:
         self._actors = actors
-        self.least, self.needs_table = actors.size, actors.max_size <= actors.size
+        self.needs_table = actors.max_size == actors.min_size
 
     def size(self, options: ScaleConfig) -> PoolSize:
         """Return its size and its bounds."""
@@ -110,7 +110,6 @@ class ActorPool(Pool):
         del options
         if workers != self._actors.size:
             self._actors.resize(workers)
-        self.least = self._actors.size
         return True
 
     def check(self, path: str, options: ScaleConfig) -> None:
@@ -132,11 +131,11 @@ class HookPool(Pool):
         self._call: asyncio.Task[None] | None = None
 
     def size(self, options: ScaleConfig) -> PoolSize:
-        """Return the active workers. They are also the minimum, so that none is removed that an operator started."""
-        remote, self.least = self._wiring.remote, 1 if options.least is None else options.least
+        """Return the number of active workers, and the bounds."""
+        remote, least = self._wiring.remote, 1 if options.least is None else options.least
         workers = [] if remote is None else remote.workers().items
-        size = max(self.least, sum(each.lane == self._lane and each.state == "active" for each in workers))
-        return PoolSize(size, size, options.most or size)
+        size = max(least, sum(each.lane == self._lane and each.state == "active" for each in workers))
+        return PoolSize(size, least, options.most or size, shared=True)
 
     def resize(self, workers: int, options: ScaleConfig) -> bool:
         """Call the hook in the background, one call at a time. After a failure, wait `cooldown_s` and call it again."""
