@@ -117,7 +117,7 @@ class Monitor:
             await asyncio.wait([task])
         await self._webhook.close()
         for pool in self._pools.values():
-            await pool.close()
+            await pool.release()
 
     def desired_replicas(self) -> dict[str, int]:
         """Return the number of workers that each lane which scales should have; nothing unless this is the leader."""
@@ -217,6 +217,8 @@ class Monitor:
             pool = self._pools.get(lane)
             if pool is None or pool.resize(scaled.size, self._options.get(lane, ScaleConfig())):
                 term.scaling.applied(lane, now_s)
+            if pool is not None and lane not in term.scaling.scaled:
+                await pool.release()
         wanted = term.degrading.wanted(config)
         self._use_fallbacks({} if config.degrade is None else config.degrade.fallback_models, now=wanted is not None)
         if wanted != core.degraded_mode.wanted:

@@ -50,8 +50,8 @@ class Pool:
             if getattr(options, key) is not None:
                 raise InvalidInput(f"{path}.{key}", "applies only to a lane of Celery workers")
 
-    async def close(self) -> None:
-        """Give up control, because this scheduler is no longer the leader."""
+    async def release(self) -> None:
+        """Give up control, because the lane is no longer scaled out or this scheduler no longer the leader."""
 
 
 class ProcessPool(Pool):
@@ -88,7 +88,7 @@ class ProcessPool(Pool):
         if (options.most or 0) < self._least:
             raise InvalidInput(f"{path}.most", f"must be at least {self._least}, the lane's number of workers")
 
-    async def close(self) -> None:
+    async def release(self) -> None:
         """Return to the lane's own size."""
         self.resize(self._least, ScaleConfig())
 
@@ -158,8 +158,8 @@ class HookPool(Pool):
         except UnknownHandler as error:
             raise InvalidInput(f"{path}.function", str(error)) from error
 
-    async def close(self) -> None:
-        """Stop a hook that is running. The workers stay for the next leader."""
+    async def release(self) -> None:
+        """Stop a hook that is running, and forget what it was told. The workers stay as they are."""
         call, self._call, self._told, self.failure = self._call, None, None, ""
         if call is not None:
             call.cancel()
