@@ -104,24 +104,25 @@ def total(scores: Iterable[Score]) -> Score:
 
 
 def compare(model: str, season: int, tuning: Sequence[Case], held_out: Sequence[Case], grid: Sequence[tuple]) -> str:
-    """Tune one forecaster, and return its row of the table."""
+    """Tune one forecaster, and return its row of the table. With an empty grid it keeps its defaults."""
     begun_s = time.process_time()
     trained = {id(case): train(case.values[:TRAINING], season) for case in (*tuning, *held_out) if model == "lstm"}
     training_s = (time.process_time() - begun_s) / max(1, len(trained))
 
-    def run(case: Case, sigmas: float, steps: int, weight: float) -> Score:
+    def run(case: Case, sigmas: float, steps: int, weight: float | None) -> Score:
         forecaster = Lstm(trained[id(case)]) if trained else Smoothing(season, weight)
         return score(case, forecaster, ForecastConfig(sigmas=sigmas, steps=steps, season=season))
 
-    settings = [(*each, weight) for each in grid for weight in ((0,) if trained else (0.02, 0.05, 0.1, 0.2, 0.4))]
-    best = max(settings, key=lambda each: total(run(case, *each) for case in tuning).f1)
+    settings = [(*each, weight) for each in grid for weight in ((None,) if trained else (0.02, 0.05, 0.1, 0.2, 0.4))]
+    default = (ForecastConfig().sigmas, ForecastConfig().steps, None)
+    best = max(settings, key=lambda each: total(run(case, *each) for case in tuning).f1, default=default)
     begun_s = time.process_time()
     scores = [(case.shape, run(case, *best)) for case in held_out]
     step_us = (time.process_time() - begun_s) / len(held_out) / LENGTH * 1e6
     whole = total(each for _, each in scores)
     by_shape = [total(each for name, each in scores if name == shape).f1 for shape in dict(scores)]
     cells = [
-        model + (", daily season" if season else ""),
+        model + (", daily season" if season else "") + ("" if grid else ", defaults"),
         ", ".join(f"{each:g}" for each in best if each),
         f"{whole.precision:.2f}",
         f"{whole.recall:.2f}",
@@ -146,6 +147,7 @@ def main() -> None:
     print("| forecaster | sigmas, steps, weight | precision | recall | delay, steps | false alarms a day | F1 by shape "
           "| CPU a step |")  # fmt: skip
     print("|---" * 8 + "|")
+    print(compare("smoothing", 0, tuning, held_out, []))
     for season, model in product((0, DAY), ("smoothing", "lstm")):
         print(compare(model, season, tuning, held_out, grid), flush=True)
 

@@ -69,8 +69,8 @@ class ForecastConfig(Detector, frozen=True):
     """
 
     model: Literal["smoothing", "lstm"] = "smoothing"
-    sigmas: _Sigmas = 3.0
-    steps: _Count = 3
+    sigmas: _Sigmas = 2.0
+    steps: _Count = 4
     season: Annotated[int, msgspec.Meta(ge=0, le=100_000)] = 0
     train_steps: Annotated[int, msgspec.Meta(ge=MIN_TRAINING_STEPS, le=100_000)] = 1440
     step_s: Annotated[float, msgspec.Meta(ge=0.01, le=86_400)] = 60.0

@@ -39,7 +39,7 @@ def test_a_fault_in_a_file_is_found(tmp_path, model):
     assert result.exit_code == 1, result.output
     summary, _, found = result.stdout.splitlines()
     assert "1 anomaly in 400 points" in summary
-    assert found.startswith("2026-01-01 05:02:00")
+    assert found.startswith("2026-01-01 05:03:00")
 
 
 def test_a_normal_series_with_gaps_and_decimal_commas_exits_with_0(tmp_path):
@@ -116,7 +116,7 @@ def test_each_series_of_a_prometheus_query_is_judged(prometheus, model):
     found = {each["series"]: each["anomalies"] for each in json.loads(result.stdout)}
     assert found.pop('depth{lane="good"}') == []
     (anomaly,) = found.pop('depth{lane="bad"}')
-    assert 120 <= datetime.fromisoformat(anomaly["fired_at"]).timestamp() - fault_s <= 180
+    assert 180 <= datetime.fromisoformat(anomaly["fired_at"]).timestamp() - fault_s <= 240
     assert found == {}
     assert 'skipped depth{lane="new"}' in result.stderr
 

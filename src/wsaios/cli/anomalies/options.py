@@ -29,10 +29,10 @@ class AnomalyOptions(msgspec.Struct, frozen=True, kw_only=True):
         int, typer.Option("--season", help="Points after which the series repeats; 0 if it does not.")
     ] = 0
     sigmas: Annotated[
-        float | None, typer.Option("--sigmas", help="Distance from the forecast that is unusual. Default: 3.")
+        float | None, typer.Option("--sigmas", help="Distance from the forecast that is unusual. Default: 2.")
     ] = None
     steps: Annotated[
-        int | None, typer.Option("--steps", help="Unusual points in a row that make an anomaly. Default: 3.")
+        int | None, typer.Option("--steps", help="Unusual points in a row that make an anomaly. Default: 4.")
     ] = None
     train_steps: Annotated[
         int | None, typer.Option("--train-steps", help="Points at the start that train the LSTM. Default: a third.")

@@ -32,9 +32,10 @@ class Smoothing:
     This is the Holt-Winters method without a trend. The first season only sets the pattern.
     """
 
-    def __init__(self, season: int = 0, weight: float = 0.2) -> None:
+    def __init__(self, season: int = 0, weight: float | None = None) -> None:
         self._season = season
-        self._weight = weight
+        # Without a pattern, the level itself has to follow a daily rise and fall.
+        self._weight = weight or (0.02 if season else 0.2)
         self._pattern: list[float] = []
         self._level = 0.0
         self._steps = 0

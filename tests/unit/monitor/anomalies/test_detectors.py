@@ -112,19 +112,19 @@ def anomalous(values, season=0, min_rise=None):
 def test_a_missing_peak_is_found_only_with_the_season():
     values = [each + 20 * (step % 24 < 6) for step, each in enumerate(noise(720, 50, 1))]
     values[600:606] = [50] * 6
-    assert anomalous(values, season=24)[0] == 602
-    assert 602 not in anomalous(values)
+    assert anomalous(values, season=24)[0] == 603
+    assert 603 not in anomalous(values)
 
 
 def test_a_drop_counts_unless_only_rises_do():
     values = noise(200, 50, 1) + [20] * 10
-    assert anomalous(values)[0] == 202
+    assert anomalous(values)[0] == 203
     assert anomalous(values, min_rise=0) == []
 
 
 def test_a_constant_series_that_changes_for_good_resolves():
     found = anomalous([0] * 100 + [5] * 400)
-    assert found[0] == 102
+    assert found[0] == 103
     assert found[-1] < 300
 
 
@@ -135,9 +135,9 @@ def feed(forecasts, queued, start=0):
 def test_a_queue_far_above_its_forecast_fires_and_a_small_one_does_not():
     forecasts = LaneForecasts(ForecastConfig(step_s=2), train=None)
     assert not any(feed(forecasts, [0] * 101 + [50] * 10))
-    (found,) = feed(forecasts, [5000] * 6, 111)[-1]
+    (found,) = feed(forecasts, [5000] * 8, 111)[-1]
     assert (found.name, found.subject, found.value) == ("queue_length_forecast", "lane:a", 5000)
-    assert feed(forecasts, [0] * 60, 117)[-1] == []
+    assert feed(forecasts, [0] * 60, 119)[-1] == []
 
 
 def test_an_lstm_is_trained_one_series_at_a_time_and_used_once_it_is_ready():
@@ -152,9 +152,9 @@ def test_an_lstm_is_trained_one_series_at_a_time_and_used_once_it_is_ready():
     assert [values for values, _ in asked] == [[1000] * 100]
     # This network always forecasts 7.
     asked[0][1].set_result(Weights(7, 1, 0, [[0, 0, 0]] * 4, [0, 0]))
-    assert feed(forecasts, [1000] * 5, 120)[-1][0].message.endswith("the forecast was 7")
+    assert feed(forecasts, [1000] * 6, 120)[-1][0].message.endswith("the forecast was 7")
     asked[1][1].set_exception(ChildProcessError("killed"))
-    assert feed(forecasts, [1000], 125)[-1][-1].message == "the LSTM could not be trained: killed"
+    assert feed(forecasts, [1000], 126)[-1][-1].message == "the LSTM could not be trained: killed"
 
 
 @pytest.mark.parametrize(
