@@ -20,7 +20,7 @@ ONLY ?=
 
 export PYTHON
 
-.PHONY: help setup demo demo-cluster demo-serve test test-slow test-install test-setup lint types arch pins reference generated proto check format
+.PHONY: help setup demo demo-cluster demo-load demo-serve test test-slow test-install test-setup lint types arch pins reference generated proto check format
 .PHONY: crash chaos simulate bench soak growth docs clean FORCE
 
 help: ## show this list
@@ -54,6 +54,10 @@ demo: $(DEMO_READY) ## index Python's standard library and answer three question
 demo-serve: $(DEMO_READY) ## serve the dashboard with live work; PORT=8420
 	@tools/setup.sh $(VENV) server
 	@$(PY) demo/serve.py $(PORT)
+
+demo-load: $(DEMO_READY) ## overload a service, and watch it alert, scale out and recover; RATE=200 for less
+	@tools/setup.sh $(VENV) server
+	@$(PY) demo/load.py $(addprefix --rate ,$(RATE))
 
 demo-cluster: $(CLUSTER_READY) ## run the demo's batch on a local cluster, killing a worker and the leader; ROWS=1000 for less
 	@tools/postgres.sh

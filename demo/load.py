@@ -78,9 +78,10 @@ def follow(http: httpx.Client, load: subprocess.Popen[str], started_at: datetime
                 shown.add(event)
                 print(f"{event.at_s:7.1f} s  {event.text}", flush=True)
         actions = [action for alert in alerts.history for action in alert.actions]
+        undone = not alerts.active and all(action.undone_at for action in actions if action.kind == "scale_out")
         if load.poll() is None:
             until_s = time.monotonic() + PATIENCE_S
-        elif not alerts.active and all(action.undone_at for action in actions if action.kind == "scale_out"):
+        elif undone and not http.get("/overview").raise_for_status().json()["live"]:
             break
         time.sleep(0.5)
     kinds = {event.kind for event in shown} - ({"resolved"} if alerts.active else set())

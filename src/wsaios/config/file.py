@@ -9,6 +9,7 @@ import msgspec
 
 from wsaios.config.access import AccessConfig, access_config
 from wsaios.config.alerts import AlertsConfig, alerts_config
+from wsaios.config.anomalies import AnomaliesConfig, anomalies_config
 from wsaios.config.celery_apps import CeleryApp, celery_config, with_app_lanes
 from wsaios.config.cluster import ClusterConfig, cluster_config
 from wsaios.config.convert import check_table, convert, key_path
@@ -44,6 +45,7 @@ class Config(msgspec.Struct, frozen=True):
     plugins: PluginsConfig | None = None
     traces: TracesConfig = TracesConfig()
     alerts: AlertsConfig | None = None
+    anomalies: AnomaliesConfig | None = None
     limits: dict[str, Limit] = {}
     policy: PolicyConfig = PolicyConfig()
     rules: tuple[object, ...] = ()
@@ -125,5 +127,6 @@ _SECTIONS: Final[dict[str, Callable[[str, object], Any]]] = {
     "plugins": plugins_config,
     "traces": traces_config,
     "alerts": alerts_config,
+    "anomalies": anomalies_config,
 }
 """The parser of each top-level table. Each is a field of `Config`."""

@@ -19,10 +19,12 @@ from wsaios.ports.events import Degrade
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.service.posting import post
 from wsaios.sdk.models.registry import Models
+from wsaios.sdk.monitoring.anomalies import AnomalyWatch
 from wsaios.sdk.monitoring.pools import check_scaling, pools_of
 from wsaios.sdk.monitoring.sampler import Sampler
 from wsaios.sdk.monitoring.webhook import Webhook, notifications, signing_keys
 
+_ON: Final = AlertsConfig()
 _OFF: Final = AlertsConfig(enabled=False)
 _PAUSE_FACTOR: Final = 20
 """The pause after a sample is at least this many times what the sample took, up to `_MAX_PAUSE_S`."""
@@ -51,7 +53,8 @@ class Monitor:
     """
 
     def __init__(self, wiring: Wiring, models: Models, remote: Mapping[str, object]) -> None:
-        self.sources: list[Source] = []
+        self.anomalies = AnomalyWatch(wiring)
+        self.sources: list[Source] = [self.anomalies]
         self.listeners: list[Callable[[str, Alert], None]] = []
         self._wiring = wiring
         self._models = models
@@ -65,17 +68,18 @@ class Monitor:
         self._term: _Term | None = None
         self._task: asyncio.Task[None] | None = None
         self._warned: set[tuple[str, str]] = set()
+        self.anomalies.configure(models.config.anomalies if self._runs_alerts else None)
         self.configure(models.config.alerts)
 
     @property
     def config(self) -> AlertsConfig:
         """The settings in force."""
-        config = self._given or self._default
+        config = self._given or (_ON if self.anomalies.enabled else self._default)
         return config if config.enabled else _OFF
 
     def enable_by_default(self) -> None:
         """Run the built-in alerts even without an ``[alerts]`` table, as a service does."""
-        self._default = AlertsConfig()
+        self._default = _ON
 
     def check(self, config: AlertsConfig | None) -> None:
         """Raise `InvalidInput` if the settings do not suit this scheduler's lanes or environment."""

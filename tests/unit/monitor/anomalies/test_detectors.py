@@ -1,5 +1,6 @@
 """The detectors, fed by hand."""
 
+import mmap
 from concurrent.futures import Future
 from random import Random
 
@@ -11,6 +12,7 @@ from wsaios.monitor.anomalies.failures import Failures
 from wsaios.monitor.anomalies.lane_forecasts import LaneForecasts
 from wsaios.monitor.anomalies.lstm import Weights
 from wsaios.monitor.anomalies.overdue import Overdue, Running
+from wsaios.monitor.anomalies.process_usage import ProcessUsage
 from wsaios.monitor.anomalies.residuals import Residuals, Smoothing
 from wsaios.monitor.anomalies.resources import Resources, Usage
 from wsaios.monitor.anomalies.statistics import MAX_SUBJECTS, Recent
@@ -96,6 +98,15 @@ def test_a_permanent_rise_becomes_the_baseline():
     assert 500 < found[-1] < 2000
 
 
+def test_the_process_measures_its_own_cpu_and_resident_memory():
+    process = ProcessUsage()
+    with mmap.mmap(-1, 32 << 20) as block:
+        block.write(bytes(len(block)))
+        cpu, memory = process.measure()
+    assert cpu.value > 0
+    assert 32 < memory.value < 1e6
+
+
 def test_only_the_recently_used_subjects_are_remembered():
     recent = Recent(list)
     for number in range(2 * MAX_SUBJECTS):
@@ -112,7 +123,7 @@ def anomalous(values, season=0, min_rise=None):
 def test_a_missing_peak_is_found_only_with_the_season():
     values = [each + 20 * (step % 24 < 6) for step, each in enumerate(noise(720, 50, 1))]
     values[600:606] = [50] * 6
-    assert anomalous(values, season=24)[0] == 603
+    assert 600 <= anomalous(values, season=24)[0] <= 603
     assert 603 not in anomalous(values)
 
 

@@ -108,6 +108,10 @@ class Runs:
         self._close(run, RunState.FAILED, failure)
         return number
 
+    def unfinished(self) -> list[Run]:
+        """Return the unfinished runs that have been loaded."""
+        return [live_run.run for live_run in self._live_runs.values()]
+
     def is_unfinished(self, number: int) -> bool:
         """Return whether a run is unfinished."""
         return number in self._live_runs or number in self._recovered
