@@ -11,7 +11,7 @@ from wsaios.config.redaction import redacted
 
 Document = dict[str, Any]
 """A configuration as TOML parses it."""
-RELOADED: Final = ("limits", "policy", "rules", "models", "prices", "alerts")
+RELOADED: Final = ("limits", "policy", "rules", "models", "prices", "alerts", "anomalies")
 """The tables that take effect without a restart."""
 RELOADED_ACCESS: Final = ("quotas", "request_limit")
 

@@ -53,10 +53,10 @@ def one_step(handler):
 async def test_a_task_and_its_run_are_overdue_while_they_run(site):
     scheduler = await sampling(site, ALERTS + "overdue = { warm_up = 1, min_s = 0.05 }")
     site.gate.set()
-    await scheduler.run_result(await scheduler.start_run(one_step("block")))
+    await (await scheduler.run_workflow(one_step("block"))).result()
     site.gate.clear()
-    run = await scheduler.start_run(one_step("block"))
-    await alerts_when(scheduler, lambda found: any(run in each.message for each in found.active))
+    run = await scheduler.run_workflow(one_step("block"))
+    await alerts_when(scheduler, lambda found: any(run.id in each.message for each in found.active))
     assert "usual time" in (await alert(scheduler, "overdue", "handler:block")).message
     site.gate.set()
     for subject in ("handler:block", "workflow:nightly"):
@@ -73,13 +73,13 @@ async def test_three_failures_of_a_handler_and_a_workflow_fire_until_a_success(s
     scheduler.add_handler("flaky", flaky, max_attempts=1)
     for _ in range(3):
         with pytest.raises(RunFailed):
-            await scheduler.run_result(await scheduler.start_run(one_step("flaky")))
+            await (await scheduler.run_workflow(one_step("flaky"))).result()
     assert (
         await alert(scheduler, "failures", "handler:flaky")
     ).message == "3 failures in a row, the last with KeyError"
     await alert(scheduler, "failures", "workflow:nightly")
     site.gate.set()
-    await scheduler.run_result(await scheduler.start_run(one_step("flaky")))
+    await (await scheduler.run_workflow(one_step("flaky"))).result()
     for subject in ("handler:flaky", "workflow:nightly"):
         await alert(scheduler, "failures", subject, "resolved")
 
@@ -93,8 +93,11 @@ async def test_an_anomaly_may_lead_to_degraded_mode(site):
 
 
 @pytest.mark.slow
-async def test_the_table_alone_turns_alerts_on(site):
-    scheduler = await sampling(site, f"{LANES}[anomalies]")
+async def test_adding_the_table_to_a_running_scheduler_turns_alerts_on(site):
+    scheduler = await site.open(LANES)
+    await scheduler.watch_config()
+    (site.folder / "wsaios.toml").write_text(f"{LANES}[anomalies]")
+    await until(lambda: scheduler._monitor._term)
     for _ in range(3):
         with pytest.raises(TaskFailed):
             await scheduler.result(await scheduler.submit("fail", {}))

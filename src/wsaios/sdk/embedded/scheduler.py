@@ -199,6 +199,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         self._monitor = Monitor(self._wiring, self._models, self._remote)
         self._ownership.duties.append(self._monitor)
         self._config.follower.parts.append(checked_setting(self._monitor.check, self._monitor.configure, "alerts"))
+        self._config.follower.parts.append(checked_setting(lambda _: None, self._monitor.detect, "anomalies"))
         if chosen.serves and not chosen.only_client:
             self._ownership.prerequisites += [self._config, self._service.rollouts]
         self._membership: Membership | None = None

@@ -7,6 +7,7 @@ from typing import Final
 
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.alerts import AlertsConfig, ScaleConfig
+from wsaios.config.anomalies import AnomaliesConfig
 from wsaios.kernel.alert import Alert
 from wsaios.kernel.errors import NotRunning
 from wsaios.monitor import store
@@ -68,7 +69,7 @@ class Monitor:
         self._term: _Term | None = None
         self._task: asyncio.Task[None] | None = None
         self._warned: set[tuple[str, str]] = set()
-        self.anomalies.configure(models.config.anomalies if self._runs_alerts else None)
+        self.detect(models.config.anomalies)
         self.configure(models.config.alerts)
 
     @property
@@ -95,6 +96,12 @@ class Monitor:
         # A lane whose table is removed needs its hook once more, to scale in.
         self._options |= self.config.scale
         self._webhook.config = self.config.webhook
+        if self._leading:
+            self.begin()
+
+    def detect(self, config: AnomaliesConfig | None) -> None:
+        """Detect anomalies with these settings, or not at all. They turn alerts on, unless ``[alerts]`` says no."""
+        self.anomalies.configure(config if self._runs_alerts else None)
         if self._leading:
             self.begin()
 
