@@ -33,8 +33,11 @@ class Link(Generic[T]):
         self.received = number
         return True
 
-    def overdue(self) -> list[tuple[int, T]]:
-        """Return the messages to send again: all of them, if the oldest was already waiting at the previous call."""
+    def overdue(self) -> list[T]:
+        """Return the messages to send again: all of them, if the oldest was already waiting at the previous call.
+
+        They end with number `sent`. Send them as one message: many could delay the acknowledgements that end this.
+        """
         before, self._sent_at_check = self._sent_at_check, self.sent
         stalled = bool(self.unacknowledged) and self.unacknowledged[0][0] <= before
-        return list(self.unacknowledged) if stalled else []
+        return [body for _, body in self.unacknowledged] if stalled else []

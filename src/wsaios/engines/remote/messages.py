@@ -109,15 +109,17 @@ class Envelope(msgspec.Struct, array_like=True):
 
 
 class Command(Envelope, array_like=True):
-    """A message to a worker. Any command of a new session opens it."""
+    """A message to a worker. Any command of a new session opens it. `more` are the bodies of the next numbers."""
 
     body: list[Run | Control] | Leaving | None
+    more: Sequence[list[Run | Control]] = ()
 
 
 class Notice(Envelope, array_like=True):
-    """A message from a worker."""
+    """A message from a worker. `more` are the bodies of the next numbers."""
 
     body: Heartbeat | Joined | Reports
+    more: Sequence[Joined | Reports] = ()
 
 
 M = TypeVar("M", Command, Notice)

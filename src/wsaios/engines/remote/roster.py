@@ -155,8 +155,10 @@ class Roster:
                 commands, member.outgoing = member.outgoing, []
                 self._send(member, member.link.add(commands) if commands else 0, commands or None)
 
-    def _send(self, member: Member, number: int, body: list[Run | Control] | Leaving | None) -> None:
-        command = Command(member.id, self._ledger, member.session, number, member.committed, body)
+    def _send(
+        self, member: Member, number: int, body: list[Run | Control] | Leaving | None, *more: list[Run | Control]
+    ) -> None:
+        command = Command(member.id, self._ledger, member.session, number, member.committed, body, more)
         self._transport.send(member.id, self.codec.encode(command))
 
     def _receive(self, data: bytes) -> None:
@@ -171,7 +173,12 @@ class Roster:
         member.link.acknowledge(notice.ack)
         if isinstance(body, Heartbeat):
             self._heartbeat(member, body)
-        elif member.link.accept(notice.number):
+            return
+        for number, each in enumerate((body, *notice.more), notice.number):
+            self._accept(member, number, each)
+
+    def _accept(self, member: Member, number: int, body: Joined | Reports) -> None:
+        if member.link.accept(number):
             member.missed = 0
             if isinstance(body, Joined):
                 member.joined = True
@@ -246,8 +253,8 @@ class Roster:
                     self._warn("a worker was lost", lane=self._lane, reason=reason)
                 self._remove(member, reason)
                 continue
-            for number, commands in member.link.overdue():
-                self._send(member, number, commands)
+            if overdue := member.link.overdue():
+                self._send(member, member.link.sent - len(overdue) + 1, *overdue)
             if member.uncertain:
                 member.uncertain = False
                 member.committing.clear()

@@ -155,8 +155,8 @@ class Worker:
     async def _beat(self) -> None:
         while True:
             self._load = await self._measure()
-            for number, body in self._link.overdue() if self._hears() else ():
-                self._send(number, body)
+            if self._hears() and (overdue := self._link.overdue()):
+                self._send(self._link.sent - len(overdue) + 1, *overdue)
             self._send(0, self._heartbeat())
             await asyncio.sleep(self._config.heartbeat_s)
             self._missed += 1
@@ -180,8 +180,9 @@ class Worker:
             self._missed = self._config.missed_heartbeats + 1 if isinstance(command.body, Leaving) else 0
             self._link.acknowledge(command.ack)
             self._acknowledged.set()
-            if isinstance(command.body, list) and self._link.accept(command.number):
-                for each in command.body:
+            bodies = (command.body, *command.more) if isinstance(command.body, list) else ()
+            for number, body in enumerate(bodies, command.number):
+                for each in body if self._link.accept(number) else ():
                     if isinstance(each, Run):
                         await self._run(each.works)
                     else:
@@ -252,9 +253,10 @@ class Worker:
     def _unacknowledged(self) -> list[Report]:
         return [report for _, body in self._link.unacknowledged if not isinstance(body, Joined) for report in body]
 
-    def _send(self, number: int, body: Heartbeat | Joined | Sequence[Report]) -> None:
+    def _send(self, number: int, body: Heartbeat | Joined | Sequence[Report], *more: Joined | Sequence[Report]) -> None:
         packed = body if isinstance(body, Heartbeat | Joined) else pack(body)
-        notice = Notice(self.id, self._ledger, self._session, number, self._link.received, packed)
+        rest = [each if isinstance(each, Joined) else pack(each) for each in more]
+        notice = Notice(self.id, self._ledger, self._session, number, self._link.received, packed, rest)
         self._transport.send(self._codec.encode(notice))
 
 

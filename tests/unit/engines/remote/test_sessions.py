@@ -200,3 +200,19 @@ async def test_an_idle_worker_serves_a_ledger_that_was_restored_to_an_older_epoc
     async with Lane() as lane:
         await (await lane.owner(Ownership("ledger", 9))).stop()
         assert (await lane.owner(Ownership("ledger", 4))).workers()
+
+
+async def test_all_that_was_lost_is_sent_again_in_one_message():
+    async with Lane() as lane:
+        owner = await lane.owner(Ownership("ledger"))
+        lane.wire.faults = 1.0
+        for n in range(8):
+            await owner.submit(works(n))
+            await asyncio.sleep(0)
+        deliver, numbers = lane.wire.receivers["w"], set()
+        codec = Codec("lane", b"", Command, silent)
+        lane.wire.receivers["w"] = lambda message: (numbers.add(codec.decode(message).number), deliver(message))
+        lane.wire.faults = 0.0
+        lane.gate.set()
+        assert await owner.drain(60)
+        assert (numbers - {0}, ended(owner)) == ({1}, list(range(8)))
