@@ -3,8 +3,9 @@
 import hmac
 import os
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from wsaios.access.audit import AuditLog
@@ -61,6 +62,12 @@ class Access:
             from wsaios.access import jwt_verifier  # noqa: PLC0415  # PyJWT is optional
 
             self._jwt = jwt_verifier.JwtVerifier(config.jwt)
+        self.identify: Callable[[str], Identity] | None = None
+        """Returns the identity of a client certificate, if the configuration lists SPIFFE IDs."""
+        if config.spiffe:
+            from wsaios.access import spiffe  # noqa: PLC0415  # cryptography is optional
+
+            self.identify = partial(spiffe.identity_of, workloads=config.spiffe)
         self.set_quotas(config)
         self._local = LocalWindows()
         variable = config.redis_url_env
@@ -73,12 +80,14 @@ class Access:
         self._config = config
         self._quotas.replace(config.quotas)
 
-    async def authenticate(self, credential: str | None) -> Identity:
-        """Return the identity of a bearer credential: an API key or a JWT.
+    async def authenticate(self, credential: str | None, certificate: str | None = None) -> Identity:
+        """Return the identity of an API key or a JWT, or without one, of a PEM certificate that TLS has verified.
 
         Raises:
             Unauthenticated: it is missing, unknown, expired or revoked.
         """
+        if not credential and certificate and self.identify is not None:
+            return self.identify(certificate)
         if not credential:
             raise Unauthenticated("no credential; send an API key or a JWT as `Authorization: Bearer …`")
         now_s, known = time.monotonic(), self._verified.get(credential)

@@ -1,4 +1,4 @@
-"""The ``[access]`` table: JWTs, the request limit and the tenants' quotas."""
+"""The ``[access]`` table: JWTs, SPIFFE IDs, the request limit and the tenants' quotas."""
 
 import re
 from typing import Annotated, Any, Final, Literal
@@ -17,6 +17,7 @@ _Count = Annotated[int, msgspec.Meta(ge=0)]
 _Amount = Annotated[float, msgspec.Meta(ge=1e-6, le=MAX_AMOUNT)]
 _ALGORITHMS: Final = (*(kind + bits for kind in ("HS", "RS", "PS", "ES") for bits in ("256", "384", "512")), "EdDSA")
 _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+SPIFFE_ID: Final = re.compile(r"spiffe://[a-z0-9._-]+(/(?!\.\.?(/|$))[A-Za-z0-9._-]+)*")
 _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 
 
@@ -30,6 +31,13 @@ class JwtConfig(msgspec.Struct, frozen=True, kw_only=True):
     jwks_url: str | None = None
     tenant_claim: _Name = "tenant"
     role_claim: _Name = "role"
+
+
+class Workload(msgspec.Struct, frozen=True):
+    """The tenant and the role of the callers that have a SPIFFE ID."""
+
+    tenant: str
+    role: Literal["viewer", "submitter", "operator", "admin"]
 
 
 class Quota(msgspec.Struct, frozen=True, kw_only=True):
@@ -64,12 +72,14 @@ class AccessConfig(msgspec.Struct, frozen=True, kw_only=True):
         request_limit: The requests that one credential may make, such as ``100/s``.
         redis_url_env: The environment variable with the URL of a Redis through which servers share that limit.
         quotas: By tenant; ``*`` applies to each tenant that is not listed.
+        spiffe: By SPIFFE ID; one that ends with ``/*`` applies to each ID below it.
     """
 
     request_limit: str | None = None
     redis_url_env: str | None = None
     jwt: JwtConfig | None = None
     quotas: dict[str, Quota] = {}
+    spiffe: dict[str, Workload] = {}
 
     def limits(self) -> tuple[Limit, ...]:
         """Return the scheduler's limits that enforce the quotas on running work."""
@@ -93,6 +103,9 @@ def access_config(path: str, table: object) -> AccessConfig:
     at = key_path(path, "quotas")
     quotas = check_table(at, given.get("quotas", {}))
     given["quotas"] = {tenant: _quota(key_path(at, tenant), tenant, each) for tenant, each in quotas.items()}
+    at = key_path(path, "spiffe")
+    workloads = check_table(at, given.get("spiffe", {}))
+    given["spiffe"] = {name: _workload(key_path(at, name), name, each) for name, each in workloads.items()}
     config = convert(path, given, AccessConfig)
     _check_variable(key_path(path, "redis_url_env"), config.redis_url_env)
     if config.request_limit is not None:
@@ -122,6 +135,15 @@ def _quota(path: str, tenant: str, table: object) -> Quota:
     if quota.request_limit is not None:
         request_rate(key_path(path, "request_limit"), quota.request_limit)
     return quota
+
+
+def _workload(path: str, name: str, table: object) -> Workload:
+    if not SPIFFE_ID.fullmatch(name.removesuffix("/*")):
+        raise InvalidInput(path, "must be a SPIFFE ID such as spiffe://example.org/web, which may end with /*")
+    workload = convert(path, table, Workload)
+    if not re.fullmatch(TENANT_NAME, workload.tenant):
+        raise InvalidInput(key_path(path, "tenant"), "must be the name of a tenant")
+    return workload
 
 
 def _jwt(path: str, table: object) -> JwtConfig:

@@ -49,7 +49,7 @@ class Call:
 
     async def authenticate_again(self) -> None:
         """Raise `Unauthenticated` if the credential was revoked or has expired while the request was open."""
-        await self.gateway.access.authenticate(bearer_of(self.request))
+        await self.gateway.access.authenticate(*credentials_of(self.request))
 
 
 @dataclass
@@ -170,7 +170,7 @@ class Endpoint:
             message = await receive()
             if message["type"] == "http.request" and not message.get("more_body"):
                 # A caller can hold back the end of a body until after its key was revoked.
-                await self._gateway.access.authenticate(bearer_of(request))
+                await self._gateway.access.authenticate(*credentials_of(request))
             return message
 
         request = Request(scope, receive_checked)
@@ -189,7 +189,7 @@ class Endpoint:
 
     async def _answer(self, request: Request) -> Response:
         operation, access = self.operation, self._gateway.access
-        identity = await access.authenticate(bearer_of(request))
+        identity = await access.authenticate(*credentials_of(request))
         await access.throttle(identity)
         guard = access.guard(identity)
         guard.require(operation.role)
@@ -205,7 +205,13 @@ class Endpoint:
         return Response(_encode(answer), operation.status, call.headers, "application/json")
 
 
-def bearer_of(request: Request) -> str | None:
-    """Return the bearer credential of a request, if it has one."""
+def credentials_of(request: Request) -> tuple[str | None, str | None]:
+    """Return a request's bearer credential, or else the verified client certificate of ASGI's TLS extension."""
     scheme, _, credential = request.headers.get("authorization", "").partition(" ")
-    return credential.strip() if scheme.lower() == "bearer" else None
+    if scheme.lower() == "bearer":
+        return credential.strip(), None
+    tls = (request.scope.get("extensions") or {}).get("tls", {})
+    # Any web page can make a browser present its certificate.
+    if tls.get("client_cert_error") or "origin" in request.headers or "sec-fetch-site" in request.headers:
+        return None, None
+    return None, next(iter(tls.get("client_cert_chain", ())), None)

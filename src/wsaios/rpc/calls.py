@@ -47,10 +47,11 @@ class Call(NamedTuple):
     backend: Backend
     guard: Guard
     metadata: Metadata
+    certificate: str | None = None
 
     async def authenticate_again(self) -> None:
         """Raise `Unauthenticated` if the credential was revoked or has expired while the call was open."""
-        await self.backend.access.authenticate(bearer_of(self.metadata))
+        await self.backend.access.authenticate(bearer_of(self.metadata), self.certificate)
 
     async def current(self, work: Work) -> Update:
         """Return the state of some work now."""

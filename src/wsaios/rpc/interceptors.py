@@ -14,7 +14,8 @@ from wsaios.scheduler.runtime.log import Log
 
 PUBLIC: Final = ("/grpc.health.", "/grpc.reflection.")
 """The methods that need no credential. Clients probe for newer versions of these, and must get UNIMPLEMENTED."""
-IDENTITY: Final[ContextVar[Identity]] = ContextVar("identity")
+IDENTITY: Final[ContextVar[Identity | None]] = ContextVar("identity")
+"""None if the client certificate must decide, which grpcio shows only to the method's handler."""
 Metadata = Mapping[str, str]
 
 
@@ -54,7 +55,8 @@ class Authentication(_Check):
 
     async def check(self, metadata: Metadata) -> None:
         """Set `IDENTITY` for the rest of the call."""
-        IDENTITY.set(await self._access.authenticate(bearer_of(metadata)))
+        bearer = bearer_of(metadata)
+        IDENTITY.set(await self._access.authenticate(bearer) if bearer or self._access.identify is None else None)
 
 
 class RateLimit(_Check):
@@ -62,4 +64,5 @@ class RateLimit(_Check):
 
     async def check(self, metadata: Metadata) -> None:  # noqa: ARG002  # the base class passes it
         """Count the call."""
-        await self._access.throttle(IDENTITY.get())
+        if (identity := IDENTITY.get()) is not None:
+            await self._access.throttle(identity)

@@ -73,6 +73,15 @@ class RpcServer:
         await self.grpc.stop(grace_s)
 
 
+async def _call(backend: Backend, context: Any) -> Call:
+    identity, certificate = IDENTITY.get(), None
+    if identity is None:
+        certificate = b"".join(context.auth_context().get("x509_pem_cert", ())).decode()
+        identity = await backend.access.authenticate(None, certificate)
+        await backend.access.throttle(identity)
+    return Call(backend, backend.access.guard(identity), dict(context.invocation_metadata()), certificate)
+
+
 def _handler(backend: Backend, described: Any) -> Any:
     """Return grpcio's handler for a method. It takes and gives bytes."""
     role, function = METHODS[described.name]
@@ -80,7 +89,7 @@ def _handler(backend: Backend, described: Any) -> Any:
 
     async def answer(request: Any, context: Any) -> Any:
         try:
-            call = Call(backend, backend.access.guard(IDENTITY.get()), dict(context.invocation_metadata()))
+            call = await _call(backend, context)
             with backend.traced(f"{SERVICE.full_name}/{described.name}", call.metadata):
                 call.guard.require(role)
                 if streams:

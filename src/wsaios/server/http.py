@@ -5,13 +5,14 @@ import socket
 import ssl
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.server.app import Server
 
 try:
     import uvicorn
+    from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 except ModuleNotFoundError as error:
     raise MissingExtra("uvicorn, which the server needs,", "server") from error
 
@@ -37,6 +38,20 @@ class _Uvicorn(uvicorn.Server):
         yield
 
 
+class _WithClientCertificate(HttpToolsProtocol):
+    """Adds the client certificate to each request, in ASGI's TLS extension, which uvicorn lacks."""
+
+    def connection_made(self, transport: Any) -> None:  # type: ignore[override]
+        super().connection_made(transport)
+        certificate = ssl.DER_cert_to_PEM_cert(transport.get_extra_info("ssl_object").getpeercert(binary_form=True))
+        app, extensions = self.app, {"tls": {"client_cert_chain": [certificate]}}
+
+        async def with_certificate(scope: Any, receive: Any, send: Any) -> None:
+            await app({**scope, "extensions": extensions}, receive, send)
+
+        self.app = with_certificate
+
+
 class HttpListener:
     """Binds its port at once, so that a wrong address or certificate is reported before the scheduler starts.
 
@@ -48,6 +63,7 @@ class HttpListener:
         self._config = uvicorn.Config(
             server.app,
             lifespan="off",
+            http=_WithClientCertificate if tls and tls.client_ca else "auto",
             ws="none",
             log_config=None,
             access_log=False,

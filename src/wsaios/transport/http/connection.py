@@ -22,6 +22,7 @@ from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NoOwner, Unaut
 from wsaios.transport.retry import ConnectionLost
 
 KEY_VARIABLE: Final = "WSAIOS_API_KEY"
+_CERT_VARIABLE: Final = "WSAIOS_CLIENT_CERT"
 _KEY: Final = re.compile(r"[ -~]+")
 _TIMEOUT: Final = aiohttp.ClientTimeout(sock_connect=10, sock_read=120)
 _FRAME: Final = msgspec.msgpack.Decoder(FromOwner)
@@ -48,7 +49,7 @@ class Connection:
         self.name = _checked(url)
         key = checked_key(self.name, api_key)
         self._headers = {
-            "Authorization": f"Bearer {key}",
+            **({"Authorization": f"Bearer {key}"} if key else {}),
             "Content-Type": http_frames.MEDIA_TYPE,
             http_frames.VERSION_HEADER: http_frames.VERSION,
         }
@@ -106,9 +107,7 @@ class Connection:
         if self._closed:
             raise InvalidInput("client", "it is closed; create a new one")
         if self._session is None:
-            # aiohttp's own context has read SSL_CERT_FILE only when it was imported.
-            tls = ssl.create_default_context() if self.name.startswith("https") else True
-            connector = _Pool(limit=0, ssl=tls)
+            connector = _Pool(limit=0, ssl=_tls() if self.name.startswith("https") else True)
             self._session = aiohttp.ClientSession(connector=connector, headers=self._headers, timeout=_TIMEOUT)
             finalize(self, self._session.detach)
         return self._session
@@ -134,13 +133,27 @@ class Connection:
 
 
 def checked_key(name: str, api_key: str | None) -> str:
-    """Return the key for the service `name`: the given one, or else that of the environment."""
+    """Return the given key for the service `name`, or the environment's; "" if a client certificate replaces it."""
     key = (os.environ.get(KEY_VARIABLE, "") if api_key is None else api_key).strip()
+    if not key and os.environ.get(_CERT_VARIABLE):
+        return ""
     if not key:
         raise Unauthenticated(f"{name} needs a key; set {KEY_VARIABLE}, or pass api_key= to the client")
     if not _KEY.fullmatch(key):
         raise InvalidInput(KEY_VARIABLE if api_key is None else "api_key", "must be one line of ASCII characters")
     return key
+
+
+def _tls() -> ssl.SSLContext:
+    # aiohttp's own context has read SSL_CERT_FILE only when it was imported.
+    context = ssl.create_default_context()
+    if certificate := os.environ.get(_CERT_VARIABLE):
+        try:
+            context.load_cert_chain(certificate, os.environ.get("WSAIOS_CLIENT_KEY") or None, password="")
+        except OSError as error:
+            reason = f"cannot use {certificate} with its unencrypted key: {error.strerror or error}"
+            raise InvalidInput(_CERT_VARIABLE, reason) from None
+    return context
 
 
 async def _prefix(content: aiohttp.StreamReader) -> bytes:
