@@ -115,10 +115,11 @@ async def run_batch(client: AsyncClient, rows: list[dict[str, str]], leader: Ser
 
 
 async def checked_result(task: Task) -> tuple[list[float], bool]:
-    """Return a row's vector, and whether it was started more than once. Its history must have exactly one success."""
+    """Return a row's vector, and whether it was queued again. Its history must have exactly one success."""
     states = [step.to_state for step in await task.history()]
     if states.count("succeeded") != 1:
         raise DemoFailed(f"{task.id} has the history {states}")
+    # That need not be a second call: a leader can die after it commits `running` and before it sends the call.
     return await task.result(), states.count("running") > 1
 
 
@@ -130,7 +131,7 @@ async def run(ledger: str, rows: list[dict[str, str]], leader: Served, worker: W
         for first in range(0, len(tasks), PAGE):
             found += await asyncio.gather(*map(checked_result, tasks[first : first + PAGE]))
     vectors, repeated = zip(*found, strict=True)
-    say(f"each of the {len(vectors):,} rows has exactly one result; {sum(repeated)} were started again after a kill")
+    say(f"each of the {len(vectors):,} rows has exactly one result; {sum(repeated)} were queued again after a kill")
     return Index([row["name"] for row in rows], [row["text"] for row in rows], np.array(vectors, np.float32))
 
 
