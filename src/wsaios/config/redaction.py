@@ -13,7 +13,9 @@ _SECRET_KEY: Final = re.compile(
 _USER: Final = re.compile(r"(?<=://)\S*@")
 _QUERY: Final = re.compile(r"\A([\w+]+://[^\s?]*\?)\S+\Z")
 _PATH: Final = re.compile(r"\A(https?://[^\s/]*/)\S+\Z")
-_NAMED_BY_USERS: Final = frozenset({"limits", "rules", "models", "prices", "lanes", "celery", "quotas", "weights"})
+_NAMED_BY_USERS: Final = frozenset(
+    {"limits", "rules", "models", "prices", "lanes", "celery", "quotas", "weights", "scale", "fallback_models"}
+)
 """Tables whose keys are names, such as that of a model, and so say nothing about their values."""
 _PUBLIC: Final = frozenset({"rules", "schema", "limits"})
 """Tables in which only a password in an address is a secret."""

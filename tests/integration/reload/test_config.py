@@ -121,7 +121,7 @@ async def test_calls_on_a_replaced_or_removed_model_finish_before_it_is_unloaded
         assert await waiting.result(timeout_s=60) == "c"
 
 
-async def test_an_applied_version_outlives_a_restart_until_the_file_is_edited():
+async def test_an_applied_version_outlives_a_restart_until_the_file_is_edited(capfd):
     write(limit(1) + model("a"))
     write(limit(2, "key:new") + model("b") + "[lanes.gpu]\nslots = 1\n", "next.toml")
     async with watching() as scheduler:
@@ -130,6 +130,8 @@ async def test_an_applied_version_outlives_a_restart_until_the_file_is_edited():
         assert "v2 is in force\nnot in force until a restart with them in the file: lanes.gpu.slots" in applied.stdout
         assert (await limits(scheduler), await answer(scheduler)) == ({"key:new": 2}, "b")
         assert "v2 is still in force" in (await command("config", "apply", "next.toml")).stdout
+        write(limit(1) + model("a") + "[model_pool]\nmemory_mib = 5\n")
+        await logged(capfd, "model_pool.memory_mib")
     for start in (watching, partial(wsaios.Scheduler, LEDGER)):
         async with start() as scheduler:
             assert await limits(scheduler) == {"key:new": 2}

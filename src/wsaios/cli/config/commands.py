@@ -66,7 +66,7 @@ def versions(limit: LimitOption = 20, ledger: LedgerOption = None, *, as_json: J
 @config.command()
 def diff(
     one: Annotated[str, typer.Argument(metavar="A", help="A version, such as v3, or a file.")] = "wsaios.toml",
-    other: Annotated[str | None, typer.Argument(metavar="B", help="Another. If omitted: see above.")] = None,
+    other: Annotated[str | None, typer.Argument(metavar="B", help="Another version or file.")] = None,
     ledger: LedgerOption = None,
     *,
     as_json: JsonOption = False,

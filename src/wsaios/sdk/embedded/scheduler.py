@@ -687,7 +687,7 @@ class Scheduler(LifecycleMixin, TriggerDeclarations, Operations):
         Call it before `start`, so that no task runs with a configuration that has been replaced. An invalid change is
         logged, and the earlier configuration stays in force.
         """
-        await self._config.watch(self.url, self._send, started=self._started)
+        await self._config.watch(self.url, self._send, lambda: self._started)
 
     @on_scheduler_loop
     async def watch_rules(self, folder: str | Path) -> dict[str, str]:

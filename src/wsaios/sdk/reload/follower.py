@@ -59,6 +59,7 @@ class Follower:
         self.stored: ConfigVersion | None = None
         self.parts: list[Part] = []
         self._fixed = split(config.document)[1]
+        self._waiting: list[str] = []
         self._log = log
         self._tried: tuple[list[Change], Document] | None = None
         self._logged: dict[str, str] = {}
@@ -127,20 +128,21 @@ class Follower:
         """
         with self._entering(change) as config:
             changed = changed_keys(split(self.config.document)[0], split(config.document)[0])
-        before, self.config, self.change = self.needs_restart(), config, change
+        before, self.config, self.change = self._waiting, config, change
+        self._waiting = waiting = self.needs_restart()
         if changed:
             self._log.warning("the configuration changed", source=change.source, keys=_listed(changed))
-        if (waiting := self.needs_restart()) and waiting != before:
+        if waiting and waiting != before:
             hint = "they take effect when this process is restarted with them in its file"
             self._log.warning("some changes need a restart", keys=_listed(waiting), reason=hint)
 
     def needs_restart(self) -> list[str]:
         """Return the paths of the keys that were asked for but cannot change while the node runs."""
         running, wanted = self._fixed, split(self.change.document)[1]
-        if self.change.source == "file":
-            return changed_keys(running, wanted)
+        edited = changed_keys(running, split(self.file.document)[1])
         # Each node takes these tables from its own file, so other sources may leave them out.
-        return changed_keys(redacted({name: running.get(name, {}) for name in wanted}), redacted(wanted))
+        asked = changed_keys(redacted({name: running.get(name, {}) for name in wanted}), redacted(wanted))
+        return sorted({*edited, *asked})
 
     @contextmanager
     def logging(self, message: str) -> Iterator[None]:

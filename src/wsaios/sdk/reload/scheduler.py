@@ -74,11 +74,11 @@ class SchedulerConfig:
         self.follower.parts += [self._scheduling, self._rules, models.part]
         wiring.service.configs.apply = self._apply
 
-    async def watch(self, url: str, ask: Ask, *, started: bool) -> None:
+    async def watch(self, url: str, ask: Ask, started: Callable[[], bool]) -> None:
         """Follow changes until `close`. `ask` reaches the leader, once the scheduler has started."""
         self._watches = True
-        await self.follower.read(at_once=not started and self.follower.file.path.exists())
-        if not started:
+        await self.follower.read(at_once=not started() and self.follower.file.path.exists())
+        if not started():
             # Otherwise the first tasks would run with a file that a stored version has replaced.
             with suppress(WsaiosError):
                 async with AsyncClient(url) as client:
@@ -86,7 +86,7 @@ class SchedulerConfig:
         await self._update()
 
         async def step() -> None:
-            if self._sent is None:
+            if self._sent is None and started():
                 await self._read_stored(ask)
             await self._update()
 
@@ -145,6 +145,8 @@ class SchedulerConfig:
         stored, change, file_digest = follower.stored, follower.change, digest(follower.file.document)
         document = msgspec.json.decode(msgspec.json.encode(redacted(change.document)))
         if stored is not None and stored.document == document and "etcd" not in {stored.source} ^ {change.source}:
+            # An edit that was rejected must still count as the later change at the next start.
+            file_digest = file_digest if change.source == "file" else stored.file_digest
             version = msgspec.structs.replace(stored, file_digest=file_digest, needs_restart=follower.needs_restart())
         else:
             number, before = (1, {}) if stored is None else (stored.number + 1, stored.document)

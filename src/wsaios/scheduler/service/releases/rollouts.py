@@ -8,7 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.kernel.clock import Clock
-from wsaios.kernel.errors import CallerError, NotPossible, UnknownWorkflow
+from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownHandler, UnknownRun, UnknownWorkflow
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.rollout import Rollout, RolloutOptions, RolloutState
@@ -124,7 +124,7 @@ class RolloutService:
                 if after != rollout:
                     await self._store(after)
                 rollout = after
-            except Exception as error:  # noqa: BLE001  # a canary must not be left without its judge
+            except Exception as error:  # noqa: BLE001  # only this loop ends the canary
                 self.log.warning("a rollout could not advance", workflow=rollout.name, reason=str(error))
                 await asyncio.sleep(_RETRY_S)
             else:
@@ -155,7 +155,7 @@ class RolloutService:
                     number = await self._workflows.start(await self._workflows.plan(version), options.test_input, key)
                     return replace(rollout, test_run=encode(number, "run"))
                 run = await self._workflows.view(decode(rollout.test_run, "run"))
-            except CallerError as error:
+            except (InvalidInput, UnknownHandler, UnknownRun) as error:
                 return self._ended(rollout, "rejected", f"no test run: {error}")
             if run.ended and run.state != RunState.SUCCEEDED.word:
                 cause = f": {run.failure.message:.500}" if run.failure else ""
