@@ -1,10 +1,13 @@
 """A model whose calls can be held, and the command line in a thread."""
 
 import asyncio
+import json
 from pathlib import Path
 
 from typer.testing import CliRunner
 
+import wsaios
+from wsaios.api.requests import ListConfigVersions
 from wsaios.cli.root import app
 
 LEDGER = "work.db"
@@ -41,6 +44,15 @@ def write(text, name="wsaios.toml"):
 
 async def command(*arguments):
     return await asyncio.to_thread(CliRunner().invoke, app, arguments, env={"WSAIOS_LEDGER": LEDGER})
+
+
+async def versions(*options):
+    return json.loads((await command("config", "versions", "--json", *options)).stdout)
+
+
+async def sources_of_versions():
+    async with wsaios.AsyncClient(LEDGER) as client:
+        return [each.source for each in await client.asked(ListConfigVersions(0, 100))]
 
 
 async def limits(scheduler):

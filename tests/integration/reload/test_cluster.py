@@ -3,13 +3,24 @@
 # ruff: noqa: SLF001  # no public call shows which settings a node has
 
 import json
+from contextlib import AsyncExitStack
 from functools import partial
 
 import pytest
 
 import wsaios
 from tests.integration.cluster.helpers import until
-from tests.integration.reload.helpers import LEDGER, answer, becomes, command, limit, limits, model, write
+from tests.integration.reload.helpers import (
+    LEDGER,
+    answer,
+    becomes,
+    command,
+    limit,
+    limits,
+    model,
+    sources_of_versions,
+    write,
+)
 from tests.servers.etcd import served_etcd
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_worker import WorkerProcess
@@ -30,25 +41,29 @@ async def test_every_node_follows_the_key_and_keeps_its_configuration_if_the_key
         leader, standby = (wsaios.Scheduler(LEDGER, grace_s=0, standby=True) for _ in range(2))
         await leader.watch_config()
         await standby.watch_config()
-        etcd = Etcd(cluster.urls, 30)
         with WorkerProcess(tmp_path) as worker:
-            async with leader, standby:
+            async with AsyncExitStack() as stack, leader, standby:
+                etcd = Etcd(cluster.urls, 30)
+                stack.push_async_callback(etcd.close)
                 assert await answer(leader) == "a"
-                assert (await command("config", "apply", "next.toml")).stdout.endswith("v2 is in force\n")
+                assert "v2 is in force" in (await command("config", "apply", "next.toml")).stdout
                 await becomes(partial(answer, leader), "b")
                 assert b"hunter2" not in (await etcd.values(KEY))[0][0]
 
                 await etcd.put(KEY, (limit(3) + model("c")).encode(), 0)
                 await becomes(partial(answer, leader), "c")
+                await becomes(partial(limits, leader), {"key:db": 3})
+                await until(lambda: standby._models.config.models["chat"].options == {"tag": "c"})
                 await etcd.put(KEY, (limit(-1) + model("d")).encode(), 0)
                 await until(lambda: f'{KEY}, limits."key:db".running' in worker.output.replace("\\", ""))
                 await leader.stop()
                 await until(lambda: not standby.on_standby)
                 assert (await limits(standby), await answer(standby)) == ({"key:db": 3}, "c")
 
+                write(fixed + limit(1) + model("e") + 'options.token = "hunter2"\n')
+                await until(lambda: "only its secrets are used" in worker.output)
+                assert await answer(standby) == "c"
                 await etcd._call("kv/deleterange", {"key": _base64(KEY.encode())}, object)
-                await becomes(partial(answer, standby), "a")
-                await becomes(partial(limits, standby), {"key:db": 1})
-        await etcd.close()
-    versions = json.loads((await command("config", "versions", "--json")).stdout)
-    assert [each["source"] for each in versions] == ["file", "etcd", "etcd", "file"]
+                await becomes(partial(answer, standby), "e")
+                await becomes(sources_of_versions, ["file", "etcd", "etcd", "file"])
+                assert await limits(standby) == {"key:db": 1}

@@ -2,7 +2,6 @@
 
 # ruff: noqa: SLF001  # no public call shows which settings a node has
 
-import json
 import signal
 from contextlib import asynccontextmanager
 from functools import partial
@@ -12,7 +11,18 @@ import pytest
 
 import wsaios
 from tests.integration.cluster.helpers import until
-from tests.integration.reload.helpers import LEDGER, answer, becomes, command, limit, limits, model, write
+from tests.integration.reload.helpers import (
+    LEDGER,
+    answer,
+    becomes,
+    command,
+    limit,
+    limits,
+    model,
+    sources_of_versions,
+    versions,
+    write,
+)
 from tests.servers.wsaios_serve import Served
 from wsaios.kernel.policy import Deadline, Ordering
 from wsaios.sdk.reload import sources
@@ -21,8 +31,8 @@ RULE = '[[rules]]\nname = "{}"\nwhen = "{}"\nthen.forbid = "deploy"\n'
 
 
 @asynccontextmanager
-async def watching(**options):
-    scheduler = wsaios.Scheduler(LEDGER, grace_s=0, **options)
+async def watching(ledger=LEDGER, **options):
+    scheduler = wsaios.Scheduler(ledger, grace_s=0, **options)
     await scheduler.watch_config()
     async with scheduler:
         yield scheduler
@@ -31,10 +41,6 @@ async def watching(**options):
 def logged(capfd, text):
     seen = []
     return until(lambda: seen.append(capfd.readouterr().err) or text in "".join(seen))
-
-
-async def versions():
-    return json.loads((await command("config", "versions", "--json")).stdout)
 
 
 async def test_limits_policy_and_rules_follow_the_file_and_a_limit_set_by_hand_stays():
@@ -98,7 +104,8 @@ async def test_a_file_that_is_being_written_is_not_used(monkeypatch, capfd):
         write(limit(5))
         await until(lambda: scheduler._config.follower.file._text == limit(5))
         write(limit(5) + limit(6, "key:last"))
-        await becomes(partial(limits, scheduler), {"key:db": 5, "key:last": 6})
+        await becomes(sources_of_versions, ["file", "file"])
+        assert await limits(scheduler) == {"key:db": 5, "key:last": 6}
     assert [len(each["document"]["limits"]) for each in await versions()] == [2, 2]
 
 
@@ -164,16 +171,16 @@ async def test_secrets_come_from_the_own_file_and_are_never_stored_or_shown():
     assert not any(b"hunter" in path.read_bytes() for path in Path().glob("work.db*") if path.is_file())
 
 
-async def test_a_standby_follows_an_applied_version_and_keeps_it_when_it_takes_over():
+async def test_a_standby_follows_an_applied_version_and_keeps_it_when_it_takes_over(url):
     write(limit(1) + model("a"))
     write(limit(2) + model("b"), "next.toml")
-    async with watching() as leader, watching(standby=True) as standby:
-        await command("config", "apply", "next.toml")
+    async with watching(url) as leader, watching(url, standby=True) as standby:
+        await command("config", "apply", "next.toml", "--ledger", url)
         await until(lambda: standby._models.served["chat"].config.options == {"tag": "b"})
         await leader.stop()
         await until(lambda: not standby.on_standby)
         assert (await limits(standby), await answer(standby)) == ({"key:db": 2}, "b")
-        assert len(await versions()) == 2
+    assert len(await versions("--ledger", url)) == 2
 
 
 @pytest.mark.slow

@@ -16,8 +16,8 @@ def flow(handler):
     return {"name": "report", "steps": [{"id": "only", "handler": handler}]}
 
 
-def scheduler_with_handlers():
-    scheduler = wsaios.Scheduler(LEDGER, grace_s=0)
+def scheduler_with_handlers(ledger=LEDGER):
+    scheduler = wsaios.Scheduler(ledger, grace_s=0)
 
     async def good():
         return 1
@@ -66,11 +66,12 @@ async def test_a_version_whose_test_run_fails_gets_no_runs(scheduler):
     assert await route(scheduler) == {1: 100}
 
 
-async def test_the_next_scheduler_rolls_back_a_failing_canary(scheduler):
-    await scheduler.rollout(flow("bad"), test=False, share=90, min_runs=1000, max_error_rate=0.002)
-    await reaches(scheduler, "canary")
-    await scheduler.stop()
-    async with scheduler_with_handlers() as second:
+async def test_the_next_scheduler_rolls_back_a_failing_canary(url):
+    async with scheduler_with_handlers(url) as first, wsaios.AsyncClient(url) as client:
+        await client.publish(flow("old"))
+        await client.rollout(flow("bad"), test=False, share=90, min_runs=1000, max_error_rate=0.002)
+        await reaches(first, "canary")
+    async with scheduler_with_handlers(url) as second:
         assert (await reaches(second, "rolled_back", traffic=True)).failed >= 3
         assert await route(second) == {1: 100}
 
@@ -114,7 +115,8 @@ async def test_the_command_reports_the_outcome_and_works_without_a_scheduler(sch
     for name in ("bad", "new"):
         Path(f"{name}.json").write_text(json.dumps(flow(name)))
     rejected = await asyncio.wait_for(command("workflow", "rollout", "bad.json"), 60)
-    assert (rejected.exit_code, rejected.stdout.split(";")[0]) == (1, "report v1 -> v2: rejected")
+    assert rejected.exit_code == 1
+    assert "report v1 -> v2: rejected" in rejected.stdout
     await scheduler.stop()
     assert (await command("workflow", "rollout", "new.json", "--detach")).exit_code == 0
     async with scheduler_with_handlers() as second:

@@ -185,7 +185,7 @@ class Follower:
             yield config
 
     async def _follow(self, step: Callable[[], Awaitable[None]], hangup: asyncio.Event) -> None:
-        while True:
+        while self._task is not None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(POLL_S):
                     await hangup.wait()
