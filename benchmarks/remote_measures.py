@@ -1,6 +1,7 @@
-"""The measures of a remote lane on Celery and Redis."""
+"""The measures of a remote lane on Celery and Redis, and on Ray."""
 
 from benchmarks.harness.figures import Baseline, Figure, Measure
+from benchmarks.ray_measures import ray_measures
 
 
 def remote_measures(*, quick: bool) -> list[Measure]:
@@ -34,6 +35,7 @@ def remote_measures(*, quick: bool) -> list[Measure]:
     n, rounds = (500, 2) if quick else (50_000, 30)
     return [
         Measure("remote.overhead", "remote", overhead, {"what": "overhead", "n": n}),
+        *ray_measures(quick=quick),
         Measure("remote.scaling", "remote", scaling, {"what": "scaling", "workers": workers, "rounds": rounds}),
         Measure("remote.balance", "remote", balance, {"what": "balance", "rounds": rounds}),
         Measure("remote.keys", "moved_keys", keys, {"n": n}, durable=False),

@@ -54,7 +54,8 @@ async def _cluster(job: Job, speeds: Sequence[int], slots: int) -> AsyncIterator
             yield scheduler
 
 
-async def _bulk_s(scheduler: wsaios.Scheduler, handler: str, n: int) -> float:
+async def run_in_bulk(scheduler: wsaios.Scheduler, handler: str, n: int) -> float:
+    """Run `n` tasks, check their results, and return the seconds taken."""
     begun = time.perf_counter()
     results: list[int] = []
     # Waves of single submissions, as in plain Celery.
@@ -69,8 +70,8 @@ async def _bulk_s(scheduler: wsaios.Scheduler, handler: str, n: int) -> float:
 async def _overhead(job: Job) -> Values:
     n, trips = job.number("n"), []
     async with _cluster(job, [1], 1000) as scheduler:
-        await _bulk_s(scheduler, _NOOP, 100)
-        bulk_s = await _bulk_s(scheduler, _NOOP, n)
+        await run_in_bulk(scheduler, _NOOP, 100)
+        bulk_s = await run_in_bulk(scheduler, _NOOP, n)
         for i in range(max(10, n // 200)):
             begun = time.perf_counter()
             assert await (await scheduler.submit(_NOOP, {"i": i})).result() == i
@@ -105,7 +106,7 @@ async def _scaling(job: Job) -> Values:
     async def per_s(workers: int) -> float:
         n = workers * _SLOTS * job.number("rounds")
         async with _cluster(job, [1] * workers, _SLOTS) as scheduler:
-            rate = n / await _bulk_s(scheduler, _SLEEP, n)
+            rate = n / await run_in_bulk(scheduler, _SLEEP, n)
             for each in (await scheduler.workers()).items:
                 await scheduler.drain_worker(each.id)
             while (await scheduler.workers()).items:  # noqa: ASYNC110
@@ -119,5 +120,5 @@ async def _scaling(job: Job) -> Values:
 async def _balance(job: Job) -> Values:
     speeds, rounds = (1, 1, 4), job.number("rounds")
     async with _cluster(job, speeds, _SLOTS) as scheduler:
-        makespan_s = await _bulk_s(scheduler, _SLEEP, sum(speeds) * _SLOTS * rounds)
+        makespan_s = await run_in_bulk(scheduler, _SLEEP, sum(speeds) * _SLOTS * rounds)
     return {"makespan_s": [makespan_s], "ideal_s": [rounds * _SLEEP_S * max(speeds)]}

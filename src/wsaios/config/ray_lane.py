@@ -56,6 +56,13 @@ class RayLane(msgspec.Struct, frozen=True, kw_only=True):
         return self.detached and self.address != LOCAL
 
 
+class _Upload(msgspec.Struct):
+    """The keys of ``runtime_env`` that are completed before Ray validates the whole."""
+
+    working_dir: str = "."
+    excludes: list[str] = []
+
+
 _KEYS: Final = tuple(key for key in RayLane.__struct_fields__ if key != "file")
 _SHARED_KEYS: Final = ("engine", "balance", "handlers", "heartbeat_s", "missed_heartbeats", "adopt_s")
 
@@ -76,6 +83,8 @@ def split_ray_lane(path: str, table: Mapping[str, object]) -> tuple[dict[str, ob
     amounts_of(f"{path}.resources", lane.resources)
     if {"cpu", "gpu"} & {name.lower() for name in lane.resources}:
         raise InvalidInput(f"{path}.resources", "takes only custom resources; use the keys cpus and gpus")
+    read_here = {key: lane.runtime_env[key] for key in _Upload.__struct_fields__ if key in lane.runtime_env}
+    convert(f"{path}.runtime_env", read_here, _Upload)
     if not table.get("handlers") and lane.app is None:
         raise InvalidInput(f"{path}.handlers", 'list what the actors load, such as ["jobs:infer"], or give app')
     return {key: value for key, value in table.items() if key in _SHARED_KEYS}, lane

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import AsyncIterator, Callable
 from functools import partial
 
 import pytest
 
 from tests.conformance.engine.local import LocalRig
+from tests.conformance.engine.on_ray import RayRig, served_actors
 from tests.conformance.engine.remote import RemoteRig
 from tests.conformance.engine.rig import LANES, Rig
 from tests.conformance.engine.simulated import PIPE_FAULTS, SimulatedRig
+from tests.servers.ray import INSIDE
 from tests.servers.redis import served_redis
 
 EXACT: dict[str, Callable[[], Rig]] = {"local": LocalRig, "simulated": SimulatedRig}
@@ -20,6 +23,15 @@ FAULTY: dict[str, Callable[[], Rig]] = {f"faulty-{seed}": partial(SimulatedRig, 
 # Each name in BROKERS is a fixture that returns the settings of a remote lane.
 BROKERS = ["celery_on_redis", "celery_on_rabbitmq"]
 SLOW = [pytest.param(name, marks=pytest.mark.slow) for name in ("remote", *BROKERS)]
+# Ray runs only in the network namespace that test_ray.py starts.
+SLOW += ["ray_actors"] if os.environ.get(INSIDE) else []
+
+
+@pytest.fixture(scope="session")
+def ray_actors(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("ray")
+    with served_actors(folder) as ends:
+        yield folder, ends
 
 
 @pytest.fixture(scope="session")
@@ -54,6 +66,10 @@ def lane(request: pytest.FixtureRequest) -> str:
 def _rig(request: pytest.FixtureRequest) -> Rig:
     if request.param == "remote":
         return RemoteRig()
+    if request.param == "ray_actors":
+        if request.node.callspec.params.get("lane") == "process":
+            pytest.skip("starting processes in an actor for each test takes minutes; tests/integration/ray has one")
+        return RayRig(*request.getfixturevalue(request.param))
     if request.param in BROKERS:
         return RemoteRig(**request.getfixturevalue(request.param))
     return (EXACT | FAULTY)[request.param]()

@@ -69,7 +69,8 @@ def revision_of(setup: Setup) -> str:
     lane = msgspec.structs.replace(setup.ray, actors=0, min_actors=None, max_actors=None, address="", file="")
     file = Path(setup.ray.file)
     tables = tomllib.loads(file.read_text("utf-8-sig"))
-    shared = {key: value for key, value in tables["lanes"][setup.lane].items() if key not in lane.__struct_fields__}
+    table = tables.get("lanes", {}).get(setup.lane, {})
+    shared = {key: value for key, value in table.items() if key not in lane.__struct_fields__}
     models = [tables.get(name) for name in ("models", "model_pool", "prices")]
     digest = hashlib.sha256(msgspec.json.encode([version("wsaios"), lane, shared, models], order="sorted"))
     for parent, folders, names in os.walk(file.parent):

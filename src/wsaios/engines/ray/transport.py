@@ -21,8 +21,12 @@ _EXIT_S: Final = 15.0
 _RETRY_S: Final = 1.0
 _MAX_RETRY_S: Final = 30.0
 _DEFAULTS: Final = {"RAY_USAGE_STATS_ENABLED": "0", "RAY_DEDUP_LOGS": "0", "RAY_COLOR_PREFIX": "0"}
-_LOOPBACK_ONLY: Final = {"RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}
-"""Despite its name, this makes a local instance listen only on 127.0.0.1 on every system."""
+_LOCAL_DEFAULTS: Final = {
+    # Despite its name, this makes the instance listen only on 127.0.0.1 on every system.
+    "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0",
+    # At Ray's default of 15, actors on a busy machine get too little time even for their heartbeats.
+    "RAY_worker_niceness": "0",
+}
 
 
 class RayTransport:
@@ -80,7 +84,7 @@ class RayTransport:
 
     async def _drive(self, deliver: Deliver) -> bool:
         """Run one driver process until it ends, and return whether it had connected."""
-        local = _LOOPBACK_ONLY if self._setup.ray.address == LOCAL else {}
+        local = _LOCAL_DEFAULTS if self._setup.ray.address == LOCAL else {}
         ours, theirs = socket.socketpair()
         reader, writer = await asyncio.open_connection(sock=ours, limit=1 << 22)
         process = None

@@ -1,0 +1,203 @@
+"""Ray lanes on an existing cluster. Run by `test_cluster.py`, inside a network namespace."""
+
+import asyncio
+import os
+import secrets
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import psutil
+import pytest
+
+import wsaios
+from tests.integration.cluster.helpers import joined, until
+from tests.servers.postgres import free_port
+from tests.servers.ray import served_ray
+from tests.servers.wsaios_serve import Served
+
+JOBS = """
+import asyncio, os
+from pathlib import Path
+import wsaios
+
+app = wsaios.Scheduler("sqlite:///:memory:")
+
+@app.handler()
+async def hold(gate: str, context: wsaios.Context):
+    found = context.saved
+    context.save("checkpoint")
+    context.progress(0.5)
+    with open(gate + ".calls", "a") as calls:
+        print(os.getpid(), file=calls)
+    while not os.path.exists(gate):
+        await asyncio.sleep(0.05)
+    devices = os.environ.get("CUDA_VISIBLE_DEVICES")
+    return {"pid": os.getpid(), "found": found, "gpus": context.gpus, "devices": devices}
+
+@app.handler(lane="process")
+def files():
+    return sorted(name for name in os.listdir() if name.startswith(("jobs", "ledger", ".env")))
+"""
+
+
+@pytest.fixture(scope="module")
+def address(tmp_path_factory):
+    # Ray only counts GPUs, so it can be told of some that do not exist.
+    options = ("--num-cpus=1", "--num-gpus=3", '--resources={"licence": 2}')
+    with served_ray(tmp_path_factory.mktemp("ray"), *options) as found:
+        yield found
+
+
+class Lane:
+    def __init__(self, folder, address):
+        self.folder, self.address, self.name = folder, address, f"lane{secrets.token_hex(3)}"
+        self.ledger, self.gate = str(folder / "ledger.db"), folder / "gate"
+        (folder / "jobs.py").write_text(JOBS)
+
+    def configure(self, more):
+        # No actor is ever lost for its silence, so only Ray's word of its death can move its tasks.
+        (self.folder / "wsaios.toml").write_text(
+            f'[lanes.{self.name}]\nengine = "ray"\naddress = "{self.address}"\napp = "jobs:app"\ncpus = 0.1\n'
+            f"heartbeat_s = 1\nmissed_heartbeats = 10000\nadopt_s = 60\n{more}"
+        )
+
+    def scheduler(self):
+        return wsaios.Scheduler(self.ledger, config=self.folder / "wsaios.toml", grace_s=0)
+
+    async def hold(self, scheduler, **options):
+        return await scheduler.submit("hold", {"gate": str(self.gate)}, lane=self.name, **options)
+
+    def calls(self):
+        path = Path(f"{self.gate}.calls")
+        return [int(each) for each in path.read_text().split()] if path.exists() else []
+
+    async def command(self, *arguments):
+        command = [sys.executable, "-m", "wsaios", "worker", *arguments]
+        options = {"cwd": self.folder, "capture_output": True, "text": True, "timeout": 200}
+        return await asyncio.to_thread(subprocess.run, command, **options)
+
+
+@pytest.fixture
+def lane(tmp_path, address):
+    return Lane(tmp_path, address)
+
+
+def listed(scheduler, wanted):
+    async def check():
+        workers = (await scheduler.workers()).items
+        return wanted(workers) and workers
+
+    return until(check)
+
+
+async def test_an_actor_gets_the_folder_and_its_gpus_and_is_replaced_when_it_dies(lane):
+    (lane.folder / ".env").write_text("KEY=secret")
+    lane.configure("detached = false\nslots = 3\ngpus = 2\nresources = { licence = 1 }\n")
+    async with lane.scheduler() as scheduler:
+        (first,) = await joined(scheduler)
+        assert (first.slots, first.resources) == (3, {"gpu": 2, "licence": 1})
+        assert await (await scheduler.submit("files")).result() == ["jobs.py"]
+        tasks = [await lane.hold(scheduler, resources={"gpu": 1}) for _ in range(2)]
+
+        async def saved():
+            return all([(await task.status()).progress == 0.5 for task in tasks])
+
+        await until(saved)
+        await until(lambda: len(lane.calls()) == 2)
+        os.kill(lane.calls()[0], signal.SIGKILL)
+        await until(lambda: len(lane.calls()) == 4)
+        lane.gate.touch()
+        results = [await task.result() for task in tasks]
+        assert {(each["pid"], each["found"]) for each in results} == {(lane.calls()[3], "checkpoint")}
+        assert sorted(each["gpus"] for each in results) == [[0], [1]]
+        assert len(results[0]["devices"].split(",")) == 2
+    await until(lambda: not psutil.pid_exists(lane.calls()[3]))
+
+
+async def test_scaling_in_drains_the_idle_actor_first_and_interrupts_no_call(lane):
+    lane.configure("detached = false\nmin_actors = 0\nmax_actors = 2\n")
+    async with lane.scheduler() as scheduler:
+        pool = scheduler._wiring.remote.pools[lane.name]  # noqa: SLF001
+        assert pool.resize(5) == 2
+        await joined(scheduler, 2)
+        task = await lane.hold(scheduler)
+
+        async def begun():
+            return (await task.status()).progress == 0.5
+
+        await until(begun)
+        pool.resize(1)
+        (left,) = await joined(scheduler, 1)
+        assert (left.running, left.state) == (1, "active")
+        pool.resize(0)
+        await listed(scheduler, lambda workers: workers[0].state == "draining")
+        lane.gate.touch()
+        assert [(await task.result())["pid"]] == lane.calls()
+        await until(lambda: not psutil.pid_exists(lane.calls()[0]))
+        assert not (await scheduler.workers()).items
+
+
+async def test_the_next_scheduler_adopts_running_calls_and_replaces_outdated_actors(lane):
+    lane.configure("slots = 10\n")
+    with Served(lane.folder, "--ledger", lane.ledger) as served:
+        async with wsaios.AsyncClient(lane.ledger) as client:
+            (first,) = await joined(client)
+            ids = [(await lane.hold(client)).id for _ in range(10)]
+            await until(lambda: len(lane.calls()) == 10)
+        served.process.kill()
+    async with lane.scheduler() as scheduler:
+        assert [(each.id, each.running, each.state) for each in (await scheduler.workers()).items] == [
+            (first.id, 10, "active")
+        ]
+
+    (lane.folder / "jobs.py").write_text(JOBS.replace('"found": found', '"new": True'))
+    async with lane.scheduler() as scheduler:
+        await listed(scheduler, lambda workers: sorted(each.state for each in workers) == ["active", "draining"])
+        lane.gate.touch()
+        assert {(await scheduler.result(each))["pid"] for each in ids} == {*lane.calls()}
+        assert len(lane.calls()) == 10
+        (second,) = await joined(scheduler)
+        assert (await (await lane.hold(scheduler)).result())["new"]
+
+        assert second.id in (await lane.command("list", "--ledger", lane.ledger)).stdout
+        assert (await lane.command("drain", second.id, "--ledger", lane.ledger)).returncode == 0
+        (third,) = await listed(scheduler, lambda workers: len(workers) == 1 and workers[0].id != second.id)
+        await until(lambda: not psutil.pid_exists(lane.calls()[-1]))
+        pid = (await (await lane.hold(scheduler)).result())["pid"]
+    assert psutil.pid_exists(pid)
+    assert (await lane.command("remove")).stdout == f"removed {third.id}\n"
+    await until(lambda: not psutil.pid_exists(pid))
+
+
+async def test_calls_survive_the_death_of_the_driver_process(lane):
+    lane.configure("")
+    async with lane.scheduler() as scheduler:
+        await joined(scheduler)
+        task = await lane.hold(scheduler)
+        await until(lane.calls)
+        (driver,) = (each for each in psutil.Process().children() if "wsaios.engines.ray.driver" in each.cmdline())
+        driver.kill()
+        lane.gate.touch()
+        assert [(await task.result())["pid"]] == lane.calls()
+    await lane.command("remove")
+
+
+async def test_a_handler_that_cannot_be_imported_is_named_in_the_log(lane, capfd):
+    (lane.folder / "jobs.py").write_text("import absent_library\n")
+    lane.configure("detached = false\n")
+    logged = []
+    async with lane.scheduler():
+        await until(lambda: logged.append(capfd.readouterr().err) or "absent_library" in "".join(logged))
+    assert "a Ray actor cannot start" in "".join(logged)
+
+
+async def test_a_scheduler_starts_and_says_why_while_its_cluster_is_down(tmp_path, capfd):
+    lane = Lane(tmp_path, f"127.0.0.1:{free_port()}")
+    lane.configure("")
+    async with lane.scheduler() as scheduler:
+        assert f"cannot connect to {lane.address}" in capfd.readouterr().err
+        assert "no worker" in (await scheduler.why(await lane.hold(scheduler))).detail
+    removed = await lane.command("remove")
+    assert (removed.returncode, f"cannot connect to {lane.address}" in removed.stderr) == (2, True)
