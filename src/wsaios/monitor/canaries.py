@@ -6,6 +6,7 @@ from typing import Final
 
 from wsaios.config.alerts import DegradeConfig
 from wsaios.kernel.alert import Rollback
+from wsaios.kernel.rollout import Rollout
 from wsaios.kernel.run import Published, Run, RunState
 
 _RUNS: Final = 100
@@ -27,10 +28,14 @@ class Canaries:
                 if len(self._failed) > _VERSIONS:
                     self._failed.popitem(last=False)
 
-    def failing(self, workflow: Published, config: DegradeConfig) -> tuple[Rollback, str] | None:
+    def failing(
+        self, workflow: Published, config: DegradeConfig, rollout: Rollout | None = None
+    ) -> tuple[Rollback, str] | None:
         """Return the rollback that a workflow needs, and its cause; None if it has no failing canary.
 
-        The stable version is the oldest one in the route. A canary that fails no more often than that is not to blame.
+        The stable version is that of its `rollout`, or else the oldest one in the route. A canary that fails no more
+        often than that is not to blame. A rollout ends with the rollback, so its canary is not restored: nothing would
+        judge it.
         """
         runs = {
             each.number: self._failed.get(each.version, ())
@@ -38,9 +43,10 @@ class Canaries:
             if each.number in workflow.route
         }
         rates = {number: sum(failed) / max(1, len(failed)) for number, failed in runs.items()}
-        stable = min(runs)
+        staged = rollout.stable if rollout is not None and not rollout.ended and rollout.stable in runs else None
+        stable = staged or min(runs)
         for number, failed in runs.items():
             if len(failed) >= config.canary_runs and rates[number] > max(config.canary_error_rate, rates[stable]):
                 cause = f"{sum(failed)} of the last {len(failed)} runs of v{number} failed"
-                return Rollback(dict(workflow.route), stable), cause
+                return Rollback(dict(workflow.route), stable, restore=staged is None), cause
         return None

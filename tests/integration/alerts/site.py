@@ -48,9 +48,9 @@ async def fail():
     raise ValueError("broken")
 
 
-async def until(probe):
+async def until(probe, timeout_s=60):
     """Return the first true result of a function, which may be async."""
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(timeout_s):
         while True:
             found = probe()
             if found := await found if inspect.isawaitable(found) else found:

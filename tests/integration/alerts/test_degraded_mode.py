@@ -110,6 +110,22 @@ async def test_a_failing_canary_is_rolled_back_until_the_recovery(site):
     assert await route_of(scheduler) == {1: 90, 2: 10}
 
 
+async def test_a_staged_rollout_ends_with_the_rollback(site):
+    async def rollout_is(state):
+        return (await scheduler.rollout_status("flow")).state == state
+
+    scheduler = await site.open(DEGRADE)
+    await failing_canary(scheduler)
+    await scheduler.route("flow", {1: 100})
+    await scheduler.rollout({"name": "flow", "steps": [{"id": "a", "handler": "fail"}]}, test=False)
+    await until(lambda: rollout_is("canary"))
+    await site.degrade(scheduler)
+    action = (await site.recover(scheduler)).history[0].actions[-1]
+    assert (action.detail, action.undone_at) == ("all new runs go to v1; its rollout ends", None)
+    await until(lambda: rollout_is("rolled_back"))
+    assert await route_of(scheduler) == {1: 100}
+
+
 @pytest.mark.parametrize("by_hand", [{1: 100}, {1: 90, 2: 10}, {1: 50, 2: 50}])
 async def test_a_route_that_an_operator_sets_stays(site, by_hand):
     scheduler = await site.open(DEGRADE)

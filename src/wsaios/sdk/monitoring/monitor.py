@@ -194,8 +194,10 @@ class Monitor:
     async def _check_canaries(self, term: _Term, config: AlertsConfig, now_s: float) -> None:
         if term.degrading.degraded is None or config.degrade is None or not config.degrade.roll_back_canaries:
             return
-        for workflow in await self._wiring.service.workflows.versions.all_published():
-            if failing := self._sampler.canaries.failing(workflow, config.degrade):
+        service = self._wiring.service
+        for workflow in await service.workflows.versions.all_published():
+            rollout = await service.rollouts.status(workflow.name) if len(workflow.route) > 1 else None
+            if failing := self._sampler.canaries.failing(workflow, config.degrade, rollout):
                 term.degrading.roll_back(workflow.name, *failing, now_s)
 
     async def _save(self, term: _Term, config: AlertsConfig, now_s: float) -> None:
