@@ -26,18 +26,22 @@ from wsaios.loadtest.observer import events_of
 WSAIOS = (sys.executable, "-m", "wsaios")
 PATIENCE_S = 90
 PARTS = {"firing": "alert", "scale_out": "scale-out", "resolved": "recovery", "scale_in": "scale-in"}
-APP = """\
+# Each new worker process imports the handler's module, so that is kept apart from the scheduler's.
+FILES = {
+    "work.py": """\
 import time
 
+def sleep(seconds: float) -> None:
+    time.sleep(seconds)
+""",
+    "app.py": """\
+from work import sleep
 from wsaios import Scheduler
 
 scheduler = Scheduler(lanes={"process": 2})
-
-
-@scheduler.handler(lane="process")
-def sleep(seconds: float) -> None:
-    time.sleep(seconds)
-"""
+scheduler.add_handler("sleep", sleep, lane="process")
+""",
+}
 
 
 def settings(rate: float, seconds: float, workers: int) -> str:
@@ -101,7 +105,8 @@ def main() -> None:
     env = {name: value for name, value in os.environ.items() if not name.startswith("WSAIOS_")}
     env["WSAIOS_API_KEY"] = key
     with TemporaryDirectory() as folder:
-        Path(folder, "app.py").write_text(APP)
+        for name, text in FILES.items():
+            Path(folder, name).write_text(text)
         Path(folder, "wsaios.toml").write_text(settings(given.rate, given.seconds, given.workers))
         with (
             serving(Path(folder), env) as url,
@@ -114,6 +119,7 @@ def main() -> None:
             )
             command = [*WSAIOS, "loadtest", url, "--handler", "sleep", "--arguments", f'{{"seconds": {sleep_s}}}']
             command += ["--no-wait", f"--rate={given.rate}", f"--seconds={given.seconds}"]
+            command += ["--connections=200", f"--timeout={PATIENCE_S}"]
             command += [f"--watch={given.seconds / 3}", f"--chart={given.chart}"]
             with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as load:
                 missing = follow(http, load, datetime.now(UTC))

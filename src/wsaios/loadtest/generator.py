@@ -10,7 +10,7 @@ from wsaios.loadtest.results import Step, Tally
 
 _RAMP_S: Final = 1.0
 """New users start at random times within this period, or within the think time if that is longer."""
-_MAX_BURST: Final = 100
+_MAX_BURST: Final = 1000
 """A generator that is behind lets responses in after starting this many requests."""
 
 

@@ -24,6 +24,7 @@ class LoadTest(msgspec.Struct, frozen=True):
     think_s: float
     timeout_s: float
     watch_s: float
+    connections: int
 
 
 async def run(test: LoadTest, key: str, begun: Callable[[Step], None]) -> Report:
@@ -33,7 +34,7 @@ async def run(test: LoadTest, key: str, begun: Callable[[Step], None]) -> Report
         NoOwner, InvalidInput: the first request failed.
     """
     allow_many_connections()
-    async with _session(key) as load, _session(key) as control:
+    async with _session(key, test.connections) as load, _session(key, 1) as control:
         target = Target(load, test.url, test.request, test.timeout_s)
         await target.check()
         tally, observer = Tally(test.steps), Observer(control, test.url, test.timeout_s)
@@ -59,9 +60,9 @@ async def run(test: LoadTest, key: str, begun: Callable[[Step], None]) -> Report
     return Report(test.url, started_at, steps, tally.timeline(now_s), observer.readings, events, notes, interrupted)
 
 
-def _session(key: str) -> aiohttp.ClientSession:
+def _session(key: str, connections: int) -> aiohttp.ClientSession:
     return aiohttp.ClientSession(
-        connector=aiohttp.TCPConnector(limit=0),
+        connector=aiohttp.TCPConnector(limit=connections),
         headers={"Authorization": f"Bearer {key}", "Content-Type": "application/json"},
         timeout=aiohttp.ClientTimeout(),
         cookie_jar=aiohttp.DummyCookieJar(),
@@ -73,4 +74,4 @@ def _behind(number: int, step: StepReport) -> str:
     reason = (
         f"it ran {exhausted[0]}" if exhausted else f"1 % of requests left over {step.send_delay_p99_ms:,.0f} ms late"
     )
-    return f"step {number}: the generator could not keep the rate ({reason}), so these figures understate the server"
+    return f"step {number}: the generator could not keep the rate ({reason}), so the server may do better"

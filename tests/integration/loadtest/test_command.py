@@ -44,6 +44,13 @@ def test_a_fixed_rate_submits_exactly_the_reported_tasks(server, tmp_path):
     assert "100/s" in chart.read_text()
 
 
+@pytest.mark.slow
+def test_requests_without_a_result_time_out(server):
+    options = ["--handler", "gated", "--arguments", '{"gate": "shut"}', "--rate", "15", "--connections", "1"]
+    result = loadtest(server.url, *options, "--timeout", "5", "--json")
+    assert steps(result, 1)[0]["errors"] == {"timeout": 3}
+
+
 def test_users_get_a_table_with_errors_by_cause(server):
     result = loadtest(server.url, "--handler", "fail", "--users", "2,5", "--think", "5")
     assert result.exit_code == 1

@@ -42,6 +42,9 @@ class LoadTestOptions(msgspec.Struct, frozen=True, kw_only=True):
         ),
     ] = None
     seconds: Annotated[float, typer.Option("--seconds", min=0.1, help="Duration of each step.")] = 30
+    connections: Annotated[
+        int, typer.Option("--connections", min=0, help="Most connections; waiting for one counts as latency. 0: any.")
+    ] = 0
     timeout_s: Annotated[float, typer.Option("--timeout", min=0.001, help="Seconds until a request is an error.")] = 30
     watch_s: Annotated[
         float, typer.Option("--watch", min=0, help="Seconds to keep observing the server after the load.")

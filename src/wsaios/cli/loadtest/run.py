@@ -69,7 +69,9 @@ def _test(options: LoadTestOptions) -> LoadTest:
         if path.suffix.lower() != ".svg" or not path.parent.is_dir():
             raise InvalidInput("--chart", "must name a .svg file in a folder that exists")
     url = check_url("URL", options.url).removesuffix("/api/v1")
-    return LoadTest(url, _request(options), _steps(options), think_s, options.timeout_s, options.watch_s)
+    return LoadTest(
+        url, _request(options), _steps(options), think_s, options.timeout_s, options.watch_s, options.connections
+    )
 
 
 def _request(options: LoadTestOptions) -> TaskRequest | ChatRequest:
