@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 
 from tests.integration.alerts.site import QUICK, alerts_when, until, wait_for_file
+from tests.servers.ray import pass_isolated
+from tests.servers.redis import served_redis
 from wsaios.kernel.errors import InvalidInput
 
 FAST = "cooldown_s = 0\nscale_in_s = 0.05\n"
@@ -44,8 +46,6 @@ async def scaled_in(scheduler):
 
 @pytest.fixture(scope="module")
 def celery(tmp_path_factory):
-    from tests.servers.redis import served_redis  # noqa: PLC0415
-
     with served_redis(tmp_path_factory.mktemp("redis")) as server:
         yield QUICK + CELERY.format(server.url) + FAST
 
@@ -100,3 +100,9 @@ async def test_a_hook_that_fails_raises_an_alert_and_is_called_again(site, celer
 def test_a_table_that_does_not_suit_its_lane_is_refused(site, table, error):
     with pytest.raises(InvalidInput, match=error):
         site.make(QUICK + table)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(1000)
+def test_ray_actors_are_added_and_drained(tmp_path):
+    pass_isolated(tmp_path, Path(__file__).with_name("on_ray.py"))
