@@ -82,12 +82,15 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
 def select(measures: Sequence[Measure], only: Sequence[str], compared: Sequence[System] = ()) -> list[Measure]:
     """Select measures by name, name prefix or group. An empty `only` selects all.
 
-    A measure that repeats one of the `compared` systems is left out, so that a report has one figure per case.
+    A measure that repeats one of the `compared` systems is left out, so that a report has one figure per case,
+    unless it is another's baseline.
     """
+    selected = [measure for measure in measures if _is_selected(measure.name, only)]
+    baselines = {figure.baseline.measure for each in selected for figure in each.figures if figure.baseline}
     return [
         measure
-        for measure in measures
-        if _is_selected(measure.name, only) and not any(_same_case(measure, system) for system in compared)
+        for measure in selected
+        if measure.name in baselines or not any(_same_case(measure, system) for system in compared)
     ]
 
 

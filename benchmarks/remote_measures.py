@@ -25,11 +25,6 @@ def remote_measures(*, quick: bool) -> list[Measure]:
         ),
         Figure("ideal_s", "the ideal makespan", "s", detail=True),
     )
-    leader = (
-        Figure("per_s", "one-second tasks on simulated workers", "/s"),
-        Figure("cpu_us", "the leader's CPU time per task", "µs"),
-        Figure("idle_percent", "the leader's CPU use for heartbeats alone", "%"),
-    )
     fleets = [(20, 8, 200)] if quick else [(100, 8, 8000), (1000, 8, 30_000), (100, 80, 30_000)]
     keys = (Figure("moved_percent", "keys that move when a ninth worker joins eight", "%"),)
     n, rounds = (500, 2) if quick else (50_000, 30)
@@ -39,10 +34,15 @@ def remote_measures(*, quick: bool) -> list[Measure]:
         Measure("remote.scaling", "remote", scaling, {"what": "scaling", "workers": workers, "rounds": rounds}),
         Measure("remote.balance", "remote", balance, {"what": "balance", "rounds": rounds}),
         Measure("remote.keys", "moved_keys", keys, {"n": n}, durable=False),
-        *(
-            Measure(
-                f"remote.leader.{count}x{slots}", "many_workers", leader, {"workers": count, "slots": slots, "n": n}
-            )
-            for count, slots, n in fleets
-        ),
+        *(_leader(*fleet) for fleet in fleets),
     ]
+
+
+def _leader(workers: int, slots: int, n: int) -> Measure:
+    figures = (
+        Figure("per_s", f"one-second tasks on {workers:,} simulated workers of {slots} slots", "/s"),
+        Figure("cpu_us", "the leader's CPU time per task", "µs", detail=True),
+        Figure("idle_percent", "the leader's CPU use for heartbeats alone", "%", detail=True),
+    )
+    size: dict[str, int | str] = {"workers": workers, "slots": slots, "n": n}
+    return Measure(f"remote.leader.{workers}x{slots}", "many_workers", figures, size)

@@ -41,7 +41,7 @@ class _Uvicorn(uvicorn.Server):
 class _WithClientCertificate(HttpToolsProtocol):
     """Adds the client certificate to each request, in ASGI's TLS extension, which uvicorn lacks."""
 
-    def connection_made(self, transport: Any) -> None:  # type: ignore[override]
+    def connection_made(self, transport: Any) -> None:
         super().connection_made(transport)
         certificate = ssl.DER_cert_to_PEM_cert(transport.get_extra_info("ssl_object").getpeercert(binary_form=True))
         app, extensions = self.app, {"tls": {"client_cert_chain": [certificate]}}

@@ -97,7 +97,7 @@ def test_every_summary_row_has_a_distinct_label() -> None:
 
 def test_a_case_that_the_comparison_measures_is_not_measured_twice() -> None:
     skipped = names(catalogue()) - names(select(catalogue(), [], systems()))
-    assert skipped == {"coroutine.wait.uvloop", "coroutine.single.uvloop", "postgres.wait", "postgres.single"}
+    assert skipped == {"coroutine.wait.uvloop", "postgres.wait", "postgres.single"}
 
 
 def test_measures_are_selected_by_name_prefix_or_group() -> None:
